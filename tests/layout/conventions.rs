@@ -25,7 +25,7 @@ fn undocumented_constants(source: &str) -> (Vec<&str>, usize) {
 }
 
 #[test]
-fn every_limit_has_its_reason() {
+fn every_limit_has_a_doc_comment() {
     let limits = std::fs::read_to_string(root().join("base/src/limits.rs")).unwrap();
     let (missing, count) = undocumented_constants(&limits);
     assert!(missing.is_empty(), "limits without a reason: {missing:?}");
@@ -35,7 +35,7 @@ fn every_limit_has_its_reason() {
 }
 
 #[test]
-fn every_crate_takes_the_lints_of_the_workspace() {
+fn every_crate_inherits_the_workspace_lints() {
     assert!(inherits_lints(&tree::manifest(&root().join("Cargo.toml"))));
     for member in tree::members() {
         assert!(inherits_lints(&member.manifest), "{}/Cargo.toml: [lints] workspace = true", member.folder);
@@ -44,7 +44,7 @@ fn every_crate_takes_the_lints_of_the_workspace() {
 
 /// Readers have this repository only, so a path that leaves it is useless.
 #[test]
-fn nothing_points_out_of_the_repository() {
+fn no_file_names_a_path_outside_the_repository() {
     let out = [concat!("..", "/shared"), concat!("/work", "/"), concat!("/tmp/", "brief")];
     let points_out = |text: &str| out.iter().any(|path| text.contains(path));
     assert!(points_out(&format!("see {}/design", out[0])));
@@ -56,7 +56,7 @@ fn nothing_points_out_of_the_repository() {
 
 /// An event that went straight to `tracing` would be missing from the API, the metrics and `chinwag logs`.
 #[test]
-fn events_of_the_daemon_have_one_path() {
+fn daemon_events_go_through_the_event_sink() {
     let bypasses = |text: &str| {
         let call = text.split("tracing::").skip(1).map(|rest| rest.split(';').next().unwrap_or(rest));
         let mut calls = call.filter(|call| call.split('(').next().is_some_and(|name| name.ends_with('!')));

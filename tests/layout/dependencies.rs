@@ -5,7 +5,7 @@ use crate::scan::Source;
 use crate::{fixtures, shown, tree};
 
 /// Our crates that a crate may import, including dev-dependencies. `world` and `fake` are for tests only. A new crate needs a row.
-const ARROWS: [(&str, &[&str]); 14] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("base", &[]),
     ("world", &["base"]),
     ("fake", &[]),
@@ -43,16 +43,16 @@ const PURE_DEPENDENCIES: [&str; 13] = [
 /// The crates without I/O.
 pub(crate) const PURE: [&str; 6] = ["base", "membership", "crdt", "gossip", "dht", "node"];
 
-const OURS: &str = "chinwag-";
+const CRATE_PREFIX: &str = "chinwag-";
 
 fn allowed(folder: &str) -> Option<&'static [&'static str]> {
-    ARROWS.iter().find(|(name, _)| *name == folder).map(|(_, allowed)| *allowed)
+    ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == folder).map(|(_, allowed)| *allowed)
 }
 
 /// Whether the crate in `folder` may use `name`, a package or one of our crates.
 fn may_import(folder: &str, name: &str) -> bool {
     let name = name.replace('_', "-");
-    match name.strip_prefix(OURS) {
+    match name.strip_prefix(CRATE_PREFIX) {
         Some(target) => target == folder || allowed(folder).is_some_and(|to| to.contains(&target)),
         None => name != "chinwag",
     }
@@ -70,7 +70,7 @@ fn check_manifest(folder: &str, manifest: &toml::Table) -> Vec<String> {
         for kind in ["dependencies", "dev-dependencies", "build-dependencies"] {
             for (name, value) in table.get(kind).and_then(|t| t.as_table()).into_iter().flatten() {
                 let package = value.get("package").and_then(|p| p.as_str()).unwrap_or(name);
-                let is_ours = package == "chinwag" || package.starts_with(OURS);
+                let is_ours = package == "chinwag" || package.starts_with(CRATE_PREFIX);
                 let is_pure = PURE.contains(&folder) && kind != "dev-dependencies";
                 let is_for_tests = ["chinwag-world", "chinwag-fake"].contains(&package)
                     && kind != "dev-dependencies"
@@ -88,7 +88,7 @@ fn check_manifest(folder: &str, manifest: &toml::Table) -> Vec<String> {
 }
 
 #[test]
-fn manifests_follow_the_arrows() {
+fn manifests_list_only_allowed_dependencies() {
     for member in tree::members() {
         let found = check_manifest(&member.folder, &member.manifest);
         assert!(found.is_empty(), "{}/Cargo.toml must not depend on {found:?}", member.folder);
@@ -97,7 +97,7 @@ fn manifests_follow_the_arrows() {
 
 /// `cargo run -- lab 3`, the README's first command, must select one program.
 #[test]
-fn one_package_says_which_program_is_run() {
+fn exactly_one_package_sets_default_run() {
     let root = tree::manifest(&crate::root().join("Cargo.toml"));
     let packages = [root].into_iter().chain(tree::members().into_iter().map(|member| member.manifest));
     let chosen: Vec<_> = packages
@@ -107,7 +107,7 @@ fn one_package_says_which_program_is_run() {
 }
 
 #[test]
-fn sources_follow_the_arrows() {
+fn sources_import_only_allowed_crates() {
     for member in tree::members() {
         for (path, text) in tree::sources(&member.source()) {
             for (name, line) in Source::read(&text).unwrap().crates_of_ours() {
@@ -119,9 +119,9 @@ fn sources_follow_the_arrows() {
 }
 
 #[test]
-fn every_forbidden_arrow_is_found() {
-    for (from, to) in ARROWS {
-        for (target, _) in ARROWS {
+fn every_forbidden_dependency_is_detected() {
+    for (from, to) in ALLOWED_DEPENDENCIES {
+        for (target, _) in ALLOWED_DEPENDENCIES {
             let expected = target == from || to.contains(&target);
             assert_eq!(may_import(from, &format!("chinwag-{target}")), expected, "{from} -> {target}");
             let text = format!("use std::fmt; fn f() {{ g(chinwag_{target}::h) }}");
@@ -139,10 +139,11 @@ fn every_forbidden_arrow_is_found() {
 }
 
 #[test]
-fn manifests_that_break_the_rules_are_found() {
+fn invalid_fixture_manifests_are_detected() {
     for (name, finds, text) in fixtures("toml") {
         let manifest: toml::Table = text.parse().unwrap();
-        let folder = manifest["package"]["name"].as_str().unwrap().trim_start_matches(OURS).to_owned();
+        let folder =
+            manifest["package"]["name"].as_str().unwrap().trim_start_matches(CRATE_PREFIX).to_owned();
         let mut found = check_manifest(&folder, &manifest);
         if !crate::conventions::inherits_lints(&manifest) {
             found.push("lints".to_owned());

@@ -7,7 +7,7 @@ use crate::{fixtures, root, shown, tree};
 
 /// What a rule looks for.
 #[derive(Debug, Clone, Copy)]
-enum Named {
+enum Pattern {
     /// A path, or anything below it.
     Path(&'static str),
     /// A path that ends in this.
@@ -23,23 +23,23 @@ struct Rule {
     name: &'static str,
     /// Whether the rule applies to `#[cfg(test)]` code too.
     in_tests: bool,
-    named: &'static [Named],
+    patterns: &'static [Pattern],
 }
 
-use Named::{Identifier, Macro, Path, Suffix};
+use Pattern::{Identifier, Macro, Path, Suffix};
 
 const RULES: [Rule; 15] = [
-    Rule { name: "tokio", in_tests: true, named: &[Path("tokio")] },
-    Rule { name: "libp2p", in_tests: true, named: &[Path("libp2p")] },
-    Rule { name: "std::net", in_tests: true, named: &[Path("std::net")] },
-    Rule { name: "std::fs", in_tests: true, named: &[Path("std::fs")] },
-    Rule { name: "std::thread", in_tests: true, named: &[Path("std::thread")] },
+    Rule { name: "tokio", in_tests: true, patterns: &[Path("tokio")] },
+    Rule { name: "libp2p", in_tests: true, patterns: &[Path("libp2p")] },
+    Rule { name: "std::net", in_tests: true, patterns: &[Path("std::net")] },
+    Rule { name: "std::fs", in_tests: true, patterns: &[Path("std::fs")] },
+    Rule { name: "std::thread", in_tests: true, patterns: &[Path("std::thread")] },
     // The types themselves, not only their `now`: time is a `Moment` or a `WallTime`.
-    Rule { name: "Instant", in_tests: true, named: &[Path("std::time::Instant"), Suffix("Instant::now")] },
+    Rule { name: "Instant", in_tests: true, patterns: &[Path("std::time::Instant"), Suffix("Instant::now")] },
     Rule {
         name: "SystemTime",
         in_tests: true,
-        named: &[
+        patterns: &[
             Path("std::time::SystemTime"),
             Path("std::time::UNIX_EPOCH"),
             Suffix("SystemTime::now"),
@@ -50,7 +50,7 @@ const RULES: [Rule; 15] = [
     Rule {
         name: "rand::rng",
         in_tests: true,
-        named: &[
+        patterns: &[
             Path("rand::rng"),
             Path("rand::random"),
             Path("rand::random_iter"),
@@ -61,19 +61,23 @@ const RULES: [Rule; 15] = [
             Path("rand::make_rng"),
         ],
     },
-    Rule { name: "thread_rng", in_tests: true, named: &[Identifier("thread_rng"), Identifier("ThreadRng")] },
-    Rule { name: "OsRng", in_tests: true, named: &[Identifier("OsRng"), Identifier("SysRng")] },
+    Rule {
+        name: "thread_rng",
+        in_tests: true,
+        patterns: &[Identifier("thread_rng"), Identifier("ThreadRng")],
+    },
+    Rule { name: "OsRng", in_tests: true, patterns: &[Identifier("OsRng"), Identifier("SysRng")] },
     Rule {
         name: "from_os_rng",
         in_tests: true,
-        named: &[Identifier("from_os_rng"), Identifier("try_from_os_rng"), Identifier("from_entropy")],
+        patterns: &[Identifier("from_os_rng"), Identifier("try_from_os_rng"), Identifier("from_entropy")],
     },
-    Rule { name: "getrandom", in_tests: true, named: &[Identifier("getrandom")] },
-    Rule { name: "RandomState", in_tests: true, named: &[Identifier("RandomState")] },
+    Rule { name: "getrandom", in_tests: true, patterns: &[Identifier("getrandom")] },
+    Rule { name: "RandomState", in_tests: true, patterns: &[Identifier("RandomState")] },
     Rule {
         name: "HashMap",
         in_tests: false,
-        named: &[
+        patterns: &[
             Identifier("HashMap"),
             Identifier("HashSet"),
             Path("std::collections::hash_map"),
@@ -84,7 +88,7 @@ const RULES: [Rule; 15] = [
         // A test may print its measurements, which doesn't affect a run.
         name: "print",
         in_tests: false,
-        named: &[
+        patterns: &[
             Macro("print"),
             Macro("println"),
             Macro("eprint"),
@@ -111,9 +115,12 @@ fn ends_in(path: &[String], suffix: &str) -> bool {
 }
 
 /// Whether `path` is a parent of a forbidden path: `std`, `std::collections`, `rand`.
-fn leads_to_forbidden(path: &[String]) -> bool {
+fn is_parent_of_forbidden(path: &[String]) -> bool {
     let joined = format!("{}::", path.join("::"));
-    RULES.iter().flat_map(|rule| rule.named).any(|named| matches!(named, Path(p) if p.starts_with(&joined)))
+    RULES
+        .iter()
+        .flat_map(|rule| rule.patterns)
+        .any(|pattern| matches!(pattern, Path(p) if p.starts_with(&joined)))
 }
 
 /// The violations in `source`, with their lines. `aliases` are those of the whole crate, since `use super::*` imports
@@ -122,7 +129,7 @@ fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> V
     let mut found = Vec::new();
     for import in &source.imports {
         if (import.is_glob || import.is_public)
-            && aliases.resolve(&import.path).iter().any(|p| leads_to_forbidden(p))
+            && aliases.resolve(&import.path).iter().any(|p| is_parent_of_forbidden(p))
         {
             found.push((HIDDEN, import.line));
         }
@@ -130,13 +137,13 @@ fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> V
     for usage in &source.usages {
         let paths = aliases.resolve(&usage.path);
         for rule in RULES.iter().filter(|rule| rule.in_tests || !(usage.is_test || whole_file_is_test)) {
-            let breaks = |named: &Named| match named {
+            let breaks = |pattern: &Pattern| match pattern {
                 Path(parent) => paths.iter().any(|path| is_below(path, parent)),
                 Suffix(suffix) => paths.iter().any(|path| ends_in(path, suffix)),
                 Identifier(name) => usage.path.iter().any(|segment| segment == name),
                 Macro(name) => usage.is_macro && usage.path.last().is_some_and(|segment| segment == name),
             };
-            if rule.named.iter().any(breaks) {
+            if rule.patterns.iter().any(breaks) {
                 found.push((rule.name, usage.line));
             }
         }
@@ -149,8 +156,8 @@ const PROGRAM: &str = "verify/sim/src/tool/";
 
 /// The simulator, except its program, is as pure as the code that it runs: a seed gives the same run in every process.
 #[test]
-fn pure_crates_are_pure() {
-    let mut broken = Vec::new();
+fn pure_crates_use_no_io_clock_or_entropy() {
+    let mut failures = Vec::new();
     for folder in PURE.into_iter().chain(["verify/sim"]) {
         let mut files = tree::sources(&root().join(folder).join("src"));
         files.retain(|(path, _)| !shown(path).starts_with(PROGRAM));
@@ -162,16 +169,16 @@ fn pure_crates_are_pure() {
         for (path, source) in &sources {
             let is_test = test_files.iter().any(|stem| path.with_extension("").starts_with(stem));
             for (rule, line) in violations(source, &aliases, is_test) {
-                broken.push(format!("{}:{line}: {rule}", shown(path)));
+                failures.push(format!("{}:{line}: {rule}", shown(path)));
             }
         }
     }
-    assert!(broken.is_empty(), "pure crates must not name these:\n  {}", broken.join("\n  "));
+    assert!(failures.is_empty(), "pure crates must not name these:\n  {}", failures.join("\n  "));
 }
 
 #[test]
-fn each_fixture_breaks_the_rule_that_it_names_and_no_other() {
-    let mut unbroken: Vec<_> = RULES.iter().map(|rule| rule.name).chain([HIDDEN]).collect();
+fn each_fixture_violates_exactly_its_rule() {
+    let mut uncovered: Vec<_> = RULES.iter().map(|rule| rule.name).chain([HIDDEN]).collect();
     let mut clean = 0;
     for (name, finds, text) in fixtures("rs") {
         let source = Source::read(&text).unwrap();
@@ -189,24 +196,24 @@ fn each_fixture_breaks_the_rule_that_it_names_and_no_other() {
         assert!(found.iter().all(|(rule, _)| *rule == finds), "{name}: {found:?}");
         assert_eq!(finds.is_empty(), found.is_empty(), "{name}");
         clean += usize::from(finds.is_empty());
-        unbroken.retain(|rule| *rule != finds);
+        uncovered.retain(|rule| *rule != finds);
     }
-    assert!(unbroken.is_empty(), "no fixture breaks {unbroken:?}");
+    assert!(uncovered.is_empty(), "no fixture breaks {uncovered:?}");
     assert!(clean > 0, "a clean fixture passes");
 }
 
 /// Each path, suffix, identifier and macro of each rule, alone in one line.
 #[test]
-fn every_name_in_every_rule_is_found() {
+fn every_pattern_of_every_rule_is_detected() {
     for rule in &RULES {
-        for named in rule.named {
-            let text = match named {
+        for pattern in rule.patterns {
+            let text = match pattern {
                 Path(name) | Suffix(name) | Identifier(name) => format!("fn f() {{ g({name}) }}"),
                 Macro(name) => format!("fn f() {{ {name}!(\"x\") }}"),
             };
             let source = Source::read(&text).unwrap();
             let found = violations(&source, &Aliases::default(), false);
-            assert_eq!(found, [(rule.name, 1)], "{named:?}");
+            assert_eq!(found, [(rule.name, 1)], "{pattern:?}");
         }
     }
 }

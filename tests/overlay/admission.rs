@@ -1,6 +1,6 @@
 //! Joining an overlay, and the errors for refused invites.
 
-use crate::support::{Ground, agree, eventually, register, set, so};
+use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{InviteRequest, JoinRequest, Kind};
 use chinwag_base::auth::invite::OverlayHint;
@@ -10,33 +10,37 @@ use std::os::unix::net::UnixListener;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[tokio::test]
-async fn two_homes_that_share_no_directory_meet_by_an_invite() {
-    let (here, there) = (Ground::new(), Ground::new());
+async fn invite_joins_daemons_without_a_shared_directory() {
+    let (here, there) = (TestEnv::new(), TestEnv::new());
     let [alpha] = here.overlay(["alpha"]).await;
     alpha.write(vec![set("greeting", "hello")]).await.unwrap();
-    let told = here.type_in("invite --json").await.exits(0).json();
-    assert_eq!((told["uses"].as_u64(), told["role"].as_str()), (Some(1), Some("member")), "{told}");
-    let token = told["token"].as_str().unwrap();
+    let output = here.run("invite --json").await.exits(0).json();
+    assert_eq!((output["uses"].as_u64(), output["role"].as_str()), (Some(1), Some("member")), "{output}");
+    let token = output["token"].as_str().unwrap();
 
     // No daemon runs there yet: `join` prepares a home and starts one.
-    let told = there.cli(["join", token, "--data", "beta", "-n", "beta"]).await;
-    let guard = Leave(&there);
-    let told = told.exits(0);
-    assert!(told.out.starts_with("✓ joined home through alpha (127.0.0.1) in "), "{told:?}");
-    assert!(told.out.ends_with(": 2 members, 1 key\n"), "{told:?}");
-    assert_eq!(there.type_in("get greeting").await.exits(0).out, "hello");
-    there.type_in("set answer 42 --wait all").await.exits(0);
+    let output = there.cli(["join", token, "--data", "beta", "-n", "beta"]).await;
+    let guard = KillOnDrop(&there);
+    let output = output.exits(0);
+    assert!(output.out.starts_with("✓ joined home through alpha (127.0.0.1) in "), "{output:?}");
+    assert!(output.out.ends_with(": 2 members, 1 key\n"), "{output:?}");
+    assert_eq!(there.run("get greeting").await.exits(0).out, "hello");
+    there.run("set answer 42 --wait all").await.exits(0);
     assert_eq!(alpha.get("answer").await, Ok(register("42")));
-    let told = there.type_in("status --json").await.exits(0).json();
-    assert_eq!((told["name"].as_str(), told["role"].as_str()), (Some("beta"), Some("member")), "{told}");
-    there.type_in("stop").await.exits(0);
+    let output = there.run("status --json").await.exits(0).json();
+    assert_eq!(
+        (output["name"].as_str(), output["role"].as_str()),
+        (Some("beta"), Some("member")),
+        "{output}"
+    );
+    there.run("stop").await.exits(0);
     drop(guard);
 }
 
 /// Ends the daemon that `join` has put into the background, if the test fails before it does.
-struct Leave<'a>(&'a Ground);
+struct KillOnDrop<'a>(&'a TestEnv);
 
-impl Drop for Leave<'_> {
+impl Drop for KillOnDrop<'_> {
     fn drop(&mut self) {
         for entry in Runtime::at(self.0.runtime()).list().unwrap_or_default().live {
             let pid = rustix::process::Pid::from_raw(entry.pid as i32).unwrap();
@@ -46,77 +50,85 @@ impl Drop for Leave<'_> {
 }
 
 #[tokio::test]
-async fn every_bad_invite_is_told_apart() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
-    let beta = ground.start("beta").await;
-    let gamma = ground.start("gamma").await;
-    let join = async |name: &str, token: &str| ground.cli(["-n", name, "join", token]).await;
+async fn each_kind_of_bad_invite_has_its_own_error() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
+    let beta = env.start("beta").await;
+    let gamma = env.start("gamma").await;
+    let join = async |name: &str, token: &str| env.cli(["-n", name, "join", token]).await;
 
     // Mistyped: one character, cut short, none at all.
     let token = alpha.invite().await;
     let last = if token.ends_with('Z') { "Y" } else { "Z" };
     let typo = format!("{}{last}", &token[..token.len() - 1]);
-    let told = join("beta", &typo).await.exits(2);
-    told.says("error: the invite is mistyped or cut short: its checksum does not fit")
-        .says("try: copy the whole");
-    join("beta", &token[..token.len() - 6]).await.exits(2).says("mistyped or cut short");
-    join("beta", "hello").await.exits(2).says("not an invite: a token starts with cw2");
-    join("beta", &token.replacen("cw2", "cw9", 1)).await.exits(2).says("made by another version of chinwag");
+    let output = join("beta", &typo).await.exits(2);
+    output
+        .assert_stderr("error: the invite is mistyped or cut short: its checksum does not fit")
+        .assert_stderr("try: copy the whole");
+    join("beta", &token[..token.len() - 6]).await.exits(2).assert_stderr("mistyped or cut short");
+    join("beta", "hello").await.exits(2).assert_stderr("not an invite: a token starts with cw2");
+    join("beta", &token.replacen("cw2", "cw9", 1))
+        .await
+        .exits(2)
+        .assert_stderr("made by another version of chinwag");
 
     // Expired.
     let request = InviteRequest { expires_s: Some(1), ..InviteRequest::default() };
     let short = alpha.client.invite(&request).await.unwrap();
     eventually("the invite expires", async || {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-        so(now > Duration::from_millis(short.expires_unix_ms + 50), || "not yet".into())
+        ensure(now > Duration::from_millis(short.expires_unix_ms + 50), || "not yet".into())
     })
     .await;
     join("beta", &short.token)
         .await
         .exits(4)
-        .says("the invite has expired")
-        .says("try: make a new invite on the machine that made this one: chinwag invite");
+        .assert_stderr("the invite has expired")
+        .assert_stderr("try: make a new invite on the machine that made this one: chinwag invite");
 
     // Unknown to the inviter: a secret that it never gave out.
     let mut unknown: Invite = token.parse().unwrap();
     unknown.secret = chinwag_base::auth::invite::Secret::from_bytes([7; 10]);
-    let told = join("beta", &unknown.to_string()).await.exits(4);
-    told.says("does not know this invite");
+    let output = join("beta", &unknown.to_string()).await.exits(4);
+    output.assert_stderr("does not know this invite");
 
     // Used by another member. A member that joins again only updates its addresses.
     join("beta", &token).await.exits(0);
-    join("gamma", &token).await.exits(4).says("the invite has been used already");
+    join("gamma", &token).await.exits(4).assert_stderr("the invite has been used already");
     join("beta", &alpha.invite().await).await.exits(0);
-    join("alpha", &alpha.invite().await).await.exits(4).says("this daemon made the invite itself");
+    join("alpha", &alpha.invite().await).await.exits(4).assert_stderr("this daemon made the invite itself");
     let mut elsewhere: Invite = token.parse().unwrap();
     elsewhere.overlay = OverlayHint::of(chinwag_base::OverlayId::from_bytes([7; 16]));
-    let told = join("beta", &elsewhere.to_string()).await.exits(4);
-    told.says("this daemon already belongs to overlay home")
-        .says("try: join with a second daemon and its own data directory");
+    let output = join("beta", &elsewhere.to_string()).await.exits(4);
+    output
+        .assert_stderr("this daemon already belongs to overlay home")
+        .assert_stderr("try: join with a second daemon and its own data directory");
 
     // Nobody there.
-    let away = alpha.invite().await;
+    let invite_to_stopped = alpha.invite().await;
     drop(alpha);
-    join("gamma", &away).await.exits(4).says("the inviter could not be reached at 127.0.0.1:");
+    join("gamma", &invite_to_stopped)
+        .await
+        .exits(4)
+        .assert_stderr("the inviter could not be reached at 127.0.0.1:");
     let status = gamma.status().await;
     assert_eq!((status.overlay, status.members.alive), (None, 1), "after all that gamma is as it was");
     drop(beta);
 }
 
 #[tokio::test]
-async fn an_invite_of_another_overlay_opens_no_door() {
-    let (x, y) = (Ground::new(), Ground::new());
+async fn invite_for_another_overlay_is_refused() {
+    let (x, y) = (TestEnv::new(), TestEnv::new());
     let [alpha] = x.overlay(["alpha"]).await;
-    y.found("yankee", "other").await;
+    y.init("yankee", "other").await;
     let yankee = y.start("yankee").await;
     let solo = y.start("solo").await;
 
     // X's token with Y's addresses: the node there does not know it.
     let mut token: Invite = alpha.invite().await.parse().unwrap();
     token.addresses = yankee.status().await.addresses;
-    let told = y.cli(["-n", "solo", "join", &token.to_string()]).await.exits(4);
-    told.says("the daemon at 127.0.0.1:").says("does not know this invite");
+    let output = y.cli(["-n", "solo", "join", &token.to_string()]).await.exits(4);
+    output.assert_stderr("the daemon at 127.0.0.1:").assert_stderr("does not know this invite");
     let request = JoinRequest { token: token.to_string(), merge: false, leave_keys: false, timeout_ms: None };
     assert_eq!(solo.client.join(&request).await.unwrap_err().kind, Kind::InviteUnknown);
     assert_eq!(solo.status().await.overlay, None);
@@ -124,59 +136,64 @@ async fn an_invite_of_another_overlay_opens_no_door() {
 }
 
 #[tokio::test]
-async fn only_an_admin_invites_and_a_reader_does_not_write() {
-    let ground = Ground::new();
-    let [alpha, beta] = ground.overlay(["alpha", "beta"]).await;
-    let told = ground.type_in("-n beta invite").await.exits(4);
-    told.says("error: this node's role in home is member")
-        .says("only an admin")
-        .says("try: run `chinwag invite` on");
+async fn only_admins_invite_and_readers_cannot_write() {
+    let env = TestEnv::new();
+    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
+    let output = env.run("-n beta invite").await.exits(4);
+    output
+        .assert_stderr("error: this node's role in home is member")
+        .assert_stderr("only an admin")
+        .assert_stderr("try: run `chinwag invite` on");
 
     let request = InviteRequest { role: Some(Role::Reader), ..InviteRequest::default() };
     let token = alpha.client.invite(&request).await.unwrap().token;
-    let reader = ground.start_with("reader", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
-    agree(&[&alpha, &beta, &reader]).await;
+    let reader = env.start_with("reader", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    wait_converged(&[&alpha, &beta, &reader]).await;
     alpha.write_everywhere(vec![set("k", "v")]).await;
     assert_eq!(reader.get("k").await, Ok(register("v")));
-    let told = ground.type_in("-n reader set k w").await.exits(4);
-    told.says("this node is a reader: its grant does not let it write");
+    let output = env.run("-n reader set k w").await.exits(4);
+    output.assert_stderr("this node is a reader: its grant does not let it write");
 
-    let solo = ground.start("solo").await;
-    ground.type_in("-n solo invite").await.exits(4).says("no overlay yet").says("chinwag -n solo init NAME");
-    ground.type_in("-n alpha init again").await.exits(4).says("already belongs to overlay home");
+    let solo = env.start("solo").await;
+    env.run("-n solo invite")
+        .await
+        .exits(4)
+        .assert_stderr("no overlay yet")
+        .assert_stderr("chinwag -n solo init NAME");
+    env.run("-n alpha init again").await.exits(4).assert_stderr("already belongs to overlay home");
     drop(solo);
 }
 
 /// One user's daemons of two overlays share a runtime directory, where they find each other, and still do not meet.
 #[tokio::test]
-async fn daemons_of_two_overlays_on_one_machine_do_not_meet() {
-    let ground = Ground::new();
-    ground.found("alpha", "home").await;
-    ground.found("yankee", "other").await;
-    let alpha = ground.start("alpha").await;
-    let overlay = read_overlay_id(&ground, "yankee");
+async fn local_daemons_of_different_overlays_do_not_connect() {
+    let env = TestEnv::new();
+    env.init("alpha", "home").await;
+    env.init("yankee", "other").await;
+    let alpha = env.start("alpha").await;
+    let overlay = read_overlay_id(&env, "yankee");
 
     // Somebody lies in the directory: alpha's addresses, under the name of yankee's overlay.
-    let socket = ground.runtime().join("liar.sock");
+    let socket = env.runtime().join("liar.sock");
     let _listener = UnixListener::bind(&socket).unwrap();
-    let lie = Entry {
+    let forged = Entry {
         name: "liar".parse().unwrap(),
         pid: std::process::id(),
         socket,
-        data: ground.data("liar"),
+        data: env.data_dir("liar"),
         overlay: Some(serde_json::from_value(overlay.into()).unwrap()),
         overlay_name: None,
         id: alpha.status().await.id,
         addresses: alpha.status().await.addresses,
     };
-    let json = chinwag_api::schema::to_json(&lie);
-    std::fs::write(ground.runtime().join("liar.json"), json).unwrap();
-    let yankee = ground.start("yankee").await;
+    let json = chinwag_api::schema::to_json(&forged);
+    std::fs::write(env.runtime().join("liar.json"), json).unwrap();
+    let yankee = env.start("yankee").await;
 
     // It dials, and is refused; the honest entry beside the lie it has passed over.
     eventually("alpha refuses a stranger", async || {
-        let refused = alpha.told("grant.refused");
-        so(!refused.is_empty(), || "it has refused nobody".into())
+        let refused = alpha.events("grant.refused");
+        ensure(!refused.is_empty(), || "it has refused nobody".into())
     })
     .await;
     for daemon in [&alpha, &yankee] {
@@ -187,18 +204,18 @@ async fn daemons_of_two_overlays_on_one_machine_do_not_meet() {
     assert_eq!(yankee.status().await.keys, 0);
 }
 
-fn read_overlay_id(ground: &Ground, name: &str) -> String {
-    let papers = std::fs::read_to_string(ground.data(name).join("overlay.toml")).unwrap();
-    let papers: toml::Table = papers.parse().unwrap();
-    papers["id"].as_str().unwrap().to_owned()
+fn read_overlay_id(env: &TestEnv, name: &str) -> String {
+    let credentials = std::fs::read_to_string(env.data_dir(name).join("overlay.toml")).unwrap();
+    let credentials: toml::Table = credentials.parse().unwrap();
+    credentials["id"].as_str().unwrap().to_owned()
 }
 
 /// A daemon that is to join by a file waits for it, as in a deployment where the invite comes later.
 #[tokio::test]
-async fn a_daemon_waits_for_the_file_that_holds_its_invite() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
-    let file = ground.path().join("invite");
+async fn daemon_waits_for_its_invite_file() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
+    let file = env.path().join("invite");
     let by_file = format!("@{}", file.display());
     let token = alpha.invite().await;
     let write = async {
@@ -208,35 +225,35 @@ async fn a_daemon_waits_for_the_file_that_holds_its_invite() {
         std::fs::write(&file, format!("{token}\n")).unwrap();
     };
     let flags = ["--listen", "127.0.0.1:0", "--join", &by_file];
-    let start = ground.start_with("beta", &flags, &[]);
+    let start = env.start_with("beta", &flags, &[]);
     let (mut beta, ()) = tokio::join!(start, write);
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
 
     // The same flag does no harm when it has joined already, file or none.
     std::fs::remove_file(&file).unwrap();
     beta.kill_9();
-    beta.start_again().await;
-    agree(&[&alpha, &beta]).await;
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
 }
 
 /// A member that is started with another overlay's invite goes on as it is, and says so.
 #[tokio::test]
-async fn an_invite_that_a_member_cannot_use_is_reported_once_for_each_change_of_its_file() {
-    let ground = Ground::new();
+async fn unusable_invite_file_is_reported_once_per_change() {
+    let env = TestEnv::new();
     // Two overlays of one name.
-    ground.found("alpha", "home").await;
-    ground.found("yankee", "home").await;
-    let alpha = ground.start("alpha").await;
-    let file = ground.path().join("invite");
+    env.init("alpha", "home").await;
+    env.init("yankee", "home").await;
+    let alpha = env.start("alpha").await;
+    let file = env.path().join("invite");
     let write = |token: &str| std::fs::write(&file, format!("{token}\n")).unwrap();
     write(&alpha.invite().await);
     let by_file = format!("@{}", file.display());
-    let yankee = ground.start_with("yankee", &["--listen", "127.0.0.1:0", "--join", &by_file], &[]).await;
+    let yankee = env.start_with("yankee", &["--listen", "127.0.0.1:0", "--join", &by_file], &[]).await;
     let warned = async |count: usize, about: &str| {
         eventually("the daemon warns", async || {
-            let rows = yankee.told("invite.ignored");
-            let last = rows.last().map(|row| row.field("why").to_owned()).unwrap_or_default();
-            so(rows.len() == count && last.contains(about), || format!("{} rows: {last}", rows.len()))
+            let rows = yankee.events("invite.ignored");
+            let last = rows.last().map(|event| event.field("why").to_owned()).unwrap_or_default();
+            ensure(rows.len() == count && last.contains(about), || format!("{} rows: {last}", rows.len()))
         })
         .await;
     };
@@ -249,75 +266,76 @@ async fn an_invite_that_a_member_cannot_use_is_reported_once_for_each_change_of_
     write(&yankee.invite().await);
     eventually("a good invite ends it", async || {
         let status = yankee.status().await;
-        so(status.healthy, || format!("{:?}", status.problems))
+        ensure(status.healthy, || format!("{:?}", status.problems))
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_joiner_decides_about_the_keys_that_it_has() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
+async fn join_with_local_keys_requires_merge_or_leave_keys() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
     alpha.write(vec![set("lunch", "pizza"), set("same", "x")]).await.unwrap();
-    let beta = ground.start("beta").await;
+    let beta = env.start("beta").await;
     beta.write(vec![set("lunch", "salad"), set("same", "x"), set("notes/1", "mine")]).await.unwrap();
     let token = alpha.invite().await;
-    let join = async |flag: &str| ground.type_in(&format!("-n beta join {token} {flag}")).await;
+    let join = async |flag: &str| env.run(&format!("-n beta join {token} {flag}")).await;
     join("")
         .await
         .exits(4)
-        .says("this daemon holds 3 keys of its own: lunch, notes/1 and same")
-        .says("--leave-keys");
+        .assert_stderr("this daemon holds 3 keys of its own: lunch, notes/1 and same")
+        .assert_stderr("--leave-keys");
     assert_eq!(beta.status().await.overlay, None);
 
     // The overlay's value of a key stays, and the other one is not lost.
-    let told = join("--merge").await.exits(0);
-    let told =
-        told.says("Left behind, because home has other values: lunch").says("import --existing overwrite");
-    agree(&[&alpha, &beta]).await;
+    let output = join("--merge").await.exits(0);
+    let output = output
+        .assert_stderr("Left behind, because home has other values: lunch")
+        .assert_stderr("import --existing overwrite");
+    wait_converged(&[&alpha, &beta]).await;
     assert_eq!(alpha.get("lunch").await, Ok(register("pizza")));
     assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
-    let (_, command) = told.err.split_once("chinwag import").unwrap();
-    ground.type_in(&format!("-n beta import {command}")).await.exits(0);
-    agree(&[&alpha, &beta]).await;
+    let (_, command) = output.err.split_once("chinwag import").unwrap();
+    env.run(&format!("-n beta import {command}")).await.exits(0);
+    wait_converged(&[&alpha, &beta]).await;
     assert_eq!(alpha.get("lunch").await, Ok(register("salad")));
 
-    let gamma = ground.start("gamma").await;
+    let gamma = env.start("gamma").await;
     gamma.write(vec![set("secret", "gamma's")]).await.unwrap();
     let token = alpha.invite().await;
-    let told = ground.type_in(&format!("-n gamma join {token} --leave-keys --json")).await.exits(0).json();
-    assert_eq!(told["left_behind"], serde_json::json!(["secret"]), "{told}");
-    assert!(std::fs::read_to_string(told["saved_to"].as_str().unwrap()).unwrap().contains("gamma's"));
-    agree(&[&alpha, &beta, &gamma]).await;
+    let output = env.run(&format!("-n gamma join {token} --leave-keys --json")).await.exits(0).json();
+    assert_eq!(output["left_behind"], serde_json::json!(["secret"]), "{output}");
+    assert!(std::fs::read_to_string(output["saved_to"].as_str().unwrap()).unwrap().contains("gamma's"));
+    wait_converged(&[&alpha, &beta, &gamma]).await;
     assert!(alpha.get("secret").await.is_err());
 }
 
 /// The port of a daemon without an overlay is first needed when it joins one.
 #[tokio::test]
-async fn a_join_that_fails_after_its_admission_loses_no_keys() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
+async fn join_that_fails_after_admission_loses_no_keys() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap().to_string();
-    let mut beta = ground.start_with("beta", &["--listen", &listen], &[]).await;
+    let mut beta = env.start_with("beta", &["--listen", &listen], &[]).await;
     beta.write(vec![set("notes/1", "mine")]).await.unwrap();
-    let told = ground.type_in(&format!("-n beta join {} --merge", alpha.invite().await)).await.exits(4);
-    let told = told.says("a copy of this daemon's own keys is in ");
-    let (_, file) = told.err.split_once("own keys is in ").unwrap();
+    let output = env.run(&format!("-n beta join {} --merge", alpha.invite().await)).await.exits(4);
+    let output = output.assert_stderr("a copy of this daemon's own keys is in ");
+    let (_, file) = output.err.split_once("own keys is in ").unwrap();
     let file = file.lines().next().unwrap();
     assert!(std::fs::read_to_string(file).unwrap().contains("mine"), "{file}");
 
     beta.kill_9();
-    beta.start_again().await;
+    beta.restart().await;
     assert_eq!((beta.status().await.overlay, beta.get("notes/1").await), (None, Ok(register("mine"))));
     drop(taken);
-    ground.type_in(&format!("-n beta join {} --merge", alpha.invite().await)).await.exits(0);
-    agree(&[&alpha, &beta]).await;
+    env.run(&format!("-n beta join {} --merge", alpha.invite().await)).await.exits(0);
+    wait_converged(&[&alpha, &beta]).await;
     assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
 }
 
 /// A data directory of format 1.
-const OLD_HOME: [(&str, &str); 2] = [
+const OLD_DATA_DIR: [(&str, &str); 2] = [
     ("identity.key", "947c125f5a89e573f5fa480d957a98b556a633fb5f00312b5a05e1ab4f154060"),
     (
         "overlay.toml",
@@ -329,17 +347,20 @@ const OLD_HOME: [(&str, &str); 2] = [
 ];
 
 #[tokio::test]
-async fn a_home_of_an_older_format_is_refused_and_left_as_it_is() {
-    let ground = Ground::new();
-    let data = ground.data("alpha");
+async fn data_dir_of_an_older_format_is_refused_and_unchanged() {
+    let env = TestEnv::new();
+    let data = env.data_dir("alpha");
     std::fs::create_dir(&data).unwrap();
-    for (file, text) in OLD_HOME {
+    for (file, text) in OLD_DATA_DIR {
         std::fs::write(data.join(file), text).unwrap();
         std::fs::set_permissions(data.join(file), std::fs::Permissions::from_mode(0o600)).unwrap();
     }
-    let told = ground.chinwagd_ends("alpha", &[]).await.exits(4);
-    told.says("overlay.toml was written by an older chinwagd").says("chinwag export").says("chinwag import");
-    for (file, text) in OLD_HOME {
+    let output = env.run_daemon("alpha", &[]).await.exits(4);
+    output
+        .assert_stderr("overlay.toml was written by an older chinwagd")
+        .assert_stderr("chinwag export")
+        .assert_stderr("chinwag import");
+    for (file, text) in OLD_DATA_DIR {
         assert_eq!(std::fs::read_to_string(data.join(file)).unwrap(), text);
     }
     assert!(!data.join("store.redb").exists());

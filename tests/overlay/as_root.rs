@@ -1,7 +1,7 @@
 //! Situations that only root can make: a container's first process, and `sudo`.
 
 use crate::support::settings::{is_strict, skip};
-use crate::support::{Ground, eventually, so};
+use crate::support::{TestEnv, ensure, eventually};
 use chinwag_api::runtime::Runtime;
 use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -12,9 +12,9 @@ use std::process::{Child, Command, Stdio};
 const USER: u32 = 1_000_000_007;
 
 /// A process that is killed, with all that depends on it, when the test ends.
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -22,15 +22,15 @@ impl Drop for Killed {
 }
 
 /// `unshare` makes the daemon process 1 of a new namespace, as a container does.
-fn first_process(ground: &Ground, flags: &[&str]) -> Killed {
+fn spawn_as_pid_1(env: &TestEnv, flags: &[&str]) -> KillOnDrop {
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_chinwagd")]);
     command
         .args(["--listen", "127.0.0.1:0", "--name", "first", "--data"])
-        .arg(ground.data("first"))
+        .arg(env.data_dir("first"))
         .args(flags);
-    command.env("CHINWAG_RUNTIME_DIR", ground.runtime()).stdin(Stdio::null()).stderr(Stdio::null());
-    Killed(command.spawn().unwrap())
+    command.env("CHINWAG_RUNTIME_DIR", env.runtime()).stdin(Stdio::null()).stderr(Stdio::null());
+    KillOnDrop(command.spawn().unwrap())
 }
 
 /// The ids, in this namespace, and the states of a process's children.
@@ -48,28 +48,28 @@ fn children(pid: u32) -> Vec<(u32, char)> {
 }
 
 #[tokio::test]
-async fn a_containers_first_process_reaps_orphans_and_passes_signals_on() {
+async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     if !rustix::process::geteuid().is_root() {
         return skip("a namespace for processes needs root", is_strict());
     }
-    let ground = Ground::new();
+    let env = TestEnv::new();
     // Two members are two events for the third.
-    let [alpha, _beta] = ground.overlay(["alpha", "beta"]).await;
-    let (invite, told) = (ground.path().join("invite"), ground.path().join("told"));
+    let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;
+    let (invite, hook_log) = (env.path().join("invite"), env.path().join("told"));
     std::fs::File::create(&invite).unwrap().write_all((alpha.invite().await + "\n").as_bytes()).unwrap();
     // Each command leaves an orphan, which ends after it.
-    let command = format!("(sleep 0.1; echo >> {}) & exit 0", told.display());
+    let command = format!("(sleep 0.1; echo >> {}) & exit 0", hook_log.display());
     let flags = ["--join", &format!("@{}", invite.display()), "--on-member", &command, "--tags", "role=db"];
-    let mut first = first_process(&ground, &flags);
+    let mut first = spawn_as_pid_1(&env, &flags);
     eventually("the orphans of two commands have ended", async || {
-        let orphans = std::fs::read_to_string(&told).unwrap_or_default().len();
-        so(orphans >= 2, || format!("{orphans} so far"))
+        let orphans = std::fs::read_to_string(&hook_log).unwrap_or_default().len();
+        ensure(orphans >= 2, || format!("{orphans} so far"))
     })
     .await;
     let [(one, _)] = children(first.0.id())[..] else { panic!("unshare has one child") };
     eventually("no zombie is left", async || {
         let children = children(one);
-        so(children.len() == 1 && children[0].1 != 'Z', || format!("{children:?}"))
+        ensure(children.len() == 1 && children[0].1 != 'Z', || format!("{children:?}"))
     })
     .await;
 
@@ -81,55 +81,54 @@ async fn a_containers_first_process_reaps_orphans_and_passes_signals_on() {
     .unwrap();
     let ended = eventually("it ends", async || first.0.try_wait().unwrap().ok_or("it runs".to_owned())).await;
     assert_eq!(ended.code(), Some(0));
-    assert_eq!(alpha.told("member.stopped").iter().filter(|row| row.field("name") == "first").count(), 1);
+    assert_eq!(
+        alpha.hook_log("member.stopped").iter().filter(|event| event.field("name") == "first").count(),
+        1
+    );
 }
 
 #[tokio::test]
-async fn root_asks_the_daemon_of_the_user_that_called_sudo() {
+async fn sudo_reaches_the_calling_users_daemon() {
     if !rustix::process::geteuid().is_root() {
         return skip("another user's daemon needs root", is_strict());
     }
-    let ground = Ground::new();
+    let env = TestEnv::new();
     let runtime = format!("/tmp/chinwag-{USER}");
-    let home = ground.data("user");
+    let home = env.data_dir("user");
     std::fs::create_dir(&home).unwrap();
     chown(&home, Some(USER), Some(USER)).unwrap();
-    std::fs::set_permissions(ground.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(env.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     // A test binary may lie where another user cannot read.
-    let program = ground.path().join("chinwagd");
+    let program = env.path().join("chinwagd");
     std::fs::copy(env!("CARGO_BIN_EXE_chinwagd"), &program).unwrap();
     let mut command = Command::new(program);
     command.env_clear().env("HOME", &home).args(["--name", "theirs"]).uid(USER).gid(USER);
-    let theirs =
-        Killed(command.current_dir(&home).stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    let daemon =
+        KillOnDrop(command.current_dir(&home).stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     eventually("it runs", async || {
-        so(Runtime::at(&runtime).path().join("theirs.json").exists(), || runtime.clone())
+        ensure(Runtime::at(&runtime).path().join("theirs.json").exists(), || runtime.clone())
     })
     .await;
     assert_eq!(std::fs::metadata(&runtime).unwrap().uid(), USER);
 
     let sudo = |line: &str| {
-        let mut command = ground.chinwag();
-        command.env_remove("CHINWAG_RUNTIME_DIR").env("XDG_RUNTIME_DIR", ground.runtime());
+        let mut command = env.chinwag();
+        command.env_remove("CHINWAG_RUNTIME_DIR").env("XDG_RUNTIME_DIR", env.runtime());
         command.env("SUDO_UID", USER.to_string()).args(line.split(' ')).output().unwrap()
     };
     let status = sudo("-n theirs status");
     assert!(status.status.success() && status.stdout.starts_with(b"theirs "), "{status:?}");
     // The directory itself is refused as a place for root's own daemons.
-    let mut command = ground.chinwag();
+    let mut command = env.chinwag();
     command.env("CHINWAG_RUNTIME_DIR", &runtime);
     let status = command.args(["-n", "theirs", "status"]).output().unwrap();
     assert!(status.status.success(), "as in a container, where root asks by the variable: {status:?}");
-    let told = ground
-        .chinwag()
-        .env("CHINWAG_RUNTIME_DIR", &runtime)
-        .args(["up", "--data", "mine"])
-        .output()
-        .unwrap();
-    assert_eq!(told.status.code(), Some(4), "{told:?}");
+    let output =
+        env.chinwag().env("CHINWAG_RUNTIME_DIR", &runtime).args(["up", "--data", "mine"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
 
     let stopped = sudo("-n theirs stop");
     assert!(stopped.status.success(), "{stopped:?}");
-    drop(theirs);
+    drop(daemon);
     std::fs::remove_dir_all(&runtime).unwrap();
 }

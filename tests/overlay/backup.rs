@@ -1,7 +1,7 @@
 //! The way back from a backup: `export` and `import`, snapshots and `restore`.
 
-use crate::faults::rng::Luck;
-use crate::support::{Daemon, Ground, add, del, eventually, incr, register, rm, set, so};
+use crate::faults::rng::Rng;
+use crate::support::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
 use chinwag_api::{Bytes, Cell, CellsQuery, Content, Kind, Operation, WriteOp, WriteRequest};
 use chinwag_base::limits::{MAP_FIELDS_MAX, SET_ELEMENTS_MAX, VALUE_BYTES_MAX};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,7 +16,7 @@ fn field(name: &str, op: WriteOp) -> Operation {
     Operation { field: vec![name.into()], ..op.into() }
 }
 
-fn for_ms(ms: u64, op: impl Into<Operation>) -> Operation {
+fn with_ttl(ms: u64, op: impl Into<Operation>) -> Operation {
     Operation { ttl_ms: Some(ms), ..op.into() }
 }
 
@@ -40,25 +40,25 @@ async fn state(daemon: &Daemon) -> Vec<Cell> {
 }
 
 /// Exports the keys of `from` and imports them into `to`.
-async fn copy(ground: &Ground, from: &str, to: &str, flags: &str) -> crate::support::Told {
-    let exported = ground.type_in(&format!("-n {from} export")).await.exits(0);
-    std::fs::write(ground.path().join("keys"), exported.out).unwrap();
-    ground.type_in(&format!("-n {to} import keys {flags}")).await
+async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> crate::support::CmdOutput {
+    let exported = env.run(&format!("-n {from} export")).await.exits(0);
+    std::fs::write(env.path().join("keys"), exported.out).unwrap();
+    env.run(&format!("-n {to} import keys {flags}")).await
 }
 
 /// Random operations of every type on a few keys and fields, so that they replace each other.
-async fn write_at_random(daemon: &Daemon, luck: &mut Luck) {
+async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
     for _ in 0..60 {
-        let key = format!("k{}", luck.below(8));
-        let field = (0..luck.below(5).saturating_sub(2)).map(|_| format!("f{}", luck.below(3))).collect();
+        let key = format!("k{}", rng.below(8));
+        let field = (0..rng.below(5).saturating_sub(2)).map(|_| format!("f{}", rng.below(3))).collect();
         let values: [&[u8]; 5] = [b"", b"a", b"\"\n\\", "\u{9b}\u{202e}".as_bytes(), &[0xff, 0]];
-        let value = Bytes::from(values[luck.below(5) as usize].to_vec());
-        let ttl_ms = Some(luck.below(4) * HOUR_MS).filter(|ms| *ms > HOUR_MS);
-        let (op, ttl_ms) = match luck.below(9) {
+        let value = Bytes::from(values[rng.below(5) as usize].to_vec());
+        let ttl_ms = Some(rng.below(4) * HOUR_MS).filter(|ms| *ms > HOUR_MS);
+        let (op, ttl_ms) = match rng.below(9) {
             0 | 1 => (WriteOp::Set { key, value }, ttl_ms),
             2..=4 => (WriteOp::Add { key, elements: vec![value] }, ttl_ms),
             5 => (WriteOp::Enable { key }, ttl_ms),
-            6 => (incr(key, [i64::MIN, -1, 0, 7, i64::MAX][luck.below(5) as usize]), None),
+            6 => (incr(key, [i64::MIN, -1, 0, 7, i64::MAX][rng.below(5) as usize]), None),
             7 => (WriteOp::Rm { key, elements: vec![value] }, None),
             _ => (del(key), None),
         };
@@ -73,31 +73,31 @@ async fn write_at_random(daemon: &Daemon, luck: &mut Luck) {
 /// Each round starts from the state that the previous one left, so every type is restored over every other.
 #[tokio::test]
 async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
-    let ground = Ground::new();
-    let (alpha, beta) = (ground.start("alpha").await, ground.start("beta").await);
-    let mut luck = Luck::new(1);
+    let env = TestEnv::new();
+    let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
+    let mut rng = Rng::new(1);
     for round in 0..25 {
-        write_at_random(&alpha, &mut luck).await;
-        let was = state(&alpha).await;
+        write_at_random(&alpha, &mut rng).await;
+        let saved = state(&alpha).await;
         // Keys that aren't in the file stay.
-        let of_those = |mut cells: Vec<Cell>| {
-            cells.retain(|cell| was.iter().any(|was| was.key == cell.key));
+        let only_saved_keys = |mut cells: Vec<Cell>| {
+            cells.retain(|cell| saved.iter().any(|saved| saved.key == cell.key));
             cells
         };
-        copy(&ground, "alpha", "beta", "--existing overwrite").await.exits(0);
-        assert_eq!(of_those(state(&beta).await), was, "imported in round {round}");
+        export_and_import(&env, "alpha", "beta", "--existing overwrite").await.exits(0);
+        assert_eq!(only_saved_keys(state(&beta).await), saved, "imported in round {round}");
 
         alpha.client.snapshot().await.unwrap();
-        write_at_random(&alpha, &mut luck).await;
-        ground.type_in("-n alpha restore latest *").await.exits(0);
-        assert_eq!(of_those(state(&alpha).await), was, "restored in round {round}");
+        write_at_random(&alpha, &mut rng).await;
+        env.run("-n alpha restore latest *").await.exits(0);
+        assert_eq!(only_saved_keys(state(&alpha).await), saved, "restored in round {round}");
     }
 }
 
 #[tokio::test]
-async fn the_largest_set_and_the_largest_map_come_back() {
-    let ground = Ground::new();
-    let (alpha, beta) = (ground.start("alpha").await, ground.start("beta").await);
+async fn largest_set_and_map_survive_import_and_restore() {
+    let env = TestEnv::new();
+    let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
     for first in (0..SET_ELEMENTS_MAX).step_by(1_000) {
         let elements = (first..first + 1_000).map(|n| n.to_string().as_str().into()).collect();
         alpha.write(vec![WriteOp::Add { key: "hosts".into(), elements }]).await.unwrap();
@@ -107,59 +107,59 @@ async fn the_largest_set_and_the_largest_map_come_back() {
         write(&alpha, vec![field(&format!("large{n}"), set("user", &large))]).await;
     }
     let fields = (25..MAP_FIELDS_MAX).map(|n| field(&n.to_string(), incr("user", 1)));
-    write(&alpha, fields.chain([for_ms(24 * HOUR_MS, field("session", set("user", "1234")))]).collect())
+    write(&alpha, fields.chain([with_ttl(24 * HOUR_MS, field("session", set("user", "1234")))]).collect())
         .await;
-    let was = state(&alpha).await;
+    let saved = state(&alpha).await;
 
-    copy(&ground, "alpha", "beta", "").await.exits(0);
-    assert!(state(&beta).await == was);
+    export_and_import(&env, "alpha", "beta", "").await.exits(0);
+    assert!(state(&beta).await == saved);
 
     alpha.client.snapshot().await.unwrap();
     alpha.write(vec![del("user")]).await.unwrap();
     alpha.write(vec![del("hosts")]).await.unwrap();
-    ground.type_in("-n alpha restore latest *").await.exits(0);
-    assert!(state(&alpha).await == was);
+    env.run("-n alpha restore latest *").await.exits(0);
+    assert!(state(&alpha).await == saved);
 
     // A full set has room for an element only once another is removed.
     alpha.write(vec![rm("hosts", &["7"]), add("hosts", &["new"])]).await.unwrap();
-    ground.type_in("-n alpha restore latest hosts").await.exits(0);
-    assert!(state(&alpha).await == was);
+    env.run("-n alpha restore latest hosts").await.exits(0);
+    assert!(state(&alpha).await == saved);
 }
 
 #[tokio::test]
-async fn elements_that_expire_do_not_become_permanent() {
-    let ground = Ground::new();
-    let (alpha, beta) = (ground.start("alpha").await, ground.start("beta").await);
+async fn import_does_not_make_expiring_elements_permanent() {
+    let env = TestEnv::new();
+    let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
     let ephemeral = Operation { ephemeral: true, ..add("web", &["with-its-daemon"]).into() };
-    write(&alpha, vec![add("web", &["lasting"]).into(), for_ms(3_000, add("web", &["for-3s"])), ephemeral])
+    write(&alpha, vec![add("web", &["lasting"]).into(), with_ttl(3_000, add("web", &["for-3s"])), ephemeral])
         .await;
-    copy(&ground, "alpha", "beta", "")
+    export_and_import(&env, "alpha", "beta", "")
         .await
         .exits(1)
-        .says("skipped values that were bound to a running daemon: web");
+        .assert_stderr("skipped values that were bound to a running daemon: web");
     eventually("only the lasting element is left", async || {
         let web = beta.get("web").await;
-        so(web == Ok(Content::Set { elements: vec!["lasting".into()] }), || format!("{web:?}"))
+        ensure(web == Ok(Content::Set { elements: vec!["lasting".into()] }), || format!("{web:?}"))
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_damaged_or_cut_snapshot_is_refused_and_check_names_it() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn damaged_or_truncated_snapshot_is_refused_and_reported_by_check() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     alpha.write(vec![set("a", "1"), set("gateway", "10.0.0.1")]).await.unwrap();
     let name = alpha.client.snapshot().await.unwrap().name;
     alpha.write(vec![del("a")]).await.unwrap();
-    ground.type_in("check").await.exits(0);
+    env.run("check").await.exits(0);
     let path = alpha.data.join(format!("snapshots/{name}.jsonl"));
     let whole = std::fs::read_to_string(&path).unwrap();
     let first_line = whole.split_inclusive('\n').next().unwrap().to_owned();
     for (text, why) in [(whole.replace("10.0.0.1", "10.0.0.3"), "damaged"), (first_line, "incomplete")] {
         std::fs::write(&path, text).unwrap();
-        ground.type_in("restore latest *").await.exits(1).says(&format!("the file is {why}"));
+        env.run("restore latest *").await.exits(1).assert_stderr(&format!("the file is {why}"));
         assert_eq!(alpha.get("gateway").await, Ok(register("10.0.0.1")));
         assert!(alpha.get("a").await.is_err(), "lines before the damage aren't written either");
-        assert!(ground.type_in("check").await.exits(1).out.contains(&name));
+        assert!(env.run("check").await.exits(1).out.contains(&name));
     }
 }

@@ -7,9 +7,9 @@ mod matching;
 mod page;
 mod runner;
 
-use page::{Fate, Page};
+use page::{Mode, Page};
 use regex_lite::Regex;
-use runner::Stage;
+use runner::Runner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -30,7 +30,7 @@ const NOT_RUN: [(&str, usize); 12] = [
     ("not run: what it finds depends on the machine", 4),
 ];
 /// Commands that are played at least, so that a runner which finds none does not pass.
-const PLAYED_MIN: usize = 100;
+const COMMANDS_MIN: usize = 100;
 
 /// Whether pages are to be rewritten.
 fn is_blessing() -> bool {
@@ -46,35 +46,35 @@ fn src() -> PathBuf {
 }
 
 /// Plays all blocks of a page, in their order, on one stage.
-fn plays(path: &Path) {
+fn run_page(path: &Path) {
     let page = Page::read(path);
-    let mut stage = Stage::new();
-    let mut otherwise = Vec::new();
+    let mut runner = Runner::new();
+    let mut mismatches = Vec::new();
     let mut failed = String::new();
-    for block in page.blocks.iter().filter(|block| !matches!(block.fate, Fate::NotRun(_))) {
-        for other in stage.play(block) {
+    for block in page.blocks.iter().filter(|block| !matches!(block.mode, Mode::NotRun(_))) {
+        for mismatch in runner.play(block) {
             failed += &format!(
                 "{}:{}: $ {}\n--- shown:\n{}\n--- said:\n{}\n",
                 path.display(),
-                other.step.lines.0,
-                other.step.typed.as_deref().unwrap_or("^C"),
-                other.step.said.join("\n"),
-                other.said.join("\n")
+                mismatch.step.lines.0,
+                mismatch.step.input.as_deref().unwrap_or("^C"),
+                mismatch.step.output.join("\n"),
+                mismatch.output.join("\n")
             );
-            otherwise.push(other);
+            mismatches.push(mismatch);
             if !is_blessing() {
                 // What follows would only fail after it.
                 panic!("{failed}");
             }
         }
     }
-    for watcher in stage.end() {
+    for watcher in runner.finish() {
         failed += &format!("{}: a watcher has not said what is shown:\n{watcher}\n", path.display());
     }
-    if is_blessing() && !otherwise.is_empty() {
+    if is_blessing() && !mismatches.is_empty() {
         let mut lines: Vec<String> = page.text.lines().map(str::to_owned).collect();
-        for other in otherwise.into_iter().rev() {
-            lines.splice(other.step.lines.0..other.step.lines.1, other.said);
+        for mismatch in mismatches.into_iter().rev() {
+            lines.splice(mismatch.step.lines.0..mismatch.step.lines.1, mismatch.output);
         }
         std::fs::write(&page.path, lines.join("\n") + "\n").unwrap();
         eprintln!("blessed:\n{failed}");
@@ -86,8 +86,8 @@ fn plays(path: &Path) {
 /// A test for each page, so that they run beside each other and fail by name.
 macro_rules! pages {
     ($($name:ident => $path:literal,)*) => {
-        $(#[test] fn $name() { plays(&root().join($path)); })*
-        const PLAYED: &[&str] = &[$($path),*];
+        $(#[test] fn $name() { run_page(&root().join($path)); })*
+        const TESTED_PAGES: &[&str] = &[$($path),*];
     };
 }
 
@@ -150,36 +150,36 @@ fn anchors(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_page_with_a_transcript_is_played_and_what_cannot_run_is_counted() {
+fn every_transcript_is_run_or_counted_as_skipped() {
     let mut not_run: BTreeMap<String, usize> = BTreeMap::new();
-    let mut played = 0;
+    let mut commands_run = 0;
     let readme = root().join("README.md");
     for path in pages().iter().chain([&readme]) {
         let page = Page::read(path);
         let short = path.strip_prefix(root()).unwrap().to_str().unwrap();
         let mut runs = false;
         for block in &page.blocks {
-            match &block.fate {
-                Fate::NotRun(why) => *not_run.entry(why.clone()).or_default() += 1,
+            match &block.mode {
+                Mode::NotRun(why) => *not_run.entry(why.clone()).or_default() += 1,
                 _ => {
                     runs = true;
-                    played += block.steps.len();
+                    commands_run += block.steps.len();
                 }
             }
         }
         assert!(
-            !runs || PLAYED.contains(&short),
+            !runs || TESTED_PAGES.contains(&short),
             "{short} has transcripts, and no test in `pages!` plays it"
         );
     }
-    eprintln!("{played} commands are played; blocks that are not: {not_run:#?}");
+    eprintln!("{commands_run} commands are played; blocks that are not: {not_run:#?}");
     let counted: Vec<(&str, usize)> = not_run.iter().map(|(why, n)| (why.as_str(), *n)).collect();
     assert_eq!(counted, NOT_RUN, "a block that nobody runs must be counted here");
-    assert!(played >= PLAYED_MIN, "only {played} commands are played");
+    assert!(commands_run >= COMMANDS_MIN, "only {commands_run} commands are played");
 }
 
 #[test]
-fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
+fn summary_lists_every_page_and_all_links_resolve() {
     let summary = std::fs::read_to_string(src().join("SUMMARY.md")).unwrap();
     let mut linked: Vec<PathBuf> = links(&summary).iter().map(|link| src().join(link)).collect();
     linked.sort();
@@ -190,7 +190,7 @@ fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
     for path in pages() {
         let text = std::fs::read_to_string(&path).unwrap();
         for link in links(&text).into_iter().filter(|link| !link.starts_with("http")) {
-            if let Some(why) = leads_nowhere(&path, &text, &link) {
+            if let Some(why) = link_error(&path, &text, &link) {
                 dead.push(format!("{}: {link}: {why}", path.display()));
             }
         }
@@ -198,7 +198,7 @@ fn every_page_is_in_the_summary_and_every_link_leads_somewhere() {
     assert!(dead.is_empty(), "{dead:#?}");
 }
 
-fn leads_nowhere(from: &Path, text: &str, link: &str) -> Option<&'static str> {
+fn link_error(from: &Path, text: &str, link: &str) -> Option<&'static str> {
     let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = match file {
         "" => text.to_owned(),
@@ -211,12 +211,12 @@ fn leads_nowhere(from: &Path, text: &str, link: &str) -> Option<&'static str> {
 }
 
 #[test]
-fn a_dead_link_is_noticed() {
+fn dead_links_are_detected() {
     let page = src().join("introduction.md");
-    assert_eq!(leads_nowhere(&page, "# A b\n", "#a-b"), None);
-    assert!(leads_nowhere(&page, "# A b\n", "#a-c").is_some());
-    assert_eq!(leads_nowhere(&page, "", "SUMMARY.md"), None);
-    assert!(leads_nowhere(&page, "", "nowhere.md").is_some());
+    assert_eq!(link_error(&page, "# A b\n", "#a-b"), None);
+    assert!(link_error(&page, "# A b\n", "#a-c").is_some());
+    assert_eq!(link_error(&page, "", "SUMMARY.md"), None);
+    assert!(link_error(&page, "", "nowhere.md").is_some());
 }
 
 /// The book points into the code, and the code moves.
@@ -248,7 +248,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
 
 /// The pages that list what the code has must list all of it.
 #[test]
-fn the_lists_of_the_book_are_complete() {
+fn book_lists_all_routes_events_settings_and_errors() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
     let all = |text: &str, pattern: &str| -> BTreeSet<String> {
         Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
@@ -292,7 +292,7 @@ fn the_lists_of_the_book_are_complete() {
 }
 
 #[test]
-fn the_reference_of_the_commands_is_what_they_say() {
+fn cli_reference_matches_the_help_output() {
     let path = src().join("reference/cli.md");
     let reference = reference();
     if is_blessing() {
@@ -300,7 +300,7 @@ fn the_reference_of_the_commands_is_what_they_say() {
         return;
     }
     let page = std::fs::read_to_string(&path).unwrap();
-    let first = page.lines().zip(reference.lines()).find(|(page, said)| page != said);
+    let first = page.lines().zip(reference.lines()).find(|(page, output)| page != output);
     assert!(
         page == reference,
         "{} is out of date: CHINWAG_BLESS=1 cargo test --test overlay book\n{first:#?}",
@@ -339,11 +339,12 @@ fn help(words: &[String]) -> String {
 /// The commands that a help lists: the indented names under a heading that is not one of clap's own.
 fn commands(help: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let mut lists = false;
+    let mut in_command_list = false;
     for line in help.lines() {
         if let Some(title) = line.strip_suffix(':').filter(|t| !t.starts_with(' ')) {
-            lists = !["Options", "Arguments", "Usage"].contains(&title);
-        } else if let Some(name) = line.strip_prefix("  ").filter(|_| lists).and_then(|l| l.split(' ').next())
+            in_command_list = !["Options", "Arguments", "Usage"].contains(&title);
+        } else if let Some(name) =
+            line.strip_prefix("  ").filter(|_| in_command_list).and_then(|l| l.split(' ').next())
         {
             // Deeper lines go on with the description above them, and examples are no names.
             if name.starts_with(|c: char| c.is_ascii_lowercase()) && name != "help" {
@@ -355,7 +356,7 @@ fn commands(help: &str) -> Vec<String> {
 }
 
 #[test]
-fn commands_are_found_in_a_help() {
+fn subcommands_are_parsed_from_help_output() {
     let help = "About\n\nUsage: x [OPTIONS] <COMMAND>\n\nRun:\n  up       Run\n           on\n  lab      Lab\n\nOptions:\n  -n, --name <NAME>\n";
     assert_eq!(commands(help), ["up", "lab"]);
     let nested =

@@ -2,7 +2,7 @@
 
 use crate::support::machine::MachineLock;
 use crate::support::settings::is_long;
-use crate::support::{Daemon, Ground, agree, eventually, register, so};
+use crate::support::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use chinwag_api::client::file;
 use chinwag_api::{
     BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse,
@@ -15,7 +15,7 @@ use std::time::Instant;
 
 const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
 /// Requests under way at once.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 async fn put(daemon: &Daemon, key: &str, value: &str) {
     let op = DhtOp::Set { value: value.into() };
@@ -29,7 +29,7 @@ async fn get(daemon: &Daemon, key: &str) -> Result<Content, Kind> {
 }
 
 /// All that a daemon holds.
-async fn held(daemon: &Daemon) -> Vec<DhtRow> {
+async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
     let mut query = DhtRecordsQuery::default();
     let mut rows = Vec::new();
     loop {
@@ -64,9 +64,9 @@ fn peak_memory_bytes(pid: u32) -> u64 {
 }
 
 #[tokio::test]
-async fn what_one_puts_every_other_reads() {
-    let ground = Ground::new();
-    let daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn record_put_on_one_member_is_readable_on_all() {
+    let env = TestEnv::new();
+    let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     for writer in &daemons {
         let key = format!("from/{}", writer.name);
         put(writer, &key, "hello").await;
@@ -74,54 +74,53 @@ async fn what_one_puts_every_other_reads() {
             assert_eq!(get(reader, &key).await, Ok(register("hello")), "{} reads {key}", reader.name);
         }
     }
-    let told = ground.type_in("-n alpha dht put app/config blue --w 3 --trace").await.exits(0);
-    assert!(told.out.starts_with("app/config = \"blue\" · on 3 of 3 owners after "), "{told:?}");
-    assert_eq!(told.err.matches("stored").count(), 3, "{told:?}");
-    assert_eq!(ground.type_in("-n gamma dht get app/config").await.exits(0).out, "blue");
+    let output = env.run("-n alpha dht put app/config blue --w 3 --trace").await.exits(0);
+    assert!(output.out.starts_with("app/config = \"blue\" · on 3 of 3 owners after "), "{output:?}");
+    assert_eq!(output.err.matches("stored").count(), 3, "{output:?}");
+    assert_eq!(env.run("-n gamma dht get app/config").await.exits(0).out, "blue");
 
     // Sets.
-    ground.type_in("-n alpha dht put fruit apple --element").await.exits(0);
-    ground.type_in("-n beta dht put fruit pear --element").await.exits(0);
-    assert_eq!(ground.type_in("-n gamma dht get fruit").await.exits(0).out, "apple\npear\n");
-    ground.type_in("-n gamma dht del fruit --element apple").await.exits(0);
-    assert_eq!(ground.type_in("-n alpha dht get fruit").await.exits(0).out, "pear\n");
+    env.run("-n alpha dht put fruit apple --element").await.exits(0);
+    env.run("-n beta dht put fruit pear --element").await.exits(0);
+    assert_eq!(env.run("-n gamma dht get fruit").await.exits(0).out, "apple\npear\n");
+    env.run("-n gamma dht del fruit --element apple").await.exits(0);
+    assert_eq!(env.run("-n alpha dht get fruit").await.exits(0).out, "pear\n");
 
     // Who holds it.
-    let told = ground.type_in("-n beta dht find app/config").await.exits(0);
-    assert!(told.out.starts_with("app/config is on 3 of 3 owners: "), "{told:?}");
-    let told = ground.type_in("-n beta dht find app/config --trace").await.exits(0);
-    assert_eq!((told.out.matches("holds").count(), told.out.lines().count()), (3, 5), "{told:?}");
-    let json = ground.type_in("-n beta dht find app/config --json").await.exits(0).json();
+    let output = env.run("-n beta dht find app/config").await.exits(0);
+    assert!(output.out.starts_with("app/config is on 3 of 3 owners: "), "{output:?}");
+    let output = env.run("-n beta dht find app/config --trace").await.exits(0);
+    assert_eq!((output.out.matches("holds").count(), output.out.lines().count()), (3, 5), "{output:?}");
+    let json = env.run("-n beta dht find app/config --json").await.exits(0).json();
     assert_eq!(json["record"], "/chinwag/cell/app/config");
     let ranks: Vec<u64> =
         json["asked"].as_array().unwrap().iter().map(|a| a["rank"].as_u64().unwrap()).collect();
     assert_eq!(ranks, [0, 1, 2]);
-    let told = ground.type_in("-n alpha dht ls app/").await.exits(0);
-    assert!(told.out.lines().nth(1).unwrap().ends_with("app/config"), "{told:?}");
-    let told = ground.type_in("-n alpha status").await.exits(0);
-    assert!(told.out.contains("dht      3 members can own records · 5 records here"), "{told:?}");
+    let output = env.run("-n alpha dht ls app/").await.exits(0);
+    assert!(output.out.lines().nth(1).unwrap().ends_with("app/config"), "{output:?}");
+    let output = env.run("-n alpha status").await.exits(0);
+    assert!(output.out.contains("dht      3 members can own records · 5 records here"), "{output:?}");
 
     // And deleted.
-    ground.type_in("-n gamma dht del app/config").await.exits(0);
+    env.run("-n gamma dht del app/config").await.exits(0);
     for daemon in &daemons {
         assert_eq!(get(daemon, "app/config").await, Err(Kind::NoSuchKey), "{}", daemon.name);
     }
-    ground.type_in("-n alpha dht find app/config").await.exits(1);
-    ground.type_in("-n alpha dht del app/config").await.exits(1);
-    ground
-        .type_in("-n alpha dht get from/alpa")
+    env.run("-n alpha dht find app/config").await.exits(1);
+    env.run("-n alpha dht del app/config").await.exits(1);
+    env.run("-n alpha dht get from/alpa")
         .await
         .exits(1)
-        .says("try: chinwag -n alpha dht get from/alpha");
-    ground.type_in("-n alpha dht put k v --w 9").await.exits(2);
-    ground.type_in("-n alpha dht put fruit v").await.exits(4).says("set");
-    ground.type_in("-n alpha dht cat 12").await.exits(2);
+        .assert_stderr("try: chinwag -n alpha dht get from/alpha");
+    env.run("-n alpha dht put k v --w 9").await.exits(2);
+    env.run("-n alpha dht put fruit v").await.exits(4).assert_stderr("set");
+    env.run("-n alpha dht cat 12").await.exits(2);
 }
 
 #[tokio::test]
 async fn concurrent_puts_are_both_kept() {
-    let ground = Ground::new();
-    let [alpha, beta] = ground.overlay(["alpha", "beta"]).await;
+    let env = TestEnv::new();
+    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
     // Neither has seen the key. If one answers before the other asks, they were not concurrent: another key then.
     for n in 0..100 {
         let key = format!("k{n}");
@@ -149,10 +148,10 @@ async fn concurrent_puts_are_both_kept() {
 
 /// As many as a program that does not wait makes at once; the CLI never does.
 #[tokio::test]
-async fn a_burst_of_requests_is_answered_in_full() {
+async fn every_request_of_a_burst_succeeds() {
     // Each request has the daemon's default timeout.
-    let ground = Ground::with_lock(MachineLock::exclusive().into());
-    let daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
+    let env = TestEnv::with_lock(MachineLock::exclusive().into());
+    let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     const BURST: usize = 400;
     let client = &daemons[0].client;
     for reads in [false, true] {
@@ -174,59 +173,60 @@ async fn a_burst_of_requests_is_answered_in_full() {
 }
 
 #[tokio::test]
-async fn a_daemon_alone_has_records_of_its_own() {
-    let ground = Ground::new();
-    let mut alpha = ground.start("alpha").await;
-    ground.type_in("dht put k v").await.exits(0).out.contains("on 1 of 1 owner").then_some(()).unwrap();
+async fn standalone_daemon_stores_records() {
+    let env = TestEnv::new();
+    let mut alpha = env.start("alpha").await;
+    env.run("dht put k v").await.exits(0).out.contains("on 1 of 1 owner").then_some(()).unwrap();
     let hash = alpha.client.dht_put_blob(b"hello".to_vec(), &Default::default()).await.unwrap().hash;
     assert_eq!(hash, BlobHash::of(b"hello"));
     let too_large = vec![0; RECORD_BYTES_MAX + 1];
     let refused = alpha.client.dht_put_blob(too_large, &Default::default()).await.unwrap_err();
     assert_eq!(refused.kind, Kind::TooLarge);
-    let dying = DhtWrite { expires_ms: Some(1), ..DhtWrite::new("short", DhtOp::Set { value: "v".into() }) };
-    let _ = alpha.client.dht_write(&dying).await;
+    let expiring =
+        DhtWrite { expires_ms: Some(1), ..DhtWrite::new("short", DhtOp::Set { value: "v".into() }) };
+    let _ = alpha.client.dht_write(&expiring).await;
     eventually("it expires", async || {
         let found = get(&alpha, "short").await;
-        so(found == Err(Kind::NoSuchKey), || format!("{found:?}"))
+        ensure(found == Err(Kind::NoSuchKey), || format!("{found:?}"))
     })
     .await;
     alpha.kill_9();
-    alpha.start_again().await;
+    alpha.restart().await;
     assert_eq!(get(&alpha, "k").await, Ok(register("v")));
     assert_eq!(alpha.client.dht_blob(hash, None).await.unwrap(), b"hello");
     assert_eq!(alpha.client.dht_blob(BlobHash::of(b"x"), None).await.unwrap_err().kind, Kind::NoSuchKey);
 }
 
 #[tokio::test]
-async fn a_file_survives_an_owner() {
+async fn file_is_readable_after_an_owner_is_killed() {
     let len = if is_long() { 100_000_000 } else { 8_000_000 };
-    let ground = Ground::new();
+    let env = TestEnv::new();
     let [alpha, mut beta, gamma, delta, epsilon] =
-        ground.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
+        env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
     let bytes = noise(len, 1);
-    let begun = Instant::now();
+    let started = Instant::now();
     let options = DhtBlobQuery { expires_ms: Some(3_600_000), ..DhtBlobQuery::default() };
     let added = file::add(&alpha.client, &mut bytes.as_slice(), &options, |_| {}).await.unwrap();
-    eprintln!("{len} bytes in after {:?}, {} chunks", begun.elapsed(), added.chunks);
+    eprintln!("{len} bytes in after {:?}, {} chunks", started.elapsed(), added.chunks);
     assert_eq!(added.bytes, len as u64);
 
     beta.kill_9();
-    let out = ground.path().join("out");
-    let begun = Instant::now();
+    let out = env.path().join("out");
+    let started = Instant::now();
     let line = format!("-n epsilon dht cat {} -O {}", added.hash, out.display());
-    ground.type_in(&line).await.exits(0);
-    eprintln!("out after {:?}, an owner killed in between", begun.elapsed());
+    env.run(&line).await.exits(0);
+    eprintln!("out after {:?}, an owner killed in between", started.elapsed());
     assert!(std::fs::read(&out).unwrap() == bytes, "the same bytes");
 
-    let told = ground.type_in(&format!("-n gamma dht find {}", added.hash)).await.exits(0);
-    assert!(told.out.contains(" owners: "), "{told:?}");
+    let output = env.run(&format!("-n gamma dht find {}", added.hash)).await.exits(0);
+    assert!(output.out.contains(" owners: "), "{output:?}");
     for daemon in [&alpha, &gamma, &delta, &epsilon] {
         eprintln!("{}: {} MiB at most", daemon.name, peak_memory_bytes(daemon.pid()) >> 20);
     }
 }
 
 /// Turns one bit of the first blob of this length. Returns how many were found.
-fn flip(records: &Path, len: usize) -> usize {
+fn flip_bit(records: &Path, len: usize) -> usize {
     let db = Database::open(records).unwrap();
     let txn = db.begin_write().unwrap();
     let found = {
@@ -247,37 +247,41 @@ fn flip(records: &Path, len: usize) -> usize {
 }
 
 #[tokio::test]
-async fn a_flipped_byte_is_noticed_told_and_repaired() {
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn corrupt_blob_is_detected_logged_and_repaired() {
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let bytes = noise(70_001, 2);
     let hash = alpha.client.dht_put_blob(bytes.clone(), &Default::default()).await.unwrap().hash;
     eventually("gamma holds it", async || {
-        let rows = held(&gamma).await;
-        so(rows.iter().any(|row| row.hash == Some(hash)), || format!("{rows:?}"))
+        let rows = local_records(&gamma).await;
+        ensure(rows.iter().any(|row| row.hash == Some(hash)), || format!("{rows:?}"))
     })
     .await;
     gamma.terminate();
-    gamma.ended().await;
-    assert_eq!(flip(&gamma.data.join("records.redb"), bytes.len()), 1);
-    gamma.start_again().await;
-    agree(&[&alpha, &beta, &gamma]).await;
+    gamma.wait_exit().await;
+    assert_eq!(flip_bit(&gamma.data.join("records.redb"), bytes.len()), 1);
+    gamma.restart().await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.client.dht_blob(hash, None).await.unwrap(), bytes, "never the wrong bytes");
     eventually("gamma has told and repaired it", async || {
-        let (damaged, repaired) = (gamma.told("record.damaged").len(), gamma.told("record.repaired").len());
+        let (damaged, repaired) =
+            (gamma.events("record.damaged").len(), gamma.events("record.repaired").len());
         // A read of it is enough to notice, and if another owner was quicker, the scrub comes to it.
         let _ = gamma.client.dht_blob(hash, None).await;
-        so(damaged > 0 && repaired > 0, || format!("damaged {damaged}, repaired {repaired}"))
+        ensure(damaged > 0 && repaired > 0, || format!("damaged {damaged}, repaired {repaired}"))
     })
     .await;
     drop((alpha, beta));
 }
 
 /// Calls `work` for each of `0..count`, [`AT_ONCE`] at a time.
-async fn each<F: Future<Output = ()> + Send + 'static>(count: usize, work: impl Fn(usize) -> F) {
+async fn for_each_concurrently<F: Future<Output = ()> + Send + 'static>(
+    count: usize,
+    work: impl Fn(usize) -> F,
+) {
     let mut running = tokio::task::JoinSet::new();
     for n in 0..count {
-        if running.len() >= AT_ONCE {
+        if running.len() >= CONCURRENCY {
             running.join_next().await.unwrap().unwrap();
         }
         running.spawn(work(n));
@@ -288,13 +292,13 @@ async fn each<F: Future<Output = ()> + Send + 'static>(count: usize, work: impl 
 }
 
 #[tokio::test]
-async fn two_of_five_may_die_and_another_come() {
+async fn records_survive_two_kills_and_reach_a_new_owner() {
     let count = if is_long() { 1_000 } else { 200 };
-    let ground = Ground::new();
-    let mut daemons = ground.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
+    let env = TestEnv::new();
+    let mut daemons = env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
     let clients = daemons.each_ref().map(|daemon| daemon.client.clone());
-    let begun = Instant::now();
-    each(count, |n| {
+    let started = Instant::now();
+    for_each_concurrently(count, |n| {
         let client = clients[n % clients.len()].clone();
         async move {
             let op = DhtOp::Set { value: format!("v{n}").as_str().into() };
@@ -302,22 +306,22 @@ async fn two_of_five_may_die_and_another_come() {
         }
     })
     .await;
-    eprintln!("{count} records put after {:?}", begun.elapsed());
+    eprintln!("{count} records put after {:?}", started.elapsed());
 
     // A put is on three of five when it is acknowledged: two may die at once.
     daemons[1].kill_9();
     daemons[3].kill_9();
     let token = daemons[0].invite().await;
-    let zeta = ground.start_with("zeta", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    let zeta = env.start_with("zeta", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     let readers = [&daemons[0], &daemons[2], &daemons[4], &zeta];
     eventually("zeta has joined", async || {
         let status = zeta.status().await;
-        so(status.dht.is_some_and(|dht| dht.owners >= 4), || format!("{:?}", status.dht))
+        ensure(status.dht.is_some_and(|dht| dht.owners >= 4), || format!("{:?}", status.dht))
     })
     .await;
     for reader in readers {
-        let begun = Instant::now();
-        each(count, |n| {
+        let started = Instant::now();
+        for_each_concurrently(count, |n| {
             let (client, name) = (reader.client.clone(), reader.name.clone());
             async move {
                 let query = DhtCellQuery { timeout_ms: Some(20_000), ..DhtCellQuery::default() };
@@ -327,13 +331,13 @@ async fn two_of_five_may_die_and_another_come() {
             }
         })
         .await;
-        eprintln!("all read through {} after {:?}", reader.name, begun.elapsed());
+        eprintln!("all read through {} after {:?}", reader.name, started.elapsed());
     }
     // Who is new becomes an owner and is handed what is its own: all of it, where there are no more than five.
     eventually("zeta holds every record", async || {
-        let rows = held(&zeta).await;
+        let rows = local_records(&zeta).await;
         let live = rows.iter().filter(|row| row.kind == DhtKind::Register).count();
-        so(live == count, || format!("{live} of {count}"))
+        ensure(live == count, || format!("{live} of {count}"))
     })
     .await;
     let found = zeta.client.dht_find_cell("k0", None).await.unwrap();
@@ -342,40 +346,40 @@ async fn two_of_five_may_die_and_another_come() {
 
 #[tokio::test]
 async fn one_of_two_members_serves_records_after_the_other_stops() {
-    let ground = Ground::new();
-    let [a, _b] = ground.overlay(["a", "b"]).await;
-    ground.type_in("-n a dht put motto hello --w 2").await.exits(0);
-    ground.type_in("-n b stop").await.exits(0);
-    a.comes_to_see("b", MemberState::Stopped).await;
+    let env = TestEnv::new();
+    let [a, _b] = env.overlay(["a", "b"]).await;
+    env.run("-n a dht put motto hello --w 2").await.exits(0);
+    env.run("-n b stop").await.exits(0);
+    a.wait_for_state("b", MemberState::Stopped).await;
     assert_eq!(get(&a, "motto").await, Ok(register("hello")));
     put(&a, "motto", "bye").await;
 }
 
 #[tokio::test]
 async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
-    let ground = Ground::new();
-    let [desk, mut travel] = ground.overlay(["desk", "travel"]).await;
-    ground.type_in("-n travel dht get ticket").await.exits(1);
-    ground.type_in("-n travel stop").await.exits(0);
-    desk.comes_to_see("travel", MemberState::Stopped).await;
+    let env = TestEnv::new();
+    let [desk, mut travel] = env.overlay(["desk", "travel"]).await;
+    env.run("-n travel dht get ticket").await.exits(1);
+    env.run("-n travel stop").await.exits(0);
+    desk.wait_for_state("travel", MemberState::Stopped).await;
     put(&desk, "ticket", "42").await;
-    ground.type_in("-n desk stop").await.exits(0);
-    travel = ground.start(&travel.name).await;
+    env.run("-n desk stop").await.exits(0);
+    travel = env.start(&travel.name).await;
     eventually("travel knows that desk is offline", async || {
         let got = get(&travel, "ticket").await;
         assert_ne!(got, Err(Kind::NoSuchKey));
-        so(got == Err(Kind::Inconclusive), || format!("{got:?}"))
+        ensure(got == Err(Kind::Inconclusive), || format!("{got:?}"))
     })
     .await;
     let cat = format!("cat {}", BlobHash::of(b"photo"));
     for command in ["get ticket", "del ticket", "find ticket", "ls", &cat] {
-        let told = ground.type_in(&format!("-n travel dht {command}")).await;
-        told.exits(7).says("desk could not be asked");
+        let output = env.run(&format!("-n travel dht {command}")).await;
+        output.exits(7).assert_stderr("desk could not be asked");
     }
-    let _desk = ground.start(&desk.name).await;
+    let _desk = env.start(&desk.name).await;
     eventually("the record is read", async || {
         let got = get(&travel, "ticket").await;
-        so(got == Ok(register("42")), || format!("{got:?}"))
+        ensure(got == Ok(register("42")), || format!("{got:?}"))
     })
     .await;
 }

@@ -1,21 +1,21 @@
 //! The examples work and print what the book shows.
 
-use crate::support::Ground;
+use crate::support::TestEnv;
 use crate::support::settings::{is_ci, skip};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 /// Time limit for an example.
-const RUNS_WITHIN: Duration = Duration::from_secs(60);
+const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The smoke test from the README.
 #[tokio::test]
-async fn lab_checks_itself() {
-    let ground = Ground::new();
-    let told = ground.type_in("lab 3 --check").await;
-    eprintln!("{}", told.out);
-    told.exits(0);
+async fn lab_check_succeeds() {
+    let env = TestEnv::new();
+    let output = env.run("lab 3 --check").await;
+    eprintln!("{}", output.out);
+    output.exits(0);
 }
 
 /// Runs an example and returns its output; `None` if it isn't built.
@@ -28,7 +28,7 @@ async fn run(name: &str, args: &[&str]) -> Option<Vec<String>> {
     }
     let mut example = tokio::process::Command::new(&program);
     example.args(args).stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(RUNS_WITHIN, example.output()).await;
+    let output = tokio::time::timeout(EXAMPLE_TIMEOUT, example.output()).await;
     let output = output.unwrap_or_else(|_| panic!("{name} runs for longer than a minute")).unwrap();
     let out = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{name}: {out}{}", String::from_utf8_lossy(&output.stderr));
@@ -44,7 +44,7 @@ async fn embed_runs_two_members_in_one_program() {
 }
 
 #[tokio::test]
-async fn chat_hears_both_who_speak_at_once() {
+async fn chat_keeps_concurrent_messages() {
     let Some(mut lines) = run("chat", &["--demo"]).await else { return };
     // Simultaneous messages may arrive in either order.
     lines[3..5].sort();
@@ -62,7 +62,7 @@ async fn chat_hears_both_who_speak_at_once() {
 }
 
 #[tokio::test]
-async fn presence_ends_with_the_process() {
+async fn presence_entry_disappears_with_its_process() {
     let Some(lines) = run("presence", &[]).await else { return };
     let shown: Vec<&str> = lines.iter().map(String::as_str).filter(|l| !l.starts_with("(")).collect();
     assert_eq!(

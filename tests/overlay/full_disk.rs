@@ -1,7 +1,7 @@
 //! A disk that is full for a while.
 
 use crate::support::settings::{is_strict, skip};
-use crate::support::{Ground, agree, eventually, register, set, so};
+use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{Kind, MemberState};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,11 +32,11 @@ impl Drop for Disk {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_writes_loses_none_and_takes_them_again_when_there_is_room() {
-    let ground = Ground::new();
-    let Some(_disk) = Disk::mount(&ground.data("beta"), "12m") else { return };
-    let filler = ground.data("beta").join("filler");
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn full_disk_refuses_writes_and_recovers_without_loss() {
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.data_dir("beta"), "12m") else { return };
+    let filler = env.data_dir("beta").join("filler");
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     std::fs::write(&filler, vec![0; 6 * 1024 * 1024]).unwrap();
 
     // Fills the disk.
@@ -55,20 +55,20 @@ async fn a_full_disk_refuses_writes_loses_none_and_takes_them_again_when_there_i
     assert!(!acknowledged.is_empty() && !refusal.tries.is_empty() && refusal.message.len() > 10, "{refusal}");
 
     // The write is refused with an error, the daemon answers, and all members see it alive.
-    let told = ground.cli(["-n", "beta", "set", "more", &value]).await.exits(4);
-    told.says("try: free space on the disk");
+    let output = env.cli(["-n", "beta", "set", "more", &value]).await.exits(4);
+    output.assert_stderr("try: free space on the disk");
     let status = beta.status().await;
     assert!(!status.healthy && status.problems[0].kind == "storage", "{status:?}");
-    let told = ground.type_in("-n beta status").await.exits(1);
-    assert!(told.out.contains("not healthy") && told.out.contains("writes are refused"), "{told:?}");
+    let output = env.run("-n beta status").await.exits(1);
+    assert!(output.out.contains("not healthy") && output.out.contains("writes are refused"), "{output:?}");
     for n in 0..5 {
         alpha.write(vec![set(format!("a{n}"), &value)]).await.unwrap();
         let refused = beta.write(vec![set("more", &value)]).await.unwrap_err();
         assert_eq!(refused.kind, Kind::Storage, "{refused}");
         assert_eq!(beta.get(&acknowledged[0]).await, Ok(register(&value)), "it reads");
-        assert_eq!(alpha.sees("beta").await.map(|m| m.state), Some(MemberState::Alive));
+        assert_eq!(alpha.member("beta").await.map(|m| m.state), Some(MemberState::Alive));
     }
-    assert_eq!((alpha.accused(), beta.accused()), (vec![], vec![]));
+    assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]));
 
     // With free space it continues, and receives the writes that it missed from alpha.
     //
@@ -79,19 +79,19 @@ async fn a_full_disk_refuses_writes_loses_none_and_takes_them_again_when_there_i
     })
     .await;
     acknowledged.push("more".to_owned());
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     eventually("beta is healthy", async || {
         let status = beta.status().await;
-        so(status.healthy, || format!("{:?}", status.problems))
+        ensure(status.healthy, || format!("{:?}", status.problems))
     })
     .await;
 
     beta.kill_9();
-    beta.start_again().await;
+    beta.restart().await;
     for key in &acknowledged {
         assert_eq!(beta.get(key).await, Ok(register(&value)), "{key}");
     }
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     for key in &acknowledged {
         assert_eq!(alpha.get(key).await, Ok(register(&value)), "{key}");
     }

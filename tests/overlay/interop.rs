@@ -4,7 +4,7 @@
 //! SKIPPED elsewhere. With `CI=true` a missing node, python3 or registry is a failure.
 
 use crate::support::settings::{is_ci, skip};
-use crate::support::{Daemon, Ground, agree, eventually, so};
+use crate::support::{Daemon, TestEnv, ensure, eventually, wait_converged};
 use chinwag_api::KadGatewayStatus;
 use std::path::Path;
 use tokio::process::Command;
@@ -15,10 +15,10 @@ async fn run_client(language: &str, address: &str, blob: &str) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/run.sh");
     let mut command = Command::new(script);
     command.args([language, env!("CARGO_TARGET_TMPDIR"), address, blob]).kill_on_drop(true);
-    let told = command.output().await.unwrap();
-    let (out, err) = (String::from_utf8_lossy(&told.stdout), String::from_utf8_lossy(&told.stderr));
+    let output = command.output().await.unwrap();
+    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     eprint!("{out}");
-    assert!(told.status.success() && out.contains(&format!("got a member's blob: {blob}")), "{out}{err}");
+    assert!(output.status.success() && out.contains(&format!("got a member's blob: {blob}")), "{out}{err}");
 }
 
 async fn gateway(daemon: &Daemon) -> KadGatewayStatus {
@@ -30,8 +30,8 @@ async fn client_gets_a_blob_and_cannot_put(language: &str) {
     if !is_ci() {
         return skip(&format!("the {language} program installs packages; CI=true runs it"), false);
     }
-    let ground = Ground::new();
-    let [mut alpha, beta] = ground.overlay_with(["alpha", "beta"], &FLAGS).await;
+    let env = TestEnv::new();
+    let [mut alpha, beta] = env.overlay_with(["alpha", "beta"], &FLAGS).await;
     let before = gateway(&alpha).await;
     let status = alpha.status().await;
     assert!(!status.id.to_string().contains(&before.peer), "the gateway has a key of its own");
@@ -43,17 +43,17 @@ async fn client_gets_a_blob_and_cannot_put(language: &str) {
 
     let after = gateway(&alpha).await;
     assert!(after.refused["read_only"] >= 1, "{after:?}");
-    let refused = alpha.told("gateway.refused");
-    assert!(refused.iter().any(|row| row.field("reason") == "read_only"), "{refused:?}");
-    let line = ground.type_in("-n alpha status").await.exits(0).out;
+    let refused = alpha.events("gateway.refused");
+    assert!(refused.iter().any(|event| event.field("reason") == "read_only"), "{refused:?}");
+    let line = env.run("-n alpha status").await.exits(0).out;
     assert!(line.contains("gateway  /ip4/127.0.0.1/"), "{line}");
 
     // The peer id survives a restart.
     alpha.terminate();
     // Its standard input stays open until then, because a second reason to stop would mean "immediately".
-    alpha.ended().await;
-    alpha.start_again().await;
-    agree(&[&alpha, &beta]).await;
+    alpha.wait_exit().await;
+    alpha.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
     assert_eq!(gateway(&alpha).await.peer, before.peer);
 }
 
@@ -69,28 +69,28 @@ async fn a_python_client_gets_a_blob_and_cannot_put() {
 
 #[tokio::test]
 async fn the_gateway_opens_only_in_an_overlay() {
-    let ground = Ground::new();
-    let alpha = ground.start_with("alpha", &FLAGS, &[]).await;
+    let env = TestEnv::new();
+    let alpha = env.start_with("alpha", &FLAGS, &[]).await;
     assert_eq!(alpha.status().await.gateway, None);
-    assert_eq!(alpha.told("gateway.deferred").len(), 1);
-    ground.type_in("-n alpha init home").await.exits(0);
+    assert_eq!(alpha.events("gateway.deferred").len(), 1);
+    env.run("-n alpha init home").await.exits(0);
     eventually("the gateway is open", async || {
         let status = alpha.client.status().await.map_err(|e| e.to_string())?;
-        so(status.gateway.is_some_and(|gateway| gateway.addresses.len() == 2), || "it is not".into())
+        ensure(status.gateway.is_some_and(|gateway| gateway.addresses.len() == 2), || "it is not".into())
     })
     .await;
-    assert_eq!(alpha.told("gateway.opened").len(), 1);
+    assert_eq!(alpha.events("gateway.opened").len(), 1);
     let key = std::fs::metadata(alpha.data.join("gateway.key")).unwrap();
     assert_eq!(std::os::unix::fs::PermissionsExt::mode(&key.permissions()) & 0o777, 0o600);
 }
 
 #[tokio::test]
 async fn an_unusable_gateway_address_fails_the_start() {
-    let ground = Ground::new();
-    ground.found("alpha", "home").await;
+    let env = TestEnv::new();
+    env.init("alpha", "home").await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let at = taken.local_addr().unwrap().to_string();
-    let told = ground.chinwagd_ends("alpha", &["--listen", "127.0.0.1:0", "--open", &at]).await;
-    told.exits(4).says("the Kademlia gateway cannot listen on").says("--open IP:PORT");
-    ground.chinwagd_ends("alpha", &["--open", "7172"]).await.exits(2).says("expected IP, IP:PORT");
+    let output = env.run_daemon("alpha", &["--listen", "127.0.0.1:0", "--open", &at]).await;
+    output.exits(4).assert_stderr("the Kademlia gateway cannot listen on").assert_stderr("--open IP:PORT");
+    env.run_daemon("alpha", &["--open", "7172"]).await.exits(2).assert_stderr("expected IP, IP:PORT");
 }

@@ -4,12 +4,12 @@
 use crate::support::namespace::Namespace;
 use crate::support::settings;
 use crate::support::settings::has_ipv6;
-use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
+use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::CheckStatus;
 use std::time::{Duration, Instant};
 
 /// How long silence is listened to where nothing must be heard: several of the first questions fall into it.
-const SILENCE: Duration = Duration::from_secs(6);
+const QUIET_PERIOD: Duration = Duration::from_secs(6);
 
 /// A switch, and machines plugged into it.
 pub(crate) struct Lan {
@@ -45,14 +45,14 @@ impl Lan {
 
     /// Gives a machine this address and no other.
     pub(crate) fn address(&self, machine: usize, address: &str) {
-        let space = &self.machines[machine];
+        let namespace = &self.machines[machine];
         let family = if address.contains(':') { "-6" } else { "-4" };
-        space.ip(&[family, "addr", "flush", "dev", "eth0", "scope", "global"]).unwrap();
+        namespace.ip(&[family, "addr", "flush", "dev", "eth0", "scope", "global"]).unwrap();
         let mut add = vec!["addr", "add", address, "dev", "eth0"];
         if family == "-6" {
             add.push("nodad");
         }
-        space.ip(&add).unwrap();
+        namespace.ip(&add).unwrap();
     }
 
     /// From now on the switch drops packets of more than `bytes` and reports nothing, as some VPN and PPPoE links do.
@@ -70,47 +70,47 @@ impl Lan {
 }
 
 /// Two members, each with a ground of its own so that they cannot meet through the runtime directory, that have met once.
-async fn acquainted(lan: &Lan, grounds: [&Ground; 2]) -> [Daemon; 2] {
-    grounds[0].found("alpha", "home").await;
-    let alpha = grounds[0].start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
+async fn start_pair(lan: &Lan, envs: [&TestEnv; 2]) -> [Daemon; 2] {
+    envs[0].init("alpha", "home").await;
+    let alpha = envs[0].start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
     let token = alpha.invite().await;
-    let beta = grounds[1].start_under(&lan.program(1), "beta", &["--mdns=off"], &["--join", &token]).await;
-    agree(&[&alpha, &beta]).await;
-    assert!(alpha.told("lan.opened").is_empty(), "it was told not to look");
+    let beta = envs[1].start_under(&lan.program(1), "beta", &["--mdns=off"], &["--join", &token]).await;
+    wait_converged(&[&alpha, &beta]).await;
+    assert!(alpha.events("lan.opened").is_empty(), "it was told not to look");
     [alpha, beta]
 }
 
 /// Whom a daemon has found by multicast.
-fn found(daemon: &Daemon) -> Vec<String> {
+fn discovered_peers(daemon: &Daemon) -> Vec<String> {
     let mut peers: Vec<String> =
-        daemon.told("lan.found").iter().map(|row| row.field("peer").to_owned()).collect();
+        daemon.events("lan.found").iter().map(|event| event.field("peer").to_owned()).collect();
     peers.dedup();
     peers
 }
 
 #[tokio::test]
-async fn members_that_have_moved_find_each_other_and_leave_strangers_alone() {
+async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     let Some(lan) = Lan::new(3) else { return };
-    let (here, there, elsewhere) = (Ground::new(), Ground::new(), Ground::new());
+    let (here, there, elsewhere) = (TestEnv::new(), TestEnv::new(), TestEnv::new());
     for (machine, address) in ["10.73.0.1/24", "10.73.0.2/24", "10.73.0.3/24"].into_iter().enumerate() {
         lan.address(machine, address);
     }
-    let [mut alpha, mut beta] = acquainted(&lan, [&here, &there]).await;
+    let [mut alpha, mut beta] = start_pair(&lan, [&here, &there]).await;
     let ids = [alpha.status().await.id.to_string(), beta.status().await.id.to_string()];
     alpha.kill_9();
     beta.kill_9();
 
     // A neighbour of another overlay.
-    elsewhere.found("gamma", "other").await;
+    elsewhere.init("gamma", "other").await;
     let gamma = elsewhere.start_under(&lan.program(2), "gamma", &[], &[]).await;
-    let stranger = gamma.status().await.id.to_string();
+    let foreign_id = gamma.status().await.id.to_string();
 
     // Both have moved, and what each remembers of the other leads nowhere. Without multicast it stays so.
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
     let mut alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
     let mut beta = there.start_under(&lan.program(1), "beta", &["--mdns", "off"], &[]).await;
-    tokio::time::sleep(SILENCE).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     assert_eq!((alpha.status().await.members.alive, beta.status().await.members.alive), (1, 1));
     alpha.kill_9();
     beta.kill_9();
@@ -122,7 +122,7 @@ async fn members_that_have_moved_find_each_other_and_leave_strangers_alone() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     lan.address(1, "10.73.0.23/24");
     let plugged = Instant::now();
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     eprintln!("found each other {:?} after the second one had an address", plugged.elapsed());
     alpha.write_everywhere(vec![set("from", "alpha")]).await;
     assert_eq!(beta.get("from").await, Ok(register("alpha")));
@@ -135,30 +135,37 @@ async fn members_that_have_moved_find_each_other_and_leave_strangers_alone() {
             let multicast: Vec<_> = report.findings.iter().filter(|f| f.check == "multicast").collect();
             assert!(multicast.iter().all(|f| f.status == CheckStatus::Good), "{multicast:?}");
             let is_heard = multicast.iter().any(|f| f.message.contains("other members were heard"));
-            so(is_heard, || format!("{multicast:?}"))
+            ensure(is_heard, || format!("{multicast:?}"))
         })
         .await;
     }
 
     // There were no dials between the two overlays, and connected members aren't reported again.
-    tokio::time::sleep(SILENCE).await;
-    assert!(found(&gamma).is_empty(), "{:?}", found(&gamma));
+    tokio::time::sleep(QUIET_PERIOD).await;
+    assert!(discovered_peers(&gamma).is_empty(), "{:?}", discovered_peers(&gamma));
     for daemon in [&alpha, &beta] {
-        assert!(found(daemon).iter().all(|peer| ids.contains(peer)), "{:?}", found(daemon));
-        assert!(!daemon.log().contains(&stranger), "{} has to do with the stranger", daemon.name);
-        assert!(daemon.told("lan.found").len() <= 6, "{:?}", daemon.told("lan.found"));
+        assert!(
+            discovered_peers(daemon).iter().all(|peer| ids.contains(peer)),
+            "{:?}",
+            discovered_peers(daemon)
+        );
+        assert!(!daemon.log().contains(&foreign_id), "{} has to do with the stranger", daemon.name);
+        assert!(daemon.events("lan.found").len() <= 6, "{:?}", daemon.events("lan.found"));
     }
-    assert!(!found(&alpha).is_empty() || !found(&beta).is_empty(), "they met, and not by multicast");
-    assert!(gamma.told("grant.refused").is_empty() && alpha.told("grant.refused").is_empty());
+    assert!(
+        !discovered_peers(&alpha).is_empty() || !discovered_peers(&beta).is_empty(),
+        "they met, and not by multicast"
+    );
+    assert!(gamma.events("grant.refused").is_empty() && alpha.events("grant.refused").is_empty());
 }
 
 #[tokio::test]
-async fn a_fresh_invite_shows_the_way_where_multicast_is_off() {
+async fn new_invite_reconnects_moved_members_without_mdns() {
     let Some(lan) = Lan::new(2) else { return };
-    let (here, there) = (Ground::new(), Ground::new());
+    let (here, there) = (TestEnv::new(), TestEnv::new());
     lan.address(0, "10.73.0.1/24");
     lan.address(1, "10.73.0.2/24");
-    let [mut alpha, mut beta] = acquainted(&lan, [&here, &there]).await;
+    let [mut alpha, mut beta] = start_pair(&lan, [&here, &there]).await;
     alpha.kill_9();
     beta.kill_9();
     lan.address(0, "10.73.0.11/24");
@@ -171,12 +178,12 @@ async fn a_fresh_invite_shows_the_way_where_multicast_is_off() {
     let finding = report.findings.iter().find(|finding| finding.check == "members").unwrap();
     assert!(finding.message.contains("alpha at 10.73.0.1:"), "{finding:?}");
     assert!(finding.tries.iter().any(|hint| hint.contains("chinwag invite on one of them")), "{finding:?}");
-    there.type_in(&format!("join {}", alpha.invite().await)).await.exits(0);
-    agree(&[&alpha, &beta]).await;
+    there.run(&format!("join {}", alpha.invite().await)).await.exits(0);
+    wait_converged(&[&alpha, &beta]).await;
 }
 
 #[tokio::test]
-async fn members_find_each_other_on_a_network_that_has_ipv6_only() {
+async fn mdns_finds_members_on_an_ipv6_only_network() {
     if !has_ipv6() {
         return;
     }
@@ -185,41 +192,43 @@ async fn members_find_each_other_on_a_network_that_has_ipv6_only() {
 
 /// Two laptops and a cable: without DHCP each takes an address of 169.254.0.0/16.
 #[tokio::test]
-async fn members_find_each_other_on_a_network_without_dhcp() {
+async fn mdns_finds_members_on_link_local_addresses() {
     let moved = ["169.254.11.1/16", "169.254.22.2/16"];
     find_each_other_after_moving(["10.73.0.1/24", "10.73.0.2/24"], moved).await;
 }
 
 async fn find_each_other_after_moving(before: [&str; 2], after: [&str; 2]) {
     let Some(lan) = Lan::new(2) else { return };
-    let (here, there) = (Ground::new(), Ground::new());
+    let (here, there) = (TestEnv::new(), TestEnv::new());
     lan.address(0, before[0]);
     lan.address(1, before[1]);
-    let [mut alpha, mut beta] = acquainted(&lan, [&here, &there]).await;
+    let [mut alpha, mut beta] = start_pair(&lan, [&here, &there]).await;
     alpha.kill_9();
     beta.kill_9();
     lan.address(0, after[0]);
     lan.address(1, after[1]);
     let alpha = here.start_under(&lan.program(0), "alpha", &[], &[]).await;
     let beta = there.start_under(&lan.program(1), "beta", &[], &[]).await;
-    let began = Instant::now();
-    agree(&[&alpha, &beta]).await;
-    eprintln!("found each other after {:?}", began.elapsed());
+    let started = Instant::now();
+    wait_converged(&[&alpha, &beta]).await;
+    eprintln!("found each other after {:?}", started.elapsed());
     eventually("one of them was found by multicast", async || {
-        so(!found(&alpha).is_empty() || !found(&beta).is_empty(), || "nobody was".into())
+        ensure(!discovered_peers(&alpha).is_empty() || !discovered_peers(&beta).is_empty(), || {
+            "nobody was".into()
+        })
     })
     .await;
 }
 
 /// A daemon that listens on loopback has no socket for multicast at all.
 #[tokio::test]
-async fn a_daemon_on_loopback_is_silent() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
-    assert!(alpha.told("lan.opened").is_empty() && alpha.told("lan.unusable").is_empty());
-    let lone = Ground::new();
+async fn daemon_on_loopback_does_not_use_mdns() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
+    assert!(alpha.events("lan.opened").is_empty() && alpha.events("lan.unusable").is_empty());
+    let lone = TestEnv::new();
     let beta = lone.start_with("beta", &[], &[]).await;
-    assert!(beta.told("lan.opened").is_empty(), "without an overlay there is nobody to look for");
+    assert!(beta.events("lan.opened").is_empty(), "without an overlay there is nobody to look for");
 }
 
 #[tokio::test]
@@ -230,14 +239,14 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
     lan.drop_larger_than(1_300);
     let large = "0123456789abcdef".repeat(2_500);
     for listen in ["/ip4/0.0.0.0/tcp/7171", "/ip4/0.0.0.0/udp/7171/quic-v1"] {
-        let (here, there) = (Ground::new(), Ground::new());
+        let (here, there) = (TestEnv::new(), TestEnv::new());
         let flags = ["--mdns=off", "--listen", listen];
-        here.found("alpha", "home").await;
+        here.init("alpha", "home").await;
         let alpha = here.start_under(&lan.program(0), "alpha", &flags, &[]).await;
         alpha.write(vec![set("theirs", &large)]).await.unwrap();
         let token = alpha.invite().await;
         let beta = there.start_under(&lan.program(1), "beta", &flags, &["--join", &token]).await;
-        agree(&[&alpha, &beta]).await;
+        wait_converged(&[&alpha, &beta]).await;
         assert_eq!(beta.get("theirs").await, Ok(register(&large)), "{listen}");
         beta.write_everywhere(vec![set("ours", &large)]).await;
         if listen.contains("quic") {
@@ -253,7 +262,7 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
 #[tokio::test]
 async fn bridges_do_not_displace_the_address_of_a_server() {
     let Some(lan) = Lan::new(2) else { return };
-    let (here, there) = (Ground::new(), Ground::new());
+    let (here, there) = (TestEnv::new(), TestEnv::new());
     lan.address(0, "192.168.1.10/24");
     lan.address(1, "192.168.1.20/24");
     for n in 1..=8 {
@@ -267,10 +276,10 @@ async fn bridges_do_not_displace_the_address_of_a_server() {
     if let Err(why) = lan.machines[1].run(firewall) {
         return settings::skip(&format!("there is no firewall: {why}"), settings::is_strict());
     }
-    let [server, mut laptop] = acquainted(&lan, [&here, &there]).await;
+    let [server, mut laptop] = start_pair(&lan, [&here, &there]).await;
     laptop.terminate();
-    laptop.ended().await;
+    laptop.wait_exit().await;
     server.write(vec![set("meanwhile", "v")]).await.unwrap();
-    laptop.start_again().await;
-    agree(&[&server, &laptop]).await;
+    laptop.restart().await;
+    wait_converged(&[&server, &laptop]).await;
 }

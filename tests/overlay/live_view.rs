@@ -1,6 +1,6 @@
 //! What a live view reads: the history of the members, the latest writes, and a lab that is cut in two.
 
-use crate::support::{Daemon, Ground, agree, eventually, incr, set, so};
+use crate::support::{Daemon, TestEnv, ensure, eventually, incr, set, wait_converged};
 use chinwag_api::{History, Kind, MemberState, WholeHistory};
 use chinwag_base::{HealthKind, MemberHealth};
 
@@ -14,18 +14,18 @@ async fn history(daemon: &Daemon) -> WholeHistory {
 }
 
 /// The kinds of a member's marks without repetitions, from the first that is recorded.
-fn course(history: &WholeHistory, name: &str) -> Vec<HealthKind> {
+fn health_sequence(history: &WholeHistory, name: &str) -> Vec<HealthKind> {
     let row = history.members.iter().position(|member| member.name == name).unwrap();
     let marks = history.seconds.rows[row].0.iter().map(|byte| MemberHealth::from_byte(*byte).kind());
-    let mut course: Vec<HealthKind> = marks.skip_while(|kind| *kind == HealthKind::Blank).collect();
-    course.dedup();
-    course
+    let mut health_sequence: Vec<HealthKind> = marks.skip_while(|kind| *kind == HealthKind::Blank).collect();
+    health_sequence.dedup();
+    health_sequence
 }
 
 #[tokio::test]
-async fn a_lab_that_is_cut_in_two_sees_the_other_half_down_and_heals() {
-    let ground = Ground::new();
-    let daemons = ground.overlay_with(["ada", "bob", "nas", "pi"], &LAB).await;
+async fn partitioned_lab_marks_the_other_half_down_and_heals() {
+    let env = TestEnv::new();
+    let daemons = env.overlay_with(["ada", "bob", "nas", "pi"], &LAB).await;
     let ids = async |daemons: &[Daemon]| {
         let mut ids = Vec::new();
         for daemon in daemons {
@@ -43,45 +43,45 @@ async fn a_lab_that_is_cut_in_two_sees_the_other_half_down_and_heals() {
     right[0].write(vec![incr("visits", 2)]).await.unwrap();
     for (side, others) in [(left, right), (right, left)] {
         for (daemon, other) in side.iter().flat_map(|daemon| others.iter().map(move |o| (daemon, o))) {
-            daemon.comes_to_see(&other.name, MemberState::Down).await;
+            daemon.wait_for_state(&other.name, MemberState::Down).await;
         }
         let [one, two] = side else { unreachable!() };
-        assert_eq!(one.sees(&two.name).await.unwrap().state, MemberState::Alive);
+        assert_eq!(one.member(&two.name).await.unwrap().state, MemberState::Alive);
     }
     eventually("the write is on this half only", async || {
         let writes = left[1].client.writes(1).await.unwrap().writes;
         let is_done = matches!(&writes[..], [w] if w.after_ms.is_none() && (w.on, w.of) == (2, 4));
-        so(is_done, || format!("{writes:?}"))
+        ensure(is_done, || format!("{writes:?}"))
     })
     .await;
     for daemon in &daemons {
         daemon.client.lab_cut(Vec::new()).await.unwrap();
     }
-    agree(&daemons.iter().collect::<Vec<_>>()).await;
+    wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
     eventually("the history has the cut and its end", async || {
-        let course = course(&history(&left[0]).await, "nas");
-        let has = |kind| course.contains(&kind);
-        let is_over = !matches!(course.last(), Some(HealthKind::Down | HealthKind::Suspect));
-        so(has(HealthKind::InSync) && has(HealthKind::Down) && is_over, || format!("{course:?}"))
+        let health_sequence = health_sequence(&history(&left[0]).await, "nas");
+        let has = |kind| health_sequence.contains(&kind);
+        let is_over = !matches!(health_sequence.last(), Some(HealthKind::Down | HealthKind::Suspect));
+        ensure(has(HealthKind::InSync) && has(HealthKind::Down) && is_over, || format!("{health_sequence:?}"))
     })
     .await;
-    let own = course(&history(&left[0]).await, "ada");
+    let own = health_sequence(&history(&left[0]).await, "ada");
     assert_eq!(own, [HealthKind::InSync]);
 }
 
 #[tokio::test]
-async fn only_a_lab_can_be_cut() {
-    let ground = Ground::new();
-    let daemon = ground.start("ada").await;
+async fn cut_is_refused_outside_a_lab() {
+    let env = TestEnv::new();
+    let daemon = env.start("ada").await;
     let refused = daemon.client.lab_cut(Vec::new()).await.unwrap_err();
     assert_eq!(refused.kind, Kind::Refused);
     assert!(refused.to_string().contains("chinwag lab"), "{refused}");
 }
 
 #[tokio::test]
-async fn a_client_follows_the_history_and_the_minutes_survive_kill_9() {
-    let ground = Ground::new();
-    let mut daemon = ground.start("ada").await;
+async fn history_is_incremental_and_its_minutes_survive_kill_9() {
+    let env = TestEnv::new();
+    let mut daemon = env.start("ada").await;
     daemon.write(vec![set("greeting", &"é".repeat(100))]).await.unwrap();
     let written = daemon.client.writes(9).await.unwrap().writes;
     assert!(written[0].cut && written[0].key == "greeting" && written[0].after_ms.is_some(), "{written:?}");
@@ -93,7 +93,7 @@ async fn a_client_follows_the_history_and_the_minutes_survive_kill_9() {
             History::Since(since) if since.seconds.columns.len() >= 3 => {
                 assert_eq!(since.seconds.from_unix_s, last + 1);
                 assert!(since.seconds.columns.iter().all(|column| column.0.len() == before.members.len()));
-                so(since.seconds.writes.0.contains(&1), || "the write is not counted".into())
+                ensure(since.seconds.writes.0.contains(&1), || "the write is not counted".into())
             }
             other => Err(format!("{other:?}")),
         }
@@ -103,14 +103,14 @@ async fn a_client_follows_the_history_and_the_minutes_survive_kill_9() {
     // The file is written a moment after a minute is over.
     let file = daemon.data.join("history");
     let first = std::fs::read(&file).unwrap();
-    crate::support::eventually_within(
+    crate::support::eventually_with_timeout(
         std::time::Duration::from_secs(90),
         "a minute is written",
-        async || so(std::fs::read(&file).unwrap() != first, || "not yet".into()),
+        async || ensure(std::fs::read(&file).unwrap() != first, || "not yet".into()),
     )
     .await;
     daemon.kill_9();
-    daemon.start_again().await;
+    daemon.restart().await;
     let after = history(&daemon).await;
     assert_ne!(after.generation, before.generation);
     assert_ne!(after.rows_rev, before.rows_rev, "a client fetches everything again");
@@ -124,7 +124,7 @@ async fn a_client_follows_the_history_and_the_minutes_survive_kill_9() {
     // A damaged file is logged, and replaced.
     daemon.kill_9();
     std::fs::write(&file, "damaged").unwrap();
-    daemon.start_again().await;
+    daemon.restart().await;
     assert!(daemon.log().contains("history.unreadable"));
     assert_eq!(std::fs::metadata(&file).unwrap().len(), first.len() as u64);
 }

@@ -1,6 +1,6 @@
 //! `chinwag logs` and `chinwag wait`.
 
-use crate::support::{Ground, PATIENCE, eventually, set, so};
+use crate::support::{TIMEOUT, TestEnv, ensure, eventually, set};
 use chinwag_api::NodeEvent;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -10,41 +10,41 @@ const QUIET: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--
 
 #[tokio::test]
 async fn logs_shows_past_events_over_a_restart_and_without_a_daemon() {
-    let ground = Ground::new();
-    let [mut ada] = ground.overlay_with(["ada"], &QUIET).await;
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay_with(["ada"], &QUIET).await;
     ada.write(vec![set("pin", "secret")]).await.unwrap();
     ada.terminate();
-    ada.ended().await;
+    ada.wait_exit().await;
     let data = ada.data.display().to_string();
-    let stopped = ground.cli(["logs", "--data", &data]).await.exits(0).says("no daemon runs");
+    let stopped = env.cli(["logs", "--data", &data]).await.exits(0).assert_stderr("no daemon runs");
     assert!(
         stopped.out.contains("key=pin op=set") && stopped.out.ends_with("daemon.stopped\n"),
         "{stopped:?}"
     );
-    ground.cli(["logs", "-f", "--data", &data]).await.exits(3);
+    env.cli(["logs", "-f", "--data", &data]).await.exits(3);
 
-    ada.start_again().await;
-    let running = ground.type_in("logs").await.exits(0).out;
+    ada.restart().await;
+    let running = env.run("logs").await.exits(0).out;
     assert!(running.starts_with(&stopped.out) && !running.contains("secret"), "{running}");
-    assert!(!ground.type_in("logs --since 0s").await.exits(0).out.contains("key=pin"));
-    assert!(!ground.type_in("logs --level warn").await.exits(0).out.contains("INFO"));
-    let json = ground.type_in("logs --since 1h --json").await.exits(0).out;
+    assert!(!env.run("logs --since 0s").await.exits(0).out.contains("key=pin"));
+    assert!(!env.run("logs --level warn").await.exits(0).out.contains("INFO"));
+    let json = env.run("logs --since 1h --json").await.exits(0).out;
     let events: Vec<NodeEvent> = json.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(events.iter().any(|event| event.event == "write.local" && event.fields["key"] == "pin"));
     assert_eq!(ada.log(), "");
 }
 
 #[tokio::test]
-async fn following_at_debug_needs_no_restart() {
-    let ground = Ground::new();
-    let [ada] = ground.overlay_with(["ada"], &QUIET).await;
-    let mut command = tokio::process::Command::from(ground.chinwag());
+async fn logs_follow_shows_debug_events_without_a_restart() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay_with(["ada"], &QUIET).await;
+    let mut command = tokio::process::Command::from(env.chinwag());
     command.args(["logs", "-f", "--level", "debug"]).stdout(Stdio::piped()).kill_on_drop(true);
     let mut follower = command.spawn().unwrap();
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
     let mut until = async |text: &str| {
         let found = async { while !lines.next_line().await.unwrap().unwrap().contains(text) {} };
-        tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_| panic!("no line has {text:?}"));
+        tokio::time::timeout(TIMEOUT, found).await.unwrap_or_else(|_| panic!("no line has {text:?}"));
     };
     until("daemon.started").await;
     ada.write(vec![set("k", "v")]).await.unwrap();
@@ -53,12 +53,12 @@ async fn following_at_debug_needs_no_restart() {
 }
 
 #[tokio::test]
-async fn the_health_of_a_daemon_reaches_the_stream_of_events() {
-    let ground = Ground::new();
-    let [ada] = ground.overlay_with(["ada"], &QUIET).await;
+async fn health_change_appears_in_the_event_stream() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay_with(["ada"], &QUIET).await;
     let mut events = ada.client.events().await.unwrap();
     eventually("the data directory is deleted", async || {
-        so(std::fs::remove_dir_all(&ada.data).is_ok(), || "the daemon has just written a file".into())
+        ensure(std::fs::remove_dir_all(&ada.data).is_ok(), || "the daemon has just written a file".into())
     })
     .await;
     let unhealthy = async {
@@ -67,28 +67,28 @@ async fn the_health_of_a_daemon_reaches_the_stream_of_events() {
         {
         }
     };
-    tokio::time::timeout(PATIENCE, unhealthy).await.expect("daemon.unhealthy is an event");
+    tokio::time::timeout(TIMEOUT, unhealthy).await.expect("daemon.unhealthy is an event");
 }
 
 #[tokio::test]
 async fn wait_returns_when_the_members_have_confirmed_the_same_state() {
-    let ground = Ground::new();
-    let [ada, bob, mut cleo] = ground.overlay(["ada", "bob", "cleo"]).await;
+    let env = TestEnv::new();
+    let [ada, bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     ada.write(vec![set("k", "v")]).await.unwrap();
-    let all = ground.type_in("-n bob wait").await.exits(0).out;
+    let all = env.run("-n bob wait").await.exits(0).out;
     assert!(all.contains("converged on 3 of 3 members") && all.contains("1 key"), "{all}");
 
     // Its last summary still equals bob's.
     cleo.pause();
-    ground.type_in("-n bob wait --timeout 1s").await.exits(1).says("cleo");
+    env.run("-n bob wait --timeout 1s").await.exits(1).assert_stderr("cleo");
     cleo.resume();
     cleo.terminate();
-    cleo.ended().await;
-    bob.comes_to_see("cleo", chinwag_api::MemberState::Stopped).await;
-    ground.type_in("-n bob wait --timeout 1s").await.exits(1).says("cleo offline");
-    let online = ground.type_in("-n bob wait --online --json").await.exits(0).json();
+    cleo.wait_exit().await;
+    bob.wait_for_state("cleo", chinwag_api::MemberState::Stopped).await;
+    env.run("-n bob wait --timeout 1s").await.exits(1).assert_stderr("cleo offline");
+    let online = env.run("-n bob wait --online --json").await.exits(0).json();
     assert!(online["members"] == 2 && online["of"] == 3 && online["missing"][0] == "cleo", "{online}");
 
-    let (waited, ()) = tokio::join!(ground.type_in("-n bob wait"), cleo.start_again());
+    let (waited, ()) = tokio::join!(env.run("-n bob wait"), cleo.restart());
     waited.exits(0);
 }

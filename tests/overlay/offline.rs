@@ -1,13 +1,13 @@
 //! What people see of addresses, and of a machine whose network is gone. Needs root; says that it is skipped otherwise.
 
 use crate::lan::Lan;
-use crate::support::{Ground, agree, eventually, so};
+use crate::support::{TestEnv, ensure, eventually, wait_converged};
 use chinwag_api::CheckStatus;
 
 #[tokio::test]
-async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so() {
+async fn members_shows_lan_addresses_and_an_unplugged_machine_reports_offline() {
     let Some(lan) = Lan::new(3) else { return };
-    let grounds = [Ground::new(), Ground::new(), Ground::new()];
+    let envs = [TestEnv::new(), TestEnv::new(), TestEnv::new()];
     let flags = ["--mdns=off", "--profile", "fast"];
     // Docker's bridge is on both: it leads nowhere.
     for (n, machine) in lan.machines.iter().enumerate() {
@@ -16,20 +16,20 @@ async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so(
         machine.ip(&["addr", "add", "172.17.0.1/16", "dev", "docker0"]).unwrap();
         machine.ip(&["link", "set", "docker0", "up"]).unwrap();
     }
-    grounds[0].found("alpha", "home").await;
-    let alpha = grounds[0].start_under(&lan.program(0), "alpha", &flags, &[]).await;
+    envs[0].init("alpha", "home").await;
+    let alpha = envs[0].start_under(&lan.program(0), "alpha", &flags, &[]).await;
     let token = alpha.invite().await;
-    let beta = grounds[1].start_under(&lan.program(1), "beta", &flags, &["--join", &token]).await;
+    let beta = envs[1].start_under(&lan.program(1), "beta", &flags, &["--join", &token]).await;
     let token = alpha.invite().await;
-    let gamma = grounds[2].start_under(&lan.program(2), "gamma", &flags, &["--join", &token]).await;
-    agree(&[&alpha, &beta, &gamma]).await;
+    let gamma = envs[2].start_under(&lan.program(2), "gamma", &flags, &["--join", &token]).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
 
-    for ground in &grounds {
-        let told = ground.type_in("members").await.exits(0);
+    for env in &envs {
+        let output = env.run("members").await.exits(0);
         for (name, ip) in [("alpha", "192.168.50.1:"), ("beta", "192.168.50.2:"), ("gamma", "192.168.50.3:")]
         {
-            let row = told.out.lines().find(|line| line.starts_with(name)).unwrap_or_default();
-            assert!(row.contains(ip), "{told:#?}");
+            let row = output.out.lines().find(|line| line.starts_with(name)).unwrap_or_default();
+            assert!(row.contains(ip), "{output:#?}");
         }
     }
 
@@ -38,16 +38,16 @@ async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so(
     let offline = |status: &chinwag_api::Status| status.problems.iter().any(|p| p.kind == "offline");
     eventually("gamma knows that it is offline", async || {
         let status = gamma.status().await;
-        so(offline(&status), || format!("{status:?}"))
+        ensure(offline(&status), || format!("{status:?}"))
     })
     .await;
     let words = "this machine seems to be offline: no member has answered for ";
-    grounds[2].type_in("members").await.exits(0).says(words);
-    assert!(grounds[2].type_in("status").await.out.contains(words));
-    let told = grounds[2].type_in("explain alpha").await.exits(0);
-    assert!(told.out.starts_with("This machine seems to be offline"), "{told:#?}");
-    assert!(!told.out.contains("did not run for a while"), "{told:#?}");
-    assert!(grounds[2].type_in("members --first").await.err.contains(words));
+    envs[2].run("members").await.exits(0).assert_stderr(words);
+    assert!(envs[2].run("status").await.out.contains(words));
+    let output = envs[2].run("explain alpha").await.exits(0);
+    assert!(output.out.starts_with("This machine seems to be offline"), "{output:#?}");
+    assert!(!output.out.contains("did not run for a while"), "{output:#?}");
+    assert!(envs[2].run("members --first").await.err.contains(words));
     let found = gamma.client.doctor().await.unwrap();
     assert!(
         found.findings[0].status == CheckStatus::Bad && found.findings[0].message.contains(words),
@@ -59,7 +59,7 @@ async fn members_are_shown_where_they_are_and_a_machine_without_network_says_so(
     unplugged.ip(&["link", "set", "eth0", "up"]).unwrap();
     eventually("gamma is back", async || {
         let status = gamma.status().await;
-        so(!offline(&status) && status.members.alive == 3, || format!("{status:?}"))
+        ensure(!offline(&status) && status.members.alive == 3, || format!("{status:?}"))
     })
     .await;
 }

@@ -1,83 +1,85 @@
 //! Members that are off still count: in waits, `status`, `top`, `trace`, the page's data and the metrics.
 
-use crate::requests::{ask, get, post};
-use crate::support::{Daemon, Ground, agree, eventually, set, so};
+use crate::requests::{get, post, send_request};
+use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::MemberState;
 use std::time::{Duration, Instant};
 
 async fn shut_down(daemon: &mut Daemon, observer: &Daemon) {
     daemon.terminate();
-    assert_eq!(daemon.ended().await.code(), Some(0));
-    observer.comes_to_see(&daemon.name, MemberState::Stopped).await;
+    assert_eq!(daemon.wait_exit().await.code(), Some(0));
+    observer.wait_for_state(&daemon.name, MemberState::Stopped).await;
 }
 
 #[tokio::test]
-async fn two_of_three_members_that_are_shut_down_count_everywhere() {
-    let ground = Ground::new();
-    let [mut ada, mut bob, mut cleo] = ground.overlay(["ada", "bob", "cleo"]).await;
+async fn stopped_members_count_in_waits_status_and_metrics() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     ada.write_everywhere(vec![set("shared", "v")]).await;
     shut_down(&mut bob, &ada).await;
     shut_down(&mut cleo, &ada).await;
 
-    let begun = Instant::now();
+    let started = Instant::now();
     for wait in ["majority", "all"] {
-        let told = ground.type_in(&format!("-n ada set k v --wait {wait} --json")).await.exits(1);
+        let output = env.run(&format!("-n ada set k v --wait {wait} --json")).await.exits(1);
         assert!(
-            told.json()["after_ms"].as_f64() < Some(10_000.0),
-            "it ran into the default timeout: {told:?}"
+            output.json()["after_ms"].as_f64() < Some(10_000.0),
+            "it ran into the default timeout: {output:?}"
         );
-        told.says("saved here, but on 1 of 3 members (bob, cleo stopped)");
+        output.assert_stderr("saved here, but on 1 of 3 members (bob, cleo stopped)");
     }
     let written = Instant::now();
-    eprintln!("both waits ended after {:?}", begun.elapsed());
-    counts_three(&ground, &ada).await;
+    eprintln!("both waits ended after {:?}", started.elapsed());
+    check_counts(&env, &ada).await;
 
     // The members and their acknowledgements are on disk.
     ada.terminate();
-    ada.ended().await;
-    ada.start_again().await;
+    ada.wait_exit().await;
+    ada.restart().await;
     let status = ada.status().await;
     assert_eq!((status.members.online(), status.in_sync.of, status.only_here), (1, 3, 2));
-    let told = ground.type_in("-n ada set k v --wait online").await.exits(0);
-    assert!(told.out.contains("on 1 of 3 members"), "{told:?}");
-    let unmet = ask(
+    let output = env.run("-n ada set k v --wait online").await.exits(0);
+    assert!(output.out.contains("on 1 of 3 members"), "{output:?}");
+    let unmet = send_request(
         ada.client.socket(),
         &post("/v1/write", r#"{"ops":[{"op":"incr","key":"n","by":1}],"wait":"all"}"#),
     );
     assert!(unmet.starts_with("HTTP/1.1 202 ") && unmet.contains(r#""met":false"#), "{unmet}");
 
     let away = written.elapsed();
-    bob.start_again().await;
-    cleo.start_again().await;
-    agree(&[&ada, &bob, &cleo]).await;
-    ground.type_in("-n ada set k w --wait all --timeout 60").await.exits(0);
+    bob.restart().await;
+    cleo.restart().await;
+    wait_converged(&[&ada, &bob, &cleo]).await;
+    env.run("-n ada set k w --wait all --timeout 60").await.exits(0);
     assert_eq!(ada.status().await.only_here, 0);
     // The log was kept, so bob received the first write as an entry, and knows how late it was.
     eventually("bob knows that all have the first write", async || {
         let writes = bob.client.writes(9).await.unwrap().writes;
         let after = writes.iter().rfind(|write| write.key == "k").and_then(|write| write.after_ms);
-        so(after.is_some_and(|ms| Duration::from_millis(ms + 1) >= away), || format!("{away:?}: {writes:?}"))
+        ensure(after.is_some_and(|ms| Duration::from_millis(ms + 1) >= away), || {
+            format!("{away:?}: {writes:?}")
+        })
     })
     .await;
-    assert!(bob.told("state.replaced").is_empty());
+    assert!(bob.events("state.replaced").is_empty());
 }
 
 /// What ada shows while bob and cleo are stopped and lack two writes of `k`.
-async fn counts_three(ground: &Ground, ada: &Daemon) {
-    let shows = async |line: &str, code, texts: &[&str]| {
-        let told = ground.type_in(line).await.exits(code);
-        assert!(texts.iter().all(|text| told.out.contains(text)), "{told:?}");
+async fn check_counts(env: &TestEnv, ada: &Daemon) {
+    let assert_shows = async |line: &str, code, texts: &[&str]| {
+        let output = env.run(line).await.exits(code);
+        assert!(texts.iter().all(|text| output.out.contains(text)), "{output:?}");
     };
-    shows("-n ada status", 0, &["1 of 3 online · 2 writes are only on this machine"]).await;
-    shows(
+    assert_shows("-n ada status", 0, &["1 of 3 online · 2 writes are only on this machine"]).await;
+    assert_shows(
         "-n ada top --once",
         1,
         &["bob and cleo are stopped.", "1 of 3 online", "2 writes are only on this machine"],
     )
     .await;
-    shows("-n ada trace k", 1, &["bob", "cleo", "offline, and has not confirmed it"]).await;
-    shows("-n ada trace shared", 0, &["offline, but has it"]).await;
-    let doctor = ground.type_in("-n ada doctor").await;
+    assert_shows("-n ada trace k", 1, &["bob", "cleo", "offline, and has not confirmed it"]).await;
+    assert_shows("-n ada trace shared", 0, &["offline, but has it"]).await;
+    let doctor = env.run("-n ada doctor").await;
     assert!(doctor.out.contains("1 of 3 members online; 2 writes are only on this machine"), "{doctor:?}");
     assert!(doctor.out.contains("all other members are shut down"), "{doctor:?}");
 
@@ -88,7 +90,7 @@ async fn counts_three(ground: &Ground, ada: &Daemon) {
     assert_eq!((latest.on, latest.of, latest.after_ms), (1, 3, None));
     assert_eq!(latest.lacked_by, ["bob", "cleo"]);
 
-    let metrics = ask(ada.client.socket(), &get("/metrics"));
+    let metrics = send_request(ada.client.socket(), &get("/metrics"));
     for line in [
         r#"chinwag_member_up{member="bob"} 0.0"#,
         r#"chinwag_member_up{member="cleo"} 0.0"#,

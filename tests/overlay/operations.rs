@@ -2,16 +2,16 @@
 //! forgetting a lost machine.
 //!
 
-use crate::support::transcript::plays;
-use crate::support::{Ground, agree, eventually, set, so};
+use crate::support::transcript::assert_transcript;
+use crate::support::{TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::{MemberState, TracePath};
 
 #[tokio::test]
-async fn a_lone_daemons_store_in_text() {
-    let ground = Ground::new();
-    let _alpha = ground.start("alpha").await;
-    plays(
-        &ground,
+async fn check_compact_trace_and_diff_match_their_transcript() {
+    let env = TestEnv::new();
+    let _alpha = env.start("alpha").await;
+    assert_transcript(
+        &env,
         r#"
         $ chinwag set greeting hello
         greeting = "hello" · on 1 of 1 member after [..]
@@ -61,11 +61,11 @@ async fn a_lone_daemons_store_in_text() {
 }
 
 #[tokio::test]
-async fn a_mistake_is_undone_from_a_snapshot() {
-    let ground = Ground::new();
-    let _alpha = ground.start("alpha").await;
-    plays(
-        &ground,
+async fn restore_reverts_keys_to_a_snapshot() {
+    let env = TestEnv::new();
+    let _alpha = env.start("alpha").await;
+    assert_transcript(
+        &env,
         r#"
         $ chinwag snapshots
         ! error: there are no snapshots yet
@@ -131,22 +131,22 @@ async fn a_mistake_is_undone_from_a_snapshot() {
 
 /// A store that has gone bad under a running daemon, and then under none.
 #[tokio::test]
-async fn damage_is_found_with_a_daemon_and_without_one() {
-    let ground = Ground::new();
-    let mut alpha = ground.start("alpha").await;
+async fn check_finds_damage_with_and_without_a_daemon() {
+    let env = TestEnv::new();
+    let mut alpha = env.start("alpha").await;
     for n in 0..50 {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
     }
     assert!(alpha.client.check(&Default::default()).await.unwrap().healthy);
     let data = alpha.data.display().to_string();
-    let by_data = ground.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
+    let by_data = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!(by_data["name"], "alpha", "a directory says which daemon is meant");
     alpha.kill_9();
 
-    let sound = ground.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
+    let sound = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!((&sound["name"], &sound["store"]["keys"]), (&serde_json::Value::Null, &50.into()));
     assert_eq!(sound["store"]["log_rows"], 50);
-    let again = ground.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
+    let again = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!(again, sound, "a look changes nothing");
 
     // One bit of a value that only the log has.
@@ -157,27 +157,27 @@ async fn damage_is_found_with_a_daemon_and_without_one() {
     assert!(!places.is_empty());
     places.iter().for_each(|at| bytes[at + 14] ^= 1);
     std::fs::write(&store, bytes).unwrap();
-    let told = ground.cli(["check", "--data", &data]).await.exits(1);
+    let output = env.cli(["check", "--data", &data]).await.exits(1);
     assert!(
-        told.out.contains("✗ rows") && told.out.contains("position 18 of the log: the checksum is wrong")
+        output.out.contains("✗ rows") && output.out.contains("position 18 of the log: the checksum is wrong")
     );
-    assert!(told.out.contains("try: chinwag restart"), "{told:?}");
+    assert!(output.out.contains("try: chinwag restart"), "{output:?}");
 
-    alpha.start_again().await;
+    alpha.restart().await;
     let after = alpha.client.check(&Default::default()).await.unwrap();
     assert!(after.healthy, "the start has set it aside: {after:?}");
     let counts = after.store.unwrap();
     assert_eq!((counts.keys, counts.quarantined_rows, counts.damaged_rows), (49, 1, 0));
 
-    let none = ground.cli(["check", "--data", "/nowhere/at/all"]).await.exits(2);
+    let none = env.cli(["check", "--data", "/nowhere/at/all"]).await.exits(2);
     assert!(none.err.contains("there is no data directory /nowhere/at/all"), "{none:?}");
 }
 
 /// Under load the disk and the memory are compared at one commit, or they would never agree.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_check_in_the_middle_of_writes_is_of_one_commit() {
-    let ground = Ground::new();
-    let alpha = ground.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
+async fn check_during_writes_sees_one_consistent_commit() {
+    let env = TestEnv::new();
+    let alpha = env.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
     let (client, checker) = (alpha.client.clone(), alpha.client.clone());
     let writing = tokio::spawn(async move {
         for n in 0..600 {
@@ -201,14 +201,14 @@ async fn a_check_in_the_middle_of_writes_is_of_one_commit() {
 }
 
 #[tokio::test]
-async fn a_file_that_has_grown_gives_its_room_back() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn compact_frees_the_space_of_deleted_keys() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     let value = "v".repeat(32 * 1024);
     for n in 0..100 {
         alpha.write(vec![set(format!("k{n}"), &value)]).await.unwrap();
     }
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     alpha.client.compact().await.unwrap();
     for n in 0..100 {
         alpha.write(vec![crate::support::del(format!("k{n}"))]).await.unwrap();
@@ -216,7 +216,7 @@ async fn a_file_that_has_grown_gives_its_room_back() {
     // Once it is known that beta has it all, nothing of that is needed any more.
     let compacted = eventually("room is given back", async || {
         let compacted = alpha.client.compact().await.unwrap();
-        so(compacted.log_entries == 0 && compacted.after_bytes < 1 << 20, || format!("{compacted:?}"))?;
+        ensure(compacted.log_entries == 0 && compacted.after_bytes < 1 << 20, || format!("{compacted:?}"))?;
         Ok(compacted)
     })
     .await;
@@ -225,17 +225,17 @@ async fn a_file_that_has_grown_gives_its_room_back() {
 
     beta.kill_9();
     alpha.write(vec![set("more", "v")]).await.unwrap();
-    let told = ground.cli(["-n", "alpha", "compact"]).await.exits(0);
-    assert!(told.out.contains("1 write of its log are kept for beta"), "{told:?}");
+    let output = env.cli(["-n", "alpha", "compact"]).await.exits(0);
+    assert!(output.out.contains("1 write of its log are kept for beta"), "{output:?}");
 }
 
 #[tokio::test]
-async fn a_write_is_traced_through_an_overlay_and_a_difference_is_named() {
-    let ground = Ground::new();
-    let [alpha, beta, gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn trace_follows_a_write_and_diff_lists_missing_keys() {
+    let env = TestEnv::new();
+    let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     // It may know gamma only through beta so far.
     eventually("alpha is connected to gamma", async || {
-        alpha.sees("gamma").await.and_then(|gamma| gamma.via).ok_or_else(String::new)
+        alpha.member("gamma").await.and_then(|gamma| gamma.via).ok_or_else(String::new)
     })
     .await;
     alpha.write_everywhere(vec![set("greeting", "hello")]).await;
@@ -252,16 +252,18 @@ async fn a_write_is_traced_through_an_overlay_and_a_difference_is_named() {
             assert!(member.durable_unix_ms >= member.arrived_unix_ms && member.from.is_some());
         }
     }
-    let told = ground.cli(["-n", "beta", "trace", "greeting"]).await.exits(0);
-    assert!(told.out.contains("alpha") && told.out.contains("written") && told.out.contains("by alpha"));
-    assert!(told.err.contains("Each time is by that member's own clock"), "{told:?}");
+    let output = env.cli(["-n", "beta", "trace", "greeting"]).await.exits(0);
+    assert!(
+        output.out.contains("alpha") && output.out.contains("written") && output.out.contains("by alpha")
+    );
+    assert!(output.err.contains("Each time is by that member's own clock"), "{output:?}");
 
     eventually("alpha knows that gamma holds the same", async || {
         let diff = alpha.client.diff("gamma").await.unwrap();
-        so(diff.in_sync && diff.they_lack == 0, || format!("{diff:?}"))
+        ensure(diff.in_sync && diff.they_lack == 0, || format!("{diff:?}"))
     })
     .await;
-    ground.cli(["-n", "alpha", "diff", "gamma"]).await.exits(0);
+    env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(0);
     // It stands still, and is connected for some seconds yet.
     gamma.pause();
     alpha.write(vec![set("a", "1"), set("b", "1")]).await.unwrap();
@@ -269,36 +271,36 @@ async fn a_write_is_traced_through_an_overlay_and_a_difference_is_named() {
     let diff = alpha.client.diff("gamma").await.unwrap();
     let keys: Vec<(&str, u64)> = diff.keys.iter().map(|key| (key.key.as_str(), key.writes)).collect();
     assert_eq!((diff.they_lack, keys, diff.beyond_log), (3, vec![("a", 2), ("b", 1)], 0));
-    let told = ground.cli(["-n", "alpha", "diff", "gamma"]).await.exits(1);
-    assert!(told.out.contains("gamma may lack 3 writes"), "{told:?}");
-    let told = ground.cli(["-n", "alpha", "trace", "a"]).await.exits(1);
-    assert!(told.out.contains("gamma") && told.out.contains("does not answer"), "{told:?}");
+    let output = env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(1);
+    assert!(output.out.contains("gamma may lack 3 writes"), "{output:?}");
+    let output = env.cli(["-n", "alpha", "trace", "a"]).await.exits(1);
+    assert!(output.out.contains("gamma") && output.out.contains("does not answer"), "{output:?}");
     gamma.resume();
-    agree(&[&alpha, &beta, &gamma]).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
 }
 
 #[tokio::test]
-async fn a_machine_that_will_not_return_is_evicted_by_name() {
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn down_member_is_evicted_by_name() {
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write_everywhere(vec![set("by", "gamma")]).await;
     gamma.kill_9();
-    alpha.comes_to_see("gamma", MemberState::Down).await;
-    beta.comes_to_see("gamma", MemberState::Down).await;
-    let diff = ground.cli(["-n", "alpha", "diff", "gamma"]).await.exits(4);
+    alpha.wait_for_state("gamma", MemberState::Down).await;
+    beta.wait_for_state("gamma", MemberState::Down).await;
+    let diff = env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(4);
     assert!(diff.err.contains("gamma is down and not connected"), "{diff:?}");
     alpha.write(vec![set("while", "it is away")]).await.unwrap();
-    ground.type_in("-n alpha evict gamma --yes").await.exits(0);
+    env.run("-n alpha evict gamma --yes").await.exits(0);
     for daemon in [&alpha, &beta] {
         eventually("it is shown no more", async || {
-            so(daemon.sees("gamma").await.is_none(), || format!("{} sees it", daemon.name))
+            ensure(daemon.member("gamma").await.is_none(), || format!("{} sees it", daemon.name))
         })
         .await;
-        assert_eq!(daemon.told("member.evicted")[0].field("by"), "alpha");
+        assert_eq!(daemon.events("member.evicted")[0].field("by"), "alpha");
         // Nothing waits for it: the log is cut once the two of them agree.
         eventually("its history goes", async || {
             let compacted = daemon.client.compact().await.unwrap();
-            so(compacted.log_entries == 0 && compacted.log_for.is_empty(), || format!("{compacted:?}"))
+            ensure(compacted.log_entries == 0 && compacted.log_for.is_empty(), || format!("{compacted:?}"))
         })
         .await;
     }
@@ -307,22 +309,22 @@ async fn a_machine_that_will_not_return_is_evicted_by_name() {
 
 /// For scripts: one frame of the live view, and whether all members agree.
 #[tokio::test]
-async fn top_exits_by_whether_all_members_agree() {
-    let ground = Ground::new();
-    ground.type_in("top --once").await.exits(3);
-    let [_alpha, _beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn top_exit_code_shows_convergence() {
+    let env = TestEnv::new();
+    env.run("top --once").await.exits(3);
+    let [_alpha, _beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let top = async |code: i32| {
-        let told = ground.type_in("-n alpha top --once").await;
-        so(told.code == code, || format!("{told:#?}")).map(|()| told.exits(code).out)
+        let output = env.run("-n alpha top --once").await;
+        ensure(output.code == code, || format!("{output:#?}")).map(|()| output.exits(code).out)
     };
     let frame = eventually("all agree", async || top(0).await).await;
     assert!(frame.contains("\nAll 3 members agree.\n"), "{frame}");
     gamma.kill_9();
     let down = eventually("gamma is missed", async || {
         let frame = top(1).await?;
-        so(frame.contains("\ngamma is down.\nThe other 2 agree.\n"), || frame.clone()).map(|()| frame)
+        ensure(frame.contains("\ngamma is down.\nThe other 2 agree.\n"), || frame.clone()).map(|()| frame)
     });
     let frame = down.await;
     assert!(frame.lines().any(|line| line.starts_with("gamma ") && line.contains(" down ")), "{frame}");
-    ground.type_in("-n alpha top").await.exits(2).says("try: chinwag -n alpha top --once");
+    env.run("-n alpha top").await.exits(2).assert_stderr("try: chinwag -n alpha top --once");
 }

@@ -1,7 +1,7 @@
 //! A daemon outlives the shell that started it: its open files, directory, environment, session and program.
 
 use crate::support::settings::{is_strict, skip};
-use crate::support::{Ground, eventually, so};
+use crate::support::{TestEnv, ensure, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs;
@@ -38,8 +38,8 @@ impl Drop for Detached {
 
 /// Runs a shell script that must succeed, in the test's directory and environment.
 #[track_caller]
-fn sh(ground: &Ground, script: &str) {
-    let output = ground.command("sh").args(["-ec", script]).output().unwrap();
+fn sh(env: &TestEnv, script: &str) {
+    let output = env.command("sh").args(["-ec", script]).output().unwrap();
     assert!(output.status.success(), "{script}: {output:?}");
 }
 
@@ -48,78 +48,78 @@ fn contains(file: impl AsRef<Path>, text: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_detached_daemon_keeps_no_lock_directory_or_unit_of_its_caller() {
-    let ground = Ground::new();
-    let daemon = Detached(ground.data("ada"));
-    sh(&ground, "mkdir stick; touch ada.toml");
+async fn detached_daemon_inherits_no_lock_cwd_or_notify_socket() {
+    let env = TestEnv::new();
+    let daemon = Detached(env.data_dir("ada"));
+    sh(&env, "mkdir stick; touch ada.toml");
     let flags = "--name ada --data ../ada --config=../ada.toml --init home --invite-to ../invite";
-    sh(&ground, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP} {flags}"));
-    sh(&ground, "flock --nonblock job.lock true");
+    sh(&env, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP} {flags}"));
+    sh(&env, "flock --nonblock job.lock true");
     assert_eq!(fs::read_link(daemon.proc("cwd")).unwrap(), daemon.0.canonicalize().unwrap());
     assert!(!contains(daemon.proc("environ"), "NOTIFY_SOCKET"));
 
     // The relative paths keep their meaning, also after a restart.
-    let invite = ground.path().join("invite");
-    eventually("the invite is written", async || so(invite.exists(), String::new)).await;
-    ground.type_in("set k v").await.exits(0);
-    ground.type_in("restart").await.exits(0);
-    assert_eq!(ground.type_in("get k").await.exits(0).out, "v");
+    let invite = env.path().join("invite");
+    eventually("the invite is written", async || ensure(invite.exists(), String::new)).await;
+    env.run("set k v").await.exits(0);
+    env.run("restart").await.exits(0);
+    assert_eq!(env.run("get k").await.exits(0).out, "v");
 }
 
 #[tokio::test]
 async fn an_invite_does_not_stay_in_the_process_list() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
     let token = alpha.invite().await;
-    let detached = Detached(ground.data("beta"));
-    sh(&ground, &format!("chinwag {UP} --name beta --data beta --join {token}"));
+    let detached = Detached(env.data_dir("beta"));
+    sh(&env, &format!("chinwag {UP} --name beta --data beta --join {token}"));
     assert!(!contains(detached.proc("cmdline"), &token));
-    ground.type_in("-n beta restart").await.exits(0);
+    env.run("-n beta restart").await.exits(0);
     assert!(!contains(detached.proc("cmdline"), &token));
 
     let token = alpha.invite().await;
-    let gamma = ground.start_with("gamma", &["--listen", "127.0.0.1:0"], &[&format!("--join={token}")]).await;
+    let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &[&format!("--join={token}")]).await;
     assert!(gamma.status().await.overlay.is_some());
     assert!(!contains(format!("/proc/{}/cmdline", gamma.pid()), &token), "nor in the foreground");
 }
 
 #[tokio::test]
-async fn a_restart_runs_the_program_that_a_changed_link_names() {
-    let ground = Ground::new();
-    let daemon = Detached(ground.data("ada"));
-    sh(&ground, "mkdir bin");
-    let (link, upgrade) = (ground.path().join("bin/chinwag"), ground.path().join("upgrade"));
+async fn restart_runs_the_new_target_of_a_symlink() {
+    let env = TestEnv::new();
+    let daemon = Detached(env.data_dir("ada"));
+    sh(&env, "mkdir bin");
+    let (link, upgrade) = (env.path().join("bin/chinwag"), env.path().join("upgrade"));
     symlink(CHINWAG, &link).unwrap();
-    sh(&ground, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
+    sh(&env, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
 
     fs::write(&upgrade, format!("#!/bin/sh\nexport UPGRADED=yes\nexec '{CHINWAG}' \"$@\"\n")).unwrap();
     fs::set_permissions(&upgrade, fs::Permissions::from_mode(0o755)).unwrap();
-    sh(&ground, "ln -sf ../upgrade bin/chinwag");
-    ground.type_in("restart").await.exits(0);
+    sh(&env, "ln -sf ../upgrade bin/chinwag");
+    env.run("restart").await.exits(0);
     assert!(contains(daemon.proc("environ"), "UPGRADED=yes"));
 }
 
 #[tokio::test]
 async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
-    let ground = Ground::new();
-    let latin1 = ground.path().join(OsStr::from_bytes(b"caf\xe9"));
+    let env = TestEnv::new();
+    let latin1 = env.path().join(OsStr::from_bytes(b"caf\xe9"));
     let with = |line: &'static str| line.split(' ').map(OsStr::new).chain([latin1.as_os_str()]);
     for line in ["up --data", "up -d --data", "init home --data", "lab --json --dir"] {
-        ground.cli(with(line)).await.exits(2).says("UTF-8");
+        env.cli(with(line)).await.exits(2).assert_stderr("UTF-8");
         assert!(!latin1.exists(), "{line}");
     }
     fs::create_dir(&latin1).unwrap();
-    symlink(&latin1, ground.data("link")).unwrap();
-    ground.type_in("up --data link").await.exits(2).says("UTF-8");
+    symlink(&latin1, env.data_dir("link")).unwrap();
+    env.run("up --data link").await.exits(2).assert_stderr("UTF-8");
     for line in ["doctor --json --data", "check --json --data"] {
-        ground.cli(with(line)).await.exits(2).says("UTF-8");
+        env.cli(with(line)).await.exits(2).assert_stderr("UTF-8");
     }
-    let mut up = ground.chinwag();
-    let told =
+    let mut up = env.chinwag();
+    let output =
         up.env("CHINWAG_RUNTIME_DIR", latin1.join("run")).args(["up", "--data", "ada"]).output().unwrap();
     assert!(
-        told.status.code() == Some(4) && String::from_utf8_lossy(&told.stderr).contains("UTF-8"),
-        "{told:?}"
+        output.status.code() == Some(4) && String::from_utf8_lossy(&output.stderr).contains("UTF-8"),
+        "{output:?}"
     );
 }
 

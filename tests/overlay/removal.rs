@@ -1,172 +1,174 @@
 //! A node is a member until a signed removal: `leave`, `evict`, and the file that keeps both.
 
-use crate::support::{Daemon, Ground, agree, eventually, register, set, so};
+use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{MemberState, RemovalReason};
 
-async fn is_removed(name: &str, removal: RemovalReason, at: &Daemon) {
+async fn wait_for_removal(name: &str, removal: RemovalReason, daemon: &Daemon) {
     eventually("it is a former member", async || {
-        let all = at.client.all_members().await.unwrap();
+        let all = daemon.client.all_members().await.unwrap();
         let is_former = all.former.iter().any(|former| former.name == name && former.removal == removal);
-        so(is_former && all.members.iter().all(|member| member.name != name), || format!("{all:?}"))
+        ensure(is_former && all.members.iter().all(|member| member.name != name), || format!("{all:?}"))
     })
     .await;
 }
 
 async fn shut_down(daemon: &mut Daemon) {
     daemon.terminate();
-    assert_eq!(daemon.ended().await.code(), Some(0));
+    assert_eq!(daemon.wait_exit().await.code(), Some(0));
 }
 
 #[tokio::test]
-async fn a_replaced_laptop_hands_over_its_files_and_returns_only_with_a_new_key() {
-    let ground = Ground::new();
-    let [mut old] = ground.overlay(["old"]).await;
+async fn leave_hands_over_records_and_erases_the_key() {
+    let env = TestEnv::new();
+    let [mut old] = env.overlay(["old"]).await;
     let photos: Vec<u8> = (0..3_000_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
-    std::fs::write(ground.path().join("photos"), &photos).unwrap();
-    let hash = ground.type_in("-n old dht add photos").await.exits(0).out;
+    std::fs::write(env.path().join("photos"), &photos).unwrap();
+    let hash = env.run("-n old dht add photos").await.exits(0).out;
     old.write(vec![set("k", "v")]).await.unwrap();
     let id = old.status().await.id;
-    let new = ground.start_with("new", &[], &["--join", &old.invite().await]).await;
-    old.comes_to_see("new", MemberState::Alive).await;
+    let new = env.start_with("new", &[], &["--join", &old.invite().await]).await;
+    old.wait_for_state("new", MemberState::Alive).await;
 
-    let output = ground.type_in("-n old leave").await.exits(0).says("This is the last admin");
+    let output = env.run("-n old leave").await.exits(0).assert_stderr("This is the last admin");
     assert!(output.out.starts_with("✓ old has left and ended after "), "{output:?}");
-    assert_eq!(old.ended().await.code(), Some(0));
-    is_removed("old", RemovalReason::Left, &new).await;
+    assert_eq!(old.wait_exit().await.code(), Some(0));
+    wait_for_removal("old", RemovalReason::Left, &new).await;
     assert_eq!(new.get("k").await, Ok(register("v")));
-    ground.type_in(&format!("-n new dht cat {} -O copy", hash.trim())).await.exits(0);
-    assert!(std::fs::read(ground.path().join("copy")).unwrap() == photos);
-    ground.type_in("-n new set k w --wait all").await.exits(0);
-    assert!(ground.type_in("-n new members --all").await.exits(0).out.contains("left"));
+    env.run(&format!("-n new dht cat {} -O copy", hash.trim())).await.exits(0);
+    assert!(std::fs::read(env.path().join("copy")).unwrap() == photos);
+    env.run("-n new set k w --wait all").await.exits(0);
+    assert!(env.run("-n new members --all").await.exits(0).out.contains("left"));
 
-    ground.type_in("-n new explain old").await.exits(1).says("old is no longer a member (left)");
+    env.run("-n new explain old").await.exits(1).assert_stderr("old is no longer a member (left)");
 
-    old.start_again().await;
+    old.restart().await;
     let status = old.status().await;
     assert!(status.id != id && status.overlay.is_none() && status.keys == 0, "{status:?}");
-    assert!(old.told("store.missing").is_empty() && old.told("members.missing").is_empty());
+    assert!(old.events("store.missing").is_empty() && old.events("members.missing").is_empty());
 }
 
 #[tokio::test]
 async fn a_leave_with_the_only_copy_is_refused_unless_it_is_forced() {
-    let ground = Ground::new();
-    let [mut ada, mut bob] = ground.overlay(["ada", "bob"]).await;
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     shut_down(&mut ada).await;
-    bob.comes_to_see("ada", MemberState::Stopped).await;
+    bob.wait_for_state("ada", MemberState::Stopped).await;
     bob.write(vec![set("k", "v")]).await.unwrap();
-    ground.type_in("-n bob dht put motto hello").await.exits(0);
-    ground.type_in("-n bob leave").await.exits(4).says("only this machine has 1 write and 1 DHT record");
+    env.run("-n bob dht put motto hello").await.exits(0);
+    env.run("-n bob leave").await.exits(4).assert_stderr("only this machine has 1 write and 1 DHT record");
     bob.write(vec![set("still", "a member")]).await.unwrap();
 
-    let output = ground.type_in("-n bob leave --force").await.exits(0);
-    output.says("Not handed over: 2 writes and 1 DHT record").says("An admin has to evict bob");
-    bob.ended().await;
-    let files = std::fs::read_dir(ground.data("bob")).unwrap().map(|file| file.unwrap().path());
+    let output = env.run("-n bob leave --force").await.exits(0);
+    output
+        .assert_stderr("Not handed over: 2 writes and 1 DHT record")
+        .assert_stderr("An admin has to evict bob");
+    bob.wait_exit().await;
+    let files = std::fs::read_dir(env.data_dir("bob")).unwrap().map(|file| file.unwrap().path());
     let archive = files.into_iter().find(|path| path.join("store.redb").exists()).unwrap();
-    std::fs::rename(archive, ground.data("archive")).unwrap();
-    assert_eq!(ground.start("archive").await.get("k").await, Ok(register("v")), "its copy can be read");
+    std::fs::rename(archive, env.data_dir("archive")).unwrap();
+    assert_eq!(env.start("archive").await.get("k").await, Ok(register("v")), "its copy can be read");
 }
 
 #[tokio::test]
-async fn a_container_leaves_on_term_and_stays_a_member_if_it_cannot_hand_over() {
-    let ground = Ground::new();
-    let [mut ada] = ground.overlay(["ada"]).await;
+async fn leave_on_terminate_leaves_only_if_the_handover_succeeds() {
+    let env = TestEnv::new();
+    let [mut ada] = env.overlay(["ada"]).await;
     let flags = ["--leave-on-terminate"];
-    let mut one = ground.start_with("one", &flags, &["--join", &ada.invite().await]).await;
-    let mut two = ground.start_with("two", &flags, &["--join", &ada.invite().await]).await;
-    agree(&[&ada, &one, &two]).await;
+    let mut one = env.start_with("one", &flags, &["--join", &ada.invite().await]).await;
+    let mut two = env.start_with("two", &flags, &["--join", &ada.invite().await]).await;
+    wait_converged(&[&ada, &one, &two]).await;
     one.write(vec![set("last", "words")]).await.unwrap();
     shut_down(&mut one).await;
-    is_removed("one", RemovalReason::Left, &two).await;
-    is_removed("one", RemovalReason::Left, &ada).await;
-    agree(&[&ada, &two]).await;
+    wait_for_removal("one", RemovalReason::Left, &two).await;
+    wait_for_removal("one", RemovalReason::Left, &ada).await;
+    wait_converged(&[&ada, &two]).await;
     assert_eq!(ada.get("last").await, Ok(register("words")));
 
     shut_down(&mut ada).await;
-    two.comes_to_see("ada", MemberState::Stopped).await;
+    two.wait_for_state("ada", MemberState::Stopped).await;
     shut_down(&mut two).await;
-    assert_eq!(two.told("leave.failed").len(), 1);
-    assert!(ground.data("two").join("identity.key").exists());
+    assert_eq!(two.events("leave.failed").len(), 1);
+    assert!(env.data_dir("two").join("identity.key").exists());
 }
 
 #[tokio::test]
-async fn a_member_that_is_shut_down_can_be_evicted_and_stays_out_after_a_lost_store() {
-    let ground = Ground::new();
-    let [mut ada, mut thief] = ground.overlay(["ada", "thief"]).await;
+async fn eviction_of_a_stopped_member_survives_a_lost_store() {
+    let env = TestEnv::new();
+    let [mut ada, mut thief] = env.overlay(["ada", "thief"]).await;
     shut_down(&mut thief).await;
     shut_down(&mut ada).await;
-    ada.start_again().await;
-    assert_eq!(ada.sees("thief").await.unwrap().state, MemberState::Stopped);
-    ground.type_in("-n ada evict thief --yes").await.exits(0);
+    ada.restart().await;
+    assert_eq!(ada.member("thief").await.unwrap().state, MemberState::Stopped);
+    env.run("-n ada evict thief --yes").await.exits(0);
     ada.kill_9();
-    std::fs::remove_file(ground.data("ada").join("store.redb")).unwrap();
-    ada.start_again().await;
-    is_removed("thief", RemovalReason::Evicted, &ada).await;
+    std::fs::remove_file(env.data_dir("ada").join("store.redb")).unwrap();
+    ada.restart().await;
+    wait_for_removal("thief", RemovalReason::Evicted, &ada).await;
     ada.write(vec![set("password", "new")]).await.unwrap();
-    thief.start_again().await;
-    eventually("the thief is refused", async || so(!thief.told("member.evicted").is_empty(), || thief.log()))
-        .await;
+    thief.restart().await;
+    eventually("the thief is refused", async || {
+        ensure(!thief.events("member.evicted").is_empty(), || thief.log())
+    })
+    .await;
     assert!(thief.get("password").await.is_err());
 }
 
 #[tokio::test]
-async fn members_that_are_offline_for_long_are_evicted_together() {
-    let ground = Ground::new();
-    let [ada, mut bob, mut cleo] = ground.overlay(["ada", "bob", "cleo"]).await;
+async fn evict_offline_for_removes_only_offline_members() {
+    let env = TestEnv::new();
+    let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     for (name, daemon) in [("bob", &mut bob), ("cleo", &mut cleo)] {
         shut_down(daemon).await;
-        ada.comes_to_see(name, MemberState::Stopped).await;
+        ada.wait_for_state(name, MemberState::Stopped).await;
     }
-    ground
-        .type_in("-n ada evict --offline-for 0s --yes")
+    env.run("-n ada evict --offline-for 0s --yes")
         .await
         .exits(4)
-        .says("may be the one that is cut off");
-    bob.start_again().await;
-    ada.comes_to_see("bob", MemberState::Alive).await;
-    ground.type_in("-n ada evict --offline-for 30d --yes").await.exits(0).says("no member has been offline");
-    ground.type_in("-n ada evict --offline-for 0s").await.exits(4).says("--yes");
-    ground.type_in("-n ada evict --offline-for 0s --dry-run").await.exits(0).says("cleo has been offline");
-    assert!(ada.sees("cleo").await.is_some());
-    assert_eq!(ground.type_in("-n ada evict --offline-for 0s --yes").await.exits(0).out, "✓ cleo evicted\n");
-    is_removed("cleo", RemovalReason::Evicted, &bob).await;
-    assert!(ada.sees("bob").await.is_some());
+        .assert_stderr("may be the one that is cut off");
+    bob.restart().await;
+    ada.wait_for_state("bob", MemberState::Alive).await;
+    env.run("-n ada evict --offline-for 30d --yes")
+        .await
+        .exits(0)
+        .assert_stderr("no member has been offline");
+    env.run("-n ada evict --offline-for 0s").await.exits(4).assert_stderr("--yes");
+    env.run("-n ada evict --offline-for 0s --dry-run").await.exits(0).assert_stderr("cleo has been offline");
+    assert!(ada.member("cleo").await.is_some());
+    assert_eq!(env.run("-n ada evict --offline-for 0s --yes").await.exits(0).out, "✓ cleo evicted\n");
+    wait_for_removal("cleo", RemovalReason::Evicted, &bob).await;
+    assert!(ada.member("bob").await.is_some());
 }
 
 #[tokio::test]
-async fn a_newcomer_counts_the_members_that_are_shut_down() {
-    let ground = Ground::new();
-    let [ada, mut bob, mut cleo] = ground.overlay(["ada", "bob", "cleo"]).await;
+async fn new_member_counts_stopped_members() {
+    let env = TestEnv::new();
+    let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     shut_down(&mut bob).await;
     cleo.kill_9();
-    let _dan = ground.start("dan").await;
-    let joined = ground.type_in(&format!("-n dan join {}", ada.invite().await)).await.exits(0);
+    let _dan = env.start("dan").await;
+    let joined = env.run(&format!("-n dan join {}", ada.invite().await)).await.exits(0);
     assert!(joined.out.contains("4 members"), "{joined:?}");
-    ground.type_in("-n dan set k v --wait majority --timeout 2s").await.exits(1).says("of 4 members");
+    env.run("-n dan set k v --wait majority --timeout 2s").await.exits(1).assert_stderr("of 4 members");
 }
 
 #[tokio::test]
-async fn a_lost_members_file_meets_no_wait_and_a_damaged_one_stops_the_start() {
-    let ground = Ground::new();
-    let [mut ada, mut bob] = ground.overlay(["ada", "bob"]).await;
+async fn missing_members_file_fails_waits_and_a_damaged_one_fails_the_start() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     shut_down(&mut bob).await;
     shut_down(&mut ada).await;
-    let path = ground.data("ada").join("members");
+    let path = env.data_dir("ada").join("members");
     let bytes = std::fs::read(&path).unwrap();
     std::fs::write(&path, &bytes[..bytes.len() / 2]).unwrap();
-    assert!(
-        ada.try_start_again().await.is_err() && ada.log().contains("members is damaged"),
-        "{}",
-        ada.log()
-    );
+    assert!(ada.try_restart().await.is_err() && ada.log().contains("members is damaged"), "{}", ada.log());
 
     std::fs::remove_file(&path).unwrap();
-    ada.start_again().await;
-    assert_eq!(ada.told("members.missing").len(), 1);
-    ground.type_in("-n ada set k v --wait all --timeout 1s").await.exits(1);
-    ground.type_in("-n ada dht get motto").await.exits(7).says("doesn't know yet");
-    ground.type_in("-n ada invite").await.exits(4).says("doesn't have the list of members");
-    bob.start_again().await;
-    agree(&[&ada, &bob]).await;
-    ground.type_in("-n ada set k v --wait all --timeout 20s").await.exits(0);
+    ada.restart().await;
+    assert_eq!(ada.events("members.missing").len(), 1);
+    env.run("-n ada set k v --wait all --timeout 1s").await.exits(1);
+    env.run("-n ada dht get motto").await.exits(7).assert_stderr("doesn't know yet");
+    env.run("-n ada invite").await.exits(4).assert_stderr("doesn't have the list of members");
+    bob.restart().await;
+    wait_converged(&[&ada, &bob]).await;
+    env.run("-n ada set k v --wait all --timeout 20s").await.exits(0);
 }

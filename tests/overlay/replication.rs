@@ -1,26 +1,28 @@
 //! Three daemons that agree.
 
-use crate::support::{Ground, PATIENCE, add, agree, del, eventually, incr, register, rm, set, so};
+use crate::support::{
+    TIMEOUT, TestEnv, add, del, ensure, eventually, incr, register, rm, set, wait_converged,
+};
 use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
 use std::time::Instant;
 
 #[tokio::test]
-async fn three_daemons_meet_by_invite_and_hold_one_state() {
-    let ground = Ground::new();
-    ground.type_in("init home --data alpha").await.exits(0);
-    let alpha = ground.start("alpha").await;
-    let told = ground.type_in("invite").await.exits(0);
-    let token = told.out.trim().strip_prefix("chinwag join ").unwrap().to_owned();
+async fn three_daemons_join_by_invite_and_converge() {
+    let env = TestEnv::new();
+    env.run("init home --data alpha").await.exits(0);
+    let alpha = env.start("alpha").await;
+    let output = env.run("invite").await.exits(0);
+    let token = output.out.trim().strip_prefix("chinwag join ").unwrap().to_owned();
 
     // One joins while it runs, the other joins at its start.
-    let beta = ground.start("beta").await;
-    let told = ground.cli(["-n", "beta", "join", &token]).await.exits(0);
-    assert!(told.out.starts_with("✓ joined home through alpha (127.0.0.1) in "), "{told:?}");
-    assert!(told.out.ends_with(" s: 2 members, 0 keys\n"), "{told:?}");
+    let beta = env.start("beta").await;
+    let output = env.cli(["-n", "beta", "join", &token]).await.exits(0);
+    assert!(output.out.starts_with("✓ joined home through alpha (127.0.0.1) in "), "{output:?}");
+    assert!(output.out.ends_with(" s: 2 members, 0 keys\n"), "{output:?}");
     let token = alpha.invite().await;
-    let gamma = ground.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     let all = [&alpha, &beta, &gamma];
-    agree(&all).await;
+    wait_converged(&all).await;
 
     alpha.write_everywhere(vec![set("greeting", "hello"), set("gone", "soon")]).await;
     beta.write_everywhere(vec![incr("visits", 5), incr("visits", -2), del("gone")]).await;
@@ -31,15 +33,15 @@ async fn three_daemons_meet_by_invite_and_hold_one_state() {
         assert_eq!(daemon.get("hosts").await, Ok(Content::Set { elements: vec!["a".into(), "c".into()] }));
         assert_eq!(daemon.get("gone").await.unwrap_err().kind, Kind::NoSuchKey);
         assert_eq!(daemon.status().await.keys, 3);
-        assert_eq!(daemon.accused(), [""; 0], "by {}", daemon.name);
+        assert_eq!(daemon.suspected(), [""; 0], "by {}", daemon.name);
     }
-    agree(&all).await;
+    wait_converged(&all).await;
 }
 
 #[tokio::test]
-async fn concurrent_writes_of_a_register_are_both_kept_until_one_has_seen_the_other() {
-    let ground = Ground::new();
-    let [alpha, beta, gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn concurrent_register_writes_are_siblings_until_overwritten() {
+    let env = TestEnv::new();
+    let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
 
     // Whether two writes at the same time are concurrent is up to chance, so more than one try is allowed.
     let mut tries = 0;
@@ -54,7 +56,7 @@ async fn concurrent_writes_of_a_register_are_both_kept_until_one_has_seen_the_ot
         let mut seen = Vec::new();
         for daemon in [&alpha, &beta, &gamma] {
             for token in [&a.token, &b.token] {
-                let timeout_ms = Some(PATIENCE.as_millis() as u64);
+                let timeout_ms = Some(TIMEOUT.as_millis() as u64);
                 let query = CellQuery { siblings: true, after: Some(token.clone()), timeout_ms };
                 seen.push(daemon.client.cell(&key, &query).await.unwrap().content);
             }
@@ -62,10 +64,10 @@ async fn concurrent_writes_of_a_register_are_both_kept_until_one_has_seen_the_ot
         // What was read after both tokens is the same everywhere, siblings and winner.
         assert!(seen[1] == seen[3] && seen[3] == seen[5], "{seen:#?}");
         let Content::Register { value, siblings } = &seen[1] else { panic!("{seen:?}") };
-        so(siblings.len() == 2, || format!("{siblings:?}"))?;
+        ensure(siblings.len() == 2, || format!("{siblings:?}"))?;
         assert!(siblings.iter().any(|sibling| sibling.value == *value), "the winner is one of them");
-        let told = ground.cli(["-n", "gamma", "get", &key, "--siblings"]).await.exits(0);
-        assert!(told.out.contains("\"from alpha\"") && told.out.contains("\"from beta\""), "{told:?}");
+        let output = env.cli(["-n", "gamma", "get", &key, "--siblings"]).await.exits(0);
+        assert!(output.out.contains("\"from alpha\"") && output.out.contains("\"from beta\""), "{output:?}");
         Ok(())
     })
     .await;
@@ -78,31 +80,34 @@ async fn concurrent_writes_of_a_register_are_both_kept_until_one_has_seen_the_ot
         panic!("a register");
     };
     assert_eq!((value, siblings.len()), ("settled".into(), 1));
-    agree(&[&alpha, &beta, &gamma]).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
 }
 
 #[tokio::test]
-async fn a_write_waits_for_as_many_members_as_it_is_told() {
-    let ground = Ground::new();
-    let [alpha, beta, gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn write_waits_for_the_requested_number_of_members() {
+    let env = TestEnv::new();
+    let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
 
-    let told = ground.type_in("-n alpha set k v --wait all").await.exits(0);
-    assert!(told.out.starts_with("k = \"v\" · on 3 of 3 members after "), "{told:?}");
-    let told = ground.type_in("-n beta incr n --wait majority --json").await.exits(0).json();
-    assert_eq!((told["met"].as_bool(), told["of"].as_u64()), (Some(true), Some(3)), "{told}");
-    assert!(told["holders"].as_u64() >= Some(2), "{told}");
+    let output = env.run("-n alpha set k v --wait all").await.exits(0);
+    assert!(output.out.starts_with("k = \"v\" · on 3 of 3 members after "), "{output:?}");
+    let output = env.run("-n beta incr n --wait majority --json").await.exits(0).json();
+    assert_eq!((output["met"].as_bool(), output["of"].as_u64()), (Some(true), Some(3)), "{output}");
+    assert!(output["holders"].as_u64() >= Some(2), "{output}");
 
     // More than there are can only end in a timeout, so it is refused.
-    let told = ground.type_in("-n alpha set k w --wait 5").await.exits(2);
-    told.says("cannot wait for 5 members: the overlay has 3 members").says("nothing is written");
+    let output = env.run("-n alpha set k w --wait 5").await.exits(2);
+    output
+        .assert_stderr("cannot wait for 5 members: the overlay has 3 members")
+        .assert_stderr("nothing is written");
     assert_eq!(alpha.get("k").await, Ok(register("v")));
 
     drop(gamma);
-    let told = ground.type_in("-n alpha set k w --wait 3 --timeout 300ms").await.exits(1);
-    assert!(told.out.starts_with("k = \"w\" · on 2 of 3 members"), "{told:?}");
-    told.says("saved here, but on 2 of 3 members (gamma ")
-        .says("--wait 3 is not met")
-        .says("try: chinwag -n alpha members");
+    let output = env.run("-n alpha set k w --wait 3 --timeout 300ms").await.exits(1);
+    assert!(output.out.starts_with("k = \"w\" · on 2 of 3 members"), "{output:?}");
+    output
+        .assert_stderr("saved here, but on 2 of 3 members (gamma ")
+        .assert_stderr("--wait 3 is not met")
+        .assert_stderr("try: chinwag -n alpha members");
 
     // Two of three are a majority.
     let write =
@@ -114,9 +119,9 @@ async fn a_write_waits_for_as_many_members_as_it_is_told() {
 }
 
 #[tokio::test]
-async fn a_newcomer_takes_over_everything_there_is() {
-    let ground = Ground::new();
-    let [alpha] = ground.overlay(["alpha"]).await;
+async fn new_member_receives_the_full_state() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
     for batch in 0..5 {
         let ops = (0..1_000).map(|n| set(format!("{batch}/{n}"), &format!("value {n}"))).collect();
         alpha.write(ops).await.unwrap();
@@ -128,35 +133,35 @@ async fn a_newcomer_takes_over_everything_there_is() {
     alpha.write(vec![add("s", &elements.iter().map(String::as_str).collect::<Vec<_>>())]).await.unwrap();
 
     let token = alpha.invite().await;
-    let begun = Instant::now();
-    let beta = ground.start_with("beta", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
-    agree(&[&alpha, &beta]).await;
-    eprintln!("the newcomer had 5,041 keys {:?} after its start", begun.elapsed());
+    let started = Instant::now();
+    let beta = env.start_with("beta", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    wait_converged(&[&alpha, &beta]).await;
+    eprintln!("the newcomer had 5,041 keys {:?} after its start", started.elapsed());
     assert_eq!(beta.status().await.keys, 5_041);
     assert_eq!(beta.get("large/39").await, Ok(register(&large)));
     let Ok(Content::Set { elements }) = beta.get("s").await else { panic!("a set") };
     assert_eq!(elements.len(), 1_000);
-    assert_eq!((alpha.accused(), beta.accused()), (vec![], vec![]));
+    assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]));
 }
 
 #[tokio::test]
-async fn a_read_follows_a_write_that_was_made_elsewhere() {
-    let ground = Ground::new();
-    let [_alpha, beta] = ground.overlay(["alpha", "beta"]).await;
+async fn read_with_a_token_sees_another_members_write() {
+    let env = TestEnv::new();
+    let [_alpha, beta] = env.overlay(["alpha", "beta"]).await;
     for n in 0..10 {
         let value = format!("v{n}");
-        let told = ground.cli(["-n", "alpha", "set", "k", &value, "--json"]).await.exits(0).json();
-        let token = told["token"].as_str().unwrap();
-        let told = ground.cli(["-n", "beta", "get", "k", "--after", token]).await.exits(0);
-        assert_eq!(told.out, value);
+        let output = env.cli(["-n", "alpha", "set", "k", &value, "--json"]).await.exits(0).json();
+        let token = output["token"].as_str().unwrap();
+        let output = env.cli(["-n", "beta", "get", "k", "--after", token]).await.exits(0);
+        assert_eq!(output.out, value);
     }
 
     // One that never arrives is waited for in vain, and nonsense is not waited for.
-    let lonely = Ground::new();
-    let lone = lonely.start("lone").await;
+    let other_env = TestEnv::new();
+    let lone = other_env.start("lone").await;
     let token = lone.write(vec![set("k", "v")]).await.unwrap().token.0;
-    let told = ground.cli(["-n", "beta", "get", "k", "--after", &token, "--timeout", "0.2"]).await;
-    told.exits(5).says("has not arrived");
-    ground.type_in("-n beta get k --after zz").await.exits(2).says("invalid write token");
+    let output = env.cli(["-n", "beta", "get", "k", "--after", &token, "--timeout", "0.2"]).await;
+    output.exits(5).assert_stderr("has not arrived");
+    env.run("-n beta get k --after zz").await.exits(2).assert_stderr("invalid write token");
     drop(beta);
 }

@@ -1,6 +1,6 @@
 //! Impossible commands, and requests that our clients never send.
 
-use crate::support::{Ground, PATIENCE, add, eventually, incr, set, so};
+use crate::support::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set};
 use chinwag_api::event::Position;
 use chinwag_api::{AppliedOp, CellsQuery, Change, Content, Count, WatchItem};
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
@@ -12,93 +12,107 @@ use std::path::Path;
 use std::process::Stdio;
 
 #[tokio::test]
-async fn without_a_daemon_a_command_says_so_at_once() {
-    let ground = Ground::new();
-    let looked = format!("  looked in {}: empty\n", ground.runtime().display());
+async fn commands_fail_with_a_hint_when_no_daemon_runs() {
+    let env = TestEnv::new();
+    let searched = format!("  looked in {}: empty\n", env.runtime().display());
     for line in ["status", "get k", "set k v", "watch", "leave"] {
-        let told = ground.type_in(line).await.exits(3);
-        assert_eq!(told.out, "");
-        let expected = "error: no chinwagd is running for this user\n".to_owned() + &looked;
-        assert_eq!(told.err, expected + "  try: chinwag up    or: chinwag lab 3\n", "{line}");
-        eprintln!("`{line}` told that no daemon runs after {:?}", told.took);
+        let output = env.run(line).await.exits(3);
+        assert_eq!(output.out, "");
+        let expected = "error: no chinwagd is running for this user\n".to_owned() + &searched;
+        assert_eq!(output.err, expected + "  try: chinwag up    or: chinwag lab 3\n", "{line}");
+        eprintln!("`{line}` told that no daemon runs after {:?}", output.took);
     }
-    ground.type_in("-n alpha members").await.exits(3).says("try: chinwag -n alpha up");
-    let told = ground.type_in("status --json").await.exits(3);
-    let error: serde_json::Value = serde_json::from_str(&told.err).unwrap();
+    env.run("-n alpha members").await.exits(3).assert_stderr("try: chinwag -n alpha up");
+    let output = env.run("status --json").await.exits(3);
+    let error: serde_json::Value = serde_json::from_str(&output.err).unwrap();
     assert_eq!(
         (error["schema"].as_str(), error["kind"].as_str()),
         (Some("chinwag.error/1"), Some("unreachable"))
     );
-    ground.type_in("--socket nowhere.sock status").await.exits(3).says("no chinwagd answers on nowhere.sock");
+    env.run("--socket nowhere.sock status")
+        .await
+        .exits(3)
+        .assert_stderr("no chinwagd answers on nowhere.sock");
 
     // One that was killed has left its entry behind.
-    let mut alpha = ground.start("alpha").await;
+    let mut alpha = env.start("alpha").await;
     alpha.kill_9();
-    let told = ground.type_in("status").await.exits(3);
-    told.says("one stale file").says(&format!("alpha.json: process {} is gone", alpha.pid()));
+    let output = env.run("status").await.exits(3);
+    output
+        .assert_stderr("one stale file")
+        .assert_stderr(&format!("alpha.json: process {} is gone", alpha.pid()));
 }
 
 #[tokio::test]
-async fn among_several_daemons_one_must_be_chosen() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
-    let beta = ground.start("beta").await;
-    let told = ground.type_in("status").await.exits(2);
-    told.says("2 daemons are running (alpha, beta); pick one with -n").says("try: chinwag -n alpha");
-    let told = ground.type_in("-n alhpa status").await.exits(3);
-    told.says("no daemon named alhpa is running").says("running: alpha, beta").says("try: chinwag -n alpha");
-    ground.type_in("-n beta status").await.exits(0);
+async fn commands_require_a_name_when_several_daemons_run() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    let beta = env.start("beta").await;
+    let output = env.run("status").await.exits(2);
+    output
+        .assert_stderr("2 daemons are running (alpha, beta); pick one with -n")
+        .assert_stderr("try: chinwag -n alpha");
+    let output = env.run("-n alhpa status").await.exits(3);
+    output
+        .assert_stderr("no daemon named alhpa is running")
+        .assert_stderr("running: alpha, beta")
+        .assert_stderr("try: chinwag -n alpha");
+    env.run("-n beta status").await.exits(0);
     let socket = alpha.client.socket().to_str().unwrap().to_owned();
-    let told = ground.cli(["--socket", &socket, "status", "--json"]).await.exits(0).json();
-    assert_eq!(told["name"].as_str(), Some("alpha"));
+    let output = env.cli(["--socket", &socket, "status", "--json"]).await.exits(0).json();
+    assert_eq!(output["name"].as_str(), Some("alpha"));
     drop(beta);
-    ground.type_in("status").await.exits(0);
+    env.run("status").await.exits(0);
 }
 
 #[tokio::test]
-async fn what_cannot_be_written_is_refused_with_its_reason() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn invalid_writes_are_refused_with_a_reason() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     alpha.write(vec![set("name", "v"), incr("n", 1)]).await.unwrap();
     let digest = alpha.status().await.digest;
 
-    let told = ground.cli(["set", &"k".repeat(513), "v"]).await.exits(4);
-    told.says("a key has at most 512 bytes, this one has 513");
-    let told = ground.cli(["set", "k", &"v".repeat(65_537)]).await.exits(4);
-    told.says("a value has at most 65536 bytes, this one has 65537");
-    ground.cli(["add", "s", &"e".repeat(4_097)]).await.exits(4).says("4096");
-    ground.cli(["set", "", "v"]).await.exits(2).says("a key needs at least one character");
-    ground.type_in("incr name").await.exits(4).says("name").says("register");
-    ground.type_in("set n 7").await.exits(4).says("counter");
-    ground.type_in("add n x").await.exits(4).says("counter");
-    ground.type_in("incr n 9223372036854775808").await.exits(2);
-    ground.type_in("incr n x").await.exits(2);
-    ground.type_in("rm nowhere x").await.exits(1).says("no such key: nowhere");
-    ground.type_in("del nmae").await.exits(1).says("no such key: nmae").says("try: chinwag get name");
+    let output = env.cli(["set", &"k".repeat(513), "v"]).await.exits(4);
+    output.assert_stderr("a key has at most 512 bytes, this one has 513");
+    let output = env.cli(["set", "k", &"v".repeat(65_537)]).await.exits(4);
+    output.assert_stderr("a value has at most 65536 bytes, this one has 65537");
+    env.cli(["add", "s", &"e".repeat(4_097)]).await.exits(4).assert_stderr("4096");
+    env.cli(["set", "", "v"]).await.exits(2).assert_stderr("a key needs at least one character");
+    env.run("incr name").await.exits(4).assert_stderr("name").assert_stderr("register");
+    env.run("set n 7").await.exits(4).assert_stderr("counter");
+    env.run("add n x").await.exits(4).assert_stderr("counter");
+    env.run("incr n 9223372036854775808").await.exits(2);
+    env.run("incr n x").await.exits(2);
+    env.run("rm nowhere x").await.exits(1).assert_stderr("no such key: nowhere");
+    env.run("del nmae")
+        .await
+        .exits(1)
+        .assert_stderr("no such key: nmae")
+        .assert_stderr("try: chinwag get name");
 
     // What could steer a terminal: in a key, in a value, in a name.
     for key in ["a\u{1b}[2Jb", "a\nb", "a\u{202e}b", "\u{9b}31m", "\u{7}"] {
-        ground.cli(["set", key, "v"]).await.exits(2).says("a key has no control characters");
-        ground.cli(["get", key]).await.exits(2).says("a key has no control characters");
+        env.cli(["set", key, "v"]).await.exits(2).assert_stderr("a key has no control characters");
+        env.cli(["get", key]).await.exits(2).assert_stderr("a key has no control characters");
     }
-    ground.cli(["-n", "a\u{1b}[2Jb", "status"]).await.exits(2);
+    env.cli(["-n", "a\u{1b}[2Jb", "status"]).await.exits(2);
     let not_utf8 = OsStr::from_bytes(&[b'a', 0xff, b'b']);
     for args in [[OsStr::new("set"), not_utf8, "v".as_ref()], [OsStr::new("set"), "k".as_ref(), not_utf8]] {
-        ground.cli(args).await.exits(2).says("UTF-8");
+        env.cli(args).await.exits(2).assert_stderr("UTF-8");
     }
     assert_eq!(alpha.status().await.digest, digest, "nothing of all that was done");
 
     // Values may contain them. Messages escape them, and a pipe gets the exact bytes.
-    let told = ground.cli(["set", "k", "a\u{1b}[2Jb"]).await.exits(0);
-    assert!(told.out.starts_with("k = \"a\\u{1b}[2Jb\""), "{told:?}");
-    assert_eq!(ground.type_in("get k").await.out, "a\u{1b}[2Jb");
+    let output = env.cli(["set", "k", "a\u{1b}[2Jb"]).await.exits(0);
+    assert!(output.out.starts_with("k = \"a\\u{1b}[2Jb\""), "{output:?}");
+    assert_eq!(env.run("get k").await.out, "a\u{1b}[2Jb");
 }
 
 #[tokio::test]
 async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
-    let ground = Ground::new();
-    let mut alpha = ground.start("alpha").await;
-    let mut watch = ground.chinwag();
+    let env = TestEnv::new();
+    let mut alpha = env.start("alpha").await;
+    let mut watch = env.chinwag();
     watch.args(["watch", "--json"]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut watch = watch.spawn().unwrap();
     let mut out = BufReader::new(watch.stdout.take().unwrap());
@@ -122,16 +136,16 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
 
 /// A watcher that never reads is notified of missed changes, and delays no one else.
 #[tokio::test]
-async fn a_watcher_that_does_not_read_misses_changes_and_is_told_so() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn slow_watcher_gets_a_reset_for_missed_changes() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let mut watch = alpha.client.watch(None).await.unwrap();
     for _ in 0..24 {
         alpha.write((0..1_000).map(|_| incr("n", 1)).collect()).await.unwrap();
     }
     let (mut changes, mut resets, mut last, mut count) = (0, 0, Count(0), Count(0));
     while count < Count(24_000) {
-        match tokio::time::timeout(PATIENCE, watch.next()).await.expect("more is told").unwrap() {
+        match tokio::time::timeout(TIMEOUT, watch.next()).await.expect("more is told").unwrap() {
             WatchItem::Ready(_) => {}
             WatchItem::Change(change) => {
                 changes += 1;
@@ -155,9 +169,9 @@ async fn a_watcher_that_does_not_read_misses_changes_and_is_told_so() {
 /// After a reset, changes are sent between the cells. Otherwise a watcher of many cells would miss some again, and start over
 /// for ever.
 #[tokio::test]
-async fn a_reset_ends_although_many_changes_come_meanwhile() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn watch_reset_completes_under_concurrent_writes() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let value = "v".repeat(20_000);
     for from in (0..1_000).step_by(50) {
         alpha.write((from..from + 50).map(|n| set(format!("k{n:04}"), &value)).collect()).await.unwrap();
@@ -166,7 +180,7 @@ async fn a_reset_ends_although_many_changes_come_meanwhile() {
     let mut watch = alpha.client.watch_after(None, Some(&elsewhere)).await.unwrap();
     let (mut cells, mut resets, mut last) = (0, 0, Count(0));
     let position = loop {
-        match tokio::time::timeout(PATIENCE, watch.next()).await.expect("more is told").unwrap() {
+        match tokio::time::timeout(TIMEOUT, watch.next()).await.expect("more is told").unwrap() {
             WatchItem::Reset(_) => resets += 1,
             WatchItem::Cell(_) => {
                 cells += 1;
@@ -193,8 +207,8 @@ async fn a_reset_ends_although_many_changes_come_meanwhile() {
 /// A hundred clients that watch, or ask for large answers, and read nothing cost the daemon a bounded amount of memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_do_not_read_cost_little_memory() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let socket = alpha.client.socket();
     let resident = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", alpha.pid())).unwrap();
@@ -226,23 +240,23 @@ async fn clients_that_do_not_read_cost_little_memory() {
 }
 
 /// Sends a request to the API's socket and reads all that comes back.
-pub(crate) fn ask(socket: &Path, bytes: &[u8]) -> String {
+pub(crate) fn send_request(socket: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
     // A daemon that has heard enough may hang up while we still speak.
     let _ = stream.write_all(bytes);
-    rest(stream)
+    read_reply(stream)
 }
 
 /// The same with what is no whole request, so that we must hang up first.
-fn mumble(socket: &Path, bytes: &[u8]) -> String {
+fn send_partial(socket: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(std::net::Shutdown::Write);
-    rest(stream)
+    read_reply(stream)
 }
 
-fn rest(mut stream: UnixStream) -> String {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+fn read_reply(mut stream: UnixStream) -> String {
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut reply = Vec::new();
     let _ = stream.read_to_end(&mut reply);
     String::from_utf8_lossy(&reply).into_owned()
@@ -259,9 +273,9 @@ pub(crate) fn get(path: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_api_refuses_nonsense_in_its_own_words() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn api_answers_malformed_requests_with_structured_errors() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     alpha.write(vec![set("k", "v")]).await.unwrap();
     let digest = alpha.status().await.digest;
     let socket = alpha.client.socket();
@@ -291,11 +305,11 @@ async fn the_api_refuses_nonsense_in_its_own_words() {
         (get("/v1/cells/../../etc/passwd"), 404, "no_such_key"),
         (get("/v1/cells/nothing"), 404, "no_such_key"),
     ] {
-        let reply = ask(socket, &request);
-        let asked = String::from_utf8_lossy(&request[..request.len().min(200)]).into_owned();
-        assert!(reply.starts_with(&format!("HTTP/1.1 {status} ")), "{asked}\n{reply}");
-        assert!(reply.contains(r#"{"schema":"chinwag.error/1""#), "{asked}\n{reply}");
-        assert!(reply.contains(&format!(r#""kind":"{kind}""#)), "{asked}\n{reply}");
+        let reply = send_request(socket, &request);
+        let request_head = String::from_utf8_lossy(&request[..request.len().min(200)]).into_owned();
+        assert!(reply.starts_with(&format!("HTTP/1.1 {status} ")), "{request_head}\n{reply}");
+        assert!(reply.contains(r#"{"schema":"chinwag.error/1""#), "{request_head}\n{reply}");
+        assert!(reply.contains(&format!(r#""kind":"{kind}""#)), "{request_head}\n{reply}");
     }
 
     assert_eq!(alpha.status().await.digest, digest, "a refused request writes nothing");
@@ -314,18 +328,18 @@ async fn the_api_refuses_nonsense_in_its_own_words() {
         (post("/v1/write", r#"{"ops":[{"op":"set","key":"k","value":5}]}"#), "`incr`"),
         (post("/v1/write", r#"{"value":5}"#), r#"{\"ops\":[{\"op\":\"set\""#),
     ] {
-        let reply = ask(socket, &request);
+        let reply = send_request(socket, &request);
         assert!(reply.contains(words), "{words} is missing from {reply}");
     }
 
     // A body over its limit, announced and sent; one that is announced as endless; what is no HTTP at all.
     let huge = "x".repeat(9 * 1024 * 1024);
-    let reply = ask(socket, &post("/v1/write", &huge));
+    let reply = send_request(socket, &post("/v1/write", &huge));
     assert!(reply.starts_with("HTTP/1.1 413 "), "{reply:.300}");
     let endless = b"POST /v1/write HTTP/1.1\r\nhost: x\r\ncontent-length: 18446744073709551615\r\n\r\n{";
-    let _ = mumble(socket, endless);
+    let _ = send_partial(socket, endless);
     for noise in [&b"\x16\x03\x01\x02\x00\x01\x00"[..], &[0; 4_096], &[0xff; 4_096], b"GET\r\n\r\n"] {
-        let reply = mumble(socket, noise);
+        let reply = send_partial(socket, noise);
         assert!(reply.is_empty() || reply.starts_with("HTTP/1.1 400 "), "{reply}");
     }
     // Many that say nothing and hold on.
@@ -333,16 +347,16 @@ async fn the_api_refuses_nonsense_in_its_own_words() {
     let status = alpha.status().await;
     assert!(status.healthy && status.digest == digest, "{status:?}");
     drop(idle);
-    assert!(ask(socket, &get("/healthz")).starts_with("HTTP/1.1 200 "));
+    assert!(send_request(socket, &get("/healthz")).starts_with("HTTP/1.1 200 "));
 }
 
 #[tokio::test]
-async fn metrics_are_what_prometheus_reads() {
-    let ground = Ground::new();
-    let [alpha, _beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn metrics_are_valid_openmetrics_and_track_members() {
+    let env = TestEnv::new();
+    let [alpha, _beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     alpha.write_everywhere(vec![set("k", "v")]).await;
     let text = || {
-        let reply = ask(alpha.client.socket(), &get("/metrics"));
+        let reply = send_request(alpha.client.socket(), &get("/metrics"));
         let (head, body) = reply.split_once("\r\n\r\n").unwrap();
         assert!(head.starts_with("HTTP/1.1 200 ") && head.contains("application/openmetrics-text"), "{head}");
         body.to_owned()
@@ -386,7 +400,7 @@ async fn metrics_are_what_prometheus_reads() {
     gamma.kill_9();
     eventually("gamma is down in the metrics", async || {
         let seen = text();
-        so(value(&seen, "chinwag_members{state=\"down\"}") == Some(1.0), || seen.clone())
+        ensure(value(&seen, "chinwag_members{state=\"down\"}") == Some(1.0), || seen.clone())
     })
     .await;
     let seen = text();
@@ -396,9 +410,9 @@ async fn metrics_are_what_prometheus_reads() {
 }
 
 #[tokio::test]
-async fn a_page_that_takes_several_turns_has_each_key_once() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn page_built_from_several_queries_has_each_key_once() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let elements: Vec<String> = (0..QUERY_STEP_VALUES_MAX / 2).map(|n| n.to_string()).collect();
     let elements: Vec<&str> = elements.iter().map(String::as_str).collect();
     for key in ["a", "b", "c", "d", "e"] {

@@ -1,98 +1,100 @@
 //! Daemons that are asked to end, and daemons in the background.
 
-use crate::support::{Daemon, Ground, agree, eventually, set, so};
+use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::{MemberState, StopRequest};
 use std::time::Instant;
 
-async fn is_seen_to_stop(gone: &str, others: &[&Daemon]) {
+async fn assert_seen_stopped(name: &str, others: &[&Daemon]) {
     for daemon in others {
-        daemon.comes_to_see(gone, MemberState::Stopped).await;
-        assert_eq!(daemon.accused(), [""; 0], "a goodbye is no failure, but {} says so", daemon.name);
-        assert_eq!(daemon.told("member.stopped")[0].field("name"), gone);
+        daemon.wait_for_state(name, MemberState::Stopped).await;
+        assert_eq!(daemon.suspected(), [""; 0], "a goodbye is no failure, but {} says so", daemon.name);
+        assert_eq!(daemon.events("member.stopped")[0].field("name"), name);
     }
 }
 
 #[tokio::test]
-async fn a_terminated_member_is_known_to_be_stopped_and_may_return() {
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn sigterm_marks_a_member_stopped_and_it_can_restart() {
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     gamma.write(vec![set("parting", "words")]).await.unwrap();
 
-    let begun = Instant::now();
+    let started = Instant::now();
     gamma.terminate();
-    let status = gamma.ended().await;
-    eprintln!("gamma ended {:?} after SIGTERM", begun.elapsed());
+    let status = gamma.wait_exit().await;
+    eprintln!("gamma ended {:?} after SIGTERM", started.elapsed());
     assert_eq!(status.code(), Some(0));
-    is_seen_to_stop("gamma", &[&alpha, &beta]).await;
+    assert_seen_stopped("gamma", &[&alpha, &beta]).await;
     let counts = alpha.status().await.members;
     assert_eq!((counts.alive, counts.stopped), (2, 1));
-    let files: Vec<_> =
-        std::fs::read_dir(ground.runtime()).unwrap().map(|f| f.unwrap().file_name()).collect();
+    let files: Vec<_> = std::fs::read_dir(env.runtime()).unwrap().map(|f| f.unwrap().file_name()).collect();
     assert!(!files.iter().any(|f| f == "gamma.json" || f == "gamma.sock"), "it cleans up: {files:?}");
 
-    gamma.start_again().await;
-    agree(&[&alpha, &beta, &gamma]).await;
-    assert_eq!((alpha.accused(), beta.accused(), gamma.accused()), (vec![], vec![], vec![]));
+    gamma.restart().await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
+    assert_eq!((alpha.suspected(), beta.suspected(), gamma.suspected()), (vec![], vec![], vec![]));
 }
 
 #[tokio::test]
-async fn a_daemon_ends_with_the_program_that_started_it() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn daemon_exits_when_its_stdin_closes() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     beta.close_stdin();
-    assert_eq!(beta.ended().await.code(), Some(0));
-    is_seen_to_stop("beta", &[&alpha]).await;
+    assert_eq!(beta.wait_exit().await.code(), Some(0));
+    assert_seen_stopped("beta", &[&alpha]).await;
 }
 
 /// The others expect it back: they keep what it misses, and it is still a member.
 #[tokio::test]
 async fn a_stopped_daemon_stays_a_member() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
-    let told = ground.type_in("-n beta stop").await.exits(0);
-    assert!(told.out.starts_with("✓ beta has stopped after "), "{told:?}");
-    assert!(told.out.ends_with("; it stays a member of home\n"), "{told:?}");
-    let data = ground.data("beta").canonicalize().unwrap();
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
+    let output = env.run("-n beta stop").await.exits(0);
+    assert!(output.out.starts_with("✓ beta has stopped after "), "{output:?}");
+    assert!(output.out.ends_with("; it stays a member of home\n"), "{output:?}");
+    let data = env.data_dir("beta").canonicalize().unwrap();
     // Without its flags it would listen everywhere.
     let flags = "--listen 127.0.0.1:0";
-    told.says(&format!("To start it again: chinwag -n beta up -d --data {} {flags}", data.display()));
-    assert_eq!(beta.ended().await.code(), Some(0));
-    is_seen_to_stop("beta", &[&alpha]).await;
+    output.assert_stderr(&format!(
+        "To start it again: chinwag -n beta up -d --data {} {flags}",
+        data.display()
+    ));
+    assert_eq!(beta.wait_exit().await.code(), Some(0));
+    assert_seen_stopped("beta", &[&alpha]).await;
     alpha.write(vec![set("k", "missed")]).await.unwrap();
-    beta.start_again().await;
-    agree(&[&alpha, &beta]).await;
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
 }
 
 /// It is the same process with another program, so that a service manager, a lab or a terminal notices nothing.
 #[tokio::test]
 async fn a_restart_keeps_flags_log_and_process() {
-    let ground = Ground::new();
-    let beta = ground
-        .start_with("beta", &["--tags", "role=db", "--listen", "127.0.0.1:0"], &["--init", "home"])
-        .await;
+    let env = TestEnv::new();
+    let beta =
+        env.start_with("beta", &["--tags", "role=db", "--listen", "127.0.0.1:0"], &["--init", "home"]).await;
     let before = beta.status().await;
-    let told = ground.type_in("restart").await.exits(0);
-    assert!(told.out.starts_with("✓ beta has restarted after "), "{told:?}");
+    let output = env.run("restart").await.exits(0);
+    assert!(output.out.starts_with("✓ beta has restarted after "), "{output:?}");
     let after = beta.status().await;
     assert_eq!((after.pid, &after.data, &after.overlay), (before.pid, &before.data, &before.overlay));
-    assert!(after.generation > before.generation && after.uptime_ms < told.took.as_millis() as u64 + 1_000);
+    assert!(after.generation > before.generation && after.uptime_ms < output.took.as_millis() as u64 + 1_000);
     let members = beta.client.members().await.unwrap().members;
     assert_eq!(members[0].tags["role"], "db");
-    assert_eq!(beta.told("daemon.started").len(), 2, "one log");
+    assert_eq!(beta.events("daemon.started").len(), 2, "one log");
 }
 
 #[tokio::test]
-async fn systemd_is_asked_to_stop_its_own_daemon() {
-    let ground = Ground::new();
+async fn stop_and_restart_are_refused_for_a_systemd_service() {
+    let env = TestEnv::new();
     // As systemd does: the variable has the id of the process that it starts.
     let shell = ["sh", "-c", "SYSTEMD_EXEC_PID=$$ exec \"$0\" \"$@\""];
-    let alpha = ground.start_under(&shell, "alpha", &[], &[]).await;
+    let alpha = env.start_under(&shell, "alpha", &[], &[]).await;
     for command in ["stop", "restart"] {
-        let told = ground.type_in(command).await.exits(4);
-        let told = told.says(&format!("error: alpha is a systemd service, which only systemd can {command}"));
+        let output = env.run(command).await.exits(4);
+        let output = output
+            .assert_stderr(&format!("error: alpha is a systemd service, which only systemd can {command}"));
         assert!(
-            told.err.contains("try: sudo systemctl") || told.err.contains("try: systemctl --user"),
-            "{told:?}"
+            output.err.contains("try: sudo systemctl") || output.err.contains("try: systemctl --user"),
+            "{output:?}"
         );
     }
     assert!(alpha.client.stop(StopRequest::default()).await.is_err());
@@ -102,83 +104,81 @@ async fn systemd_is_asked_to_stop_its_own_daemon() {
 /// `--name` is given once, as by `join`, and the suggested `chinwag up -d` repeats only the data directory.
 #[tokio::test]
 async fn a_daemon_keeps_its_name_for_the_next_start() {
-    let ground = Ground::new();
-    ground.type_in("up -d --data solo --name cy").await.exits(0);
-    let guard = Background(&ground);
-    ground.type_in("stop").await.exits(0).says("chinwag up -d --data ");
-    let told = ground.type_in("up -d --data solo").await.exits(0);
-    assert!(told.out.starts_with("✓ cy is running "), "{told:?}");
-    ground.type_in("stop").await.exits(0);
+    let env = TestEnv::new();
+    env.run("up -d --data solo --name cy").await.exits(0);
+    let guard = KillOnDrop(&env);
+    env.run("stop").await.exits(0).assert_stderr("chinwag up -d --data ");
+    let output = env.run("up -d --data solo").await.exits(0);
+    assert!(output.out.starts_with("✓ cy is running "), "{output:?}");
+    env.run("stop").await.exits(0);
     // Founded under a name, before any daemon ran.
-    ground.type_in("-n dan init home --data other").await.exits(0);
-    let told = ground.type_in("up -d --data other").await.exits(0);
-    assert!(told.out.starts_with("✓ dan is running "), "{told:?}");
-    ground.type_in("stop").await.exits(0);
+    env.run("-n dan init home --data other").await.exits(0);
+    let output = env.run("up -d --data other").await.exits(0);
+    assert!(output.out.starts_with("✓ dan is running "), "{output:?}");
+    env.run("stop").await.exits(0);
     drop(guard);
 }
 
 #[tokio::test]
-async fn up_in_the_background_is_content_with_a_daemon_that_runs() {
-    let ground = Ground::new();
-    ground.type_in("up -d --data solo --name solo").await.exits(0);
-    let guard = Background(&ground);
+async fn detached_up_succeeds_if_the_daemon_already_runs() {
+    let env = TestEnv::new();
+    env.run("up -d --data solo --name solo").await.exits(0);
+    let guard = KillOnDrop(&env);
     let runs = "✓ solo is already running (pid ";
     for line in ["up -d --data solo", "up --detach --data=solo --name solo"] {
-        let told = ground.type_in(line).await.exits(0);
-        assert!(told.out.starts_with(runs) && told.err.is_empty(), "{told:?}");
+        let output = env.run(line).await.exits(0);
+        assert!(output.out.starts_with(runs) && output.err.is_empty(), "{output:?}");
     }
     // Two at once, of which one comes first.
-    ground.type_in("stop").await.exits(0);
-    let (one, two) = tokio::join!(
-        ground.type_in("up -d --data solo --name solo"),
-        ground.type_in("up -d --data solo --name solo")
-    );
+    env.run("stop").await.exits(0);
+    let (one, two) =
+        tokio::join!(env.run("up -d --data solo --name solo"), env.run("up -d --data solo --name solo"));
     assert!(one.exits(0).out.starts_with("✓ solo is ") && two.exits(0).out.starts_with("✓ "));
 
     // Nothing that was asked for is passed over in silence.
-    let told = ground.type_in("up -d --data solo --tags role=db --log debug").await.exits(0);
-    assert!(told.out.contains(" is already running"), "{told:?}");
-    told.says(
+    let output = env.run("up -d --data solo --tags role=db --log debug").await.exits(0);
+    assert!(output.out.contains(" is already running"), "{output:?}");
+    output.assert_stderr(
         "It keeps its settings. To change --tags and --log: chinwag stop, and then this command again.",
     );
-    let told = ground.type_in("up -d --data solo --init home").await.exits(4);
-    told.says("it does not belong to home yet").says("try: chinwag init home");
-    ground.type_in("init home").await.exits(0);
-    ground.type_in("up -d --data solo --init home").await.exits(0);
-    ground.type_in("up -d --data solo --init work").await.exits(4).says("already belongs to overlay home");
-    let told = ground.type_in("up -d --data solo --name other").await.exits(4);
-    told.says("a daemon named other needs a data directory of its own");
-    ground.type_in("stop").await.exits(0);
+    let output = env.run("up -d --data solo --init home").await.exits(4);
+    output.assert_stderr("it does not belong to home yet").assert_stderr("try: chinwag init home");
+    env.run("init home").await.exits(0);
+    env.run("up -d --data solo --init home").await.exits(0);
+    env.run("up -d --data solo --init work").await.exits(4).assert_stderr("already belongs to overlay home");
+    let output = env.run("up -d --data solo --name other").await.exits(4);
+    output.assert_stderr("a daemon named other needs a data directory of its own");
+    env.run("stop").await.exits(0);
     drop(guard);
 }
 
 /// The daemon outlives the command that starts it, and one request ends it.
 #[tokio::test]
-async fn a_daemon_in_the_background_answers_until_it_stops() {
-    let ground = Ground::new();
-    let told = ground.type_in("up -d --data solo --name solo").await.exits(0);
-    assert!(told.out.starts_with("✓ solo is running (pid "), "{told:?}");
-    let guard = Background(&ground);
-    let log = std::fs::read_to_string(ground.data("solo").join("chinwagd.log")).unwrap();
+async fn detached_daemon_serves_requests_until_stopped() {
+    let env = TestEnv::new();
+    let output = env.run("up -d --data solo --name solo").await.exits(0);
+    assert!(output.out.starts_with("✓ solo is running (pid "), "{output:?}");
+    let guard = KillOnDrop(&env);
+    let log = std::fs::read_to_string(env.data_dir("solo").join("chinwagd.log")).unwrap();
     assert!(
         log.lines().all(|line| line.starts_with("20") && line[..25].contains("Z ")),
         "each line has a date: {log}"
     );
-    ground.type_in("set k v").await.exits(0);
-    let told = ground.type_in("stop").await.exits(0);
-    assert!(told.out.starts_with("✓ solo has stopped after "), "{told:?}");
+    env.run("set k v").await.exits(0);
+    let output = env.run("stop").await.exits(0);
+    assert!(output.out.starts_with("✓ solo has stopped after "), "{output:?}");
     eventually("its entry is gone", async || {
-        so(!ground.runtime().join("solo.json").exists(), || "it is there".into())
+        ensure(!env.runtime().join("solo.json").exists(), || "it is there".into())
     })
     .await;
     drop(guard);
-    ground.type_in("get k").await.exits(3);
+    env.run("get k").await.exits(3);
 }
 
 /// Kills daemons in the background if the test fails.
-struct Background<'a>(&'a Ground);
+struct KillOnDrop<'a>(&'a TestEnv);
 
-impl Drop for Background<'_> {
+impl Drop for KillOnDrop<'_> {
     fn drop(&mut self) {
         let listing = chinwag_api::runtime::Runtime::at(self.0.runtime()).list();
         for entry in listing.into_iter().flat_map(|listing| listing.live) {

@@ -1,7 +1,7 @@
 //! The replicated state as a client sees it: writes that belong together, conditions, tokens, export and import.
 
-use crate::support::transcript::plays;
-use crate::support::{Ground, add, agree, del, incr, register, rm, set};
+use crate::support::transcript::assert_transcript;
+use crate::support::{TestEnv, add, del, incr, register, rm, set, wait_converged};
 use chinwag_api::client::Watch;
 use chinwag_api::{
     AppliedOp, CellQuery, Condition, KeysQuery, Kind, Operation, Outcome, Position, Token, WatchItem,
@@ -10,14 +10,14 @@ use chinwag_api::{
 use std::io::{Read as _, Write as _};
 use std::time::Duration;
 
-fn file(ground: &Ground, name: &str, text: &str) {
-    std::fs::write(ground.path().join(name), text).unwrap();
+fn write_file(env: &TestEnv, name: &str, text: &str) {
+    std::fs::write(env.path().join(name), text).unwrap();
 }
 
 #[tokio::test]
-async fn a_batch_is_written_whole_or_not_at_all() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn batch_is_atomic() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     alpha.write(vec![set("title", "draft"), incr("n", 1)]).await.unwrap();
     let good = r#"
         {"op":"set","key":"title","value":"final"}
@@ -25,17 +25,21 @@ async fn a_batch_is_written_whole_or_not_at_all() {
         {"op":"rm","key":"tags","elements":["red"]}
         {"op":"incr","key":"n","by":4}
     "#;
-    file(&ground, "good", good);
-    file(
-        &ground,
+    write_file(&env, "good", good);
+    write_file(
+        &env,
         "bad",
         &format!(
             "{good}\n{{\"op\":\"add\",\"key\":\"tags\",\"elements\":[\"a\",\"b\"]}}\n{{\"op\":\"incr\",\"key\":\"title\",\"by\":1}}\n"
         ),
     );
-    file(&ground, "gone", "{\"op\":\"incr\",\"key\":\"m\",\"by\":1}\n{\"op\":\"del\",\"key\":\"tilte\"}\n");
-    plays(
-        &ground,
+    write_file(
+        &env,
+        "gone",
+        "{\"op\":\"incr\",\"key\":\"m\",\"by\":1}\n{\"op\":\"del\",\"key\":\"tilte\"}\n",
+    );
+    assert_transcript(
+        &env,
         r#"
         $ chinwag batch bad
         ! error: line 8: `title` is a register, not a counter
@@ -65,18 +69,18 @@ async fn a_batch_is_written_whole_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_write_on_a_condition_is_done_only_if_it_holds() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn conditional_write_applies_only_if_its_condition_holds() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     alpha.write(vec![incr("n", 7), add("s", &["a", "b"])]).await.unwrap();
-    file(
-        &ground,
+    write_file(
+        &env,
         "both",
         "{\"op\":\"incr\",\"key\":\"n\",\"by\":1}\n{\"op\":\"del\",\"key\":\"lock\",\"if\":{\"value\":\"bob\"}}\n",
     );
-    file(&ground, "none", "{\"op\":\"add\",\"key\":\"s\",\"elements\":[],\"if\":\"absent\"}\n");
-    plays(
-        &ground,
+    write_file(&env, "none", "{\"op\":\"add\",\"key\":\"s\",\"elements\":[],\"if\":\"absent\"}\n");
+    assert_transcript(
+        &env,
         r#"
         $ chinwag set lock ada --if absent
         lock = "ada" · on 1 of 1 member after [..]
@@ -126,24 +130,24 @@ async fn a_write_on_a_condition_is_done_only_if_it_holds() {
 
     // A version is what a read has shown, and every write changes it.
     let version = async |key: &str| {
-        let read = ground.cli(["get", key, "--json"]).await.exits(0).json();
+        let read = env.cli(["get", key, "--json"]).await.exits(0).json();
         format!("version={}", read["version"].as_str().unwrap())
     };
     let (lock, set) = (version("lock").await, version("s").await);
-    ground.cli(["set", "lock", "eve", "--if", &lock]).await.exits(0);
-    ground.cli(["set", "lock", "ada", "--if", &lock]).await.exits(6).says("it is \"eve\"");
+    env.cli(["set", "lock", "eve", "--if", &lock]).await.exits(0);
+    env.cli(["set", "lock", "ada", "--if", &lock]).await.exits(6).assert_stderr("it is \"eve\"");
     alpha.write(vec![add("s", &["b"])]).await.unwrap();
-    ground.cli(["del", "s", "--if", &set]).await.exits(6).says("a set of 2 elements");
-    ground.cli(["del", "s", "--if", &version("s").await]).await.exits(0);
-    ground.cli(["set", "k", "v", "--if", "version=9c1f"]).await.exits(2).says("32 hexadecimal digits");
+    env.cli(["del", "s", "--if", &set]).await.exits(6).assert_stderr("a set of 2 elements");
+    env.cli(["del", "s", "--if", &version("s").await]).await.exits(0);
+    env.cli(["set", "k", "v", "--if", "version=9c1f"]).await.exits(2).assert_stderr("32 hexadecimal digits");
 }
 
 /// Of many concurrent conditional writes on one daemon, one succeeds, and all others are refused.
 #[tokio::test]
-async fn of_many_who_take_a_lock_at_once_one_has_it() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
-    let takers = (0..64).map(|n| {
+async fn exactly_one_concurrent_conditional_write_succeeds() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    let clients = (0..64).map(|n| {
         let client = alpha.client.clone();
         tokio::spawn(async move {
             let op = set("lock", &format!("taker {n}"));
@@ -152,8 +156,8 @@ async fn of_many_who_take_a_lock_at_once_one_has_it() {
         })
     });
     let mut taken = 0;
-    for taker in takers.collect::<Vec<_>>() {
-        match taker.await.unwrap() {
+    for task in clients.collect::<Vec<_>>() {
+        match task.await.unwrap() {
             Ok(_) => taken += 1,
             Err(failure) => assert_eq!(failure.kind, Kind::ConditionFailed, "{failure}"),
         }
@@ -162,10 +166,10 @@ async fn of_many_who_take_a_lock_at_once_one_has_it() {
 }
 
 /// All that a daemon holds, as an export shows it, but for checksums and versions: other writes made it.
-async fn exported(ground: &Ground, line: &str) -> Vec<serde_json::Value> {
-    let told = ground.type_in(line).await.exits(0);
+async fn exported(env: &TestEnv, line: &str) -> Vec<serde_json::Value> {
+    let output = env.run(line).await.exits(0);
     let mut lines: Vec<serde_json::Value> =
-        told.out.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
+        output.out.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     for line in &mut lines {
         let fields = line.as_object_mut().unwrap();
         fields.remove("lines");
@@ -175,9 +179,9 @@ async fn exported(ground: &Ground, line: &str) -> Vec<serde_json::Value> {
 }
 
 #[tokio::test]
-async fn what_is_exported_and_imported_elsewhere_reads_the_same() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn export_and_import_preserve_all_values() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let bytes = |key: &str, value: Vec<u8>| WriteOp::Set { key: key.into(), value: value.into() };
     let element =
         |key: &str, element: Vec<u8>| WriteOp::Add { key: key.into(), elements: vec![element.into()] };
@@ -214,21 +218,25 @@ async fn what_is_exported_and_imported_elsewhere_reads_the_same() {
         let ops = (0..30).map(|m| set(format!("many/{n:02}/{m:02}"), &"v".repeat(300))).collect();
         alpha.write(ops).await.unwrap();
     }
-    let all = exported(&ground, "export").await;
+    let all = exported(&env, "export").await;
     let keys = alpha.client.keys(&KeysQuery::default()).await.unwrap();
     assert_eq!(all.len(), keys.keys.len(), "each key once: {}", all.len());
     assert!(keys.keys.iter().zip(&all).all(|(row, line)| row.key == line["key"]), "sorted");
-    assert_eq!(exported(&ground, "export many/19/").await.len(), 30);
-    assert_eq!(exported(&ground, "export many/19/*").await.len(), 30);
-    ground.type_in("export none").await.exits(1).says("0 keys exported");
+    assert_eq!(exported(&env, "export many/19/").await.len(), 30);
+    assert_eq!(exported(&env, "export many/19/*").await.len(), 30);
+    env.run("export none").await.exits(1).assert_stderr("0 keys exported");
 
-    let file = ground.path().join("all");
-    std::fs::write(&file, ground.type_in("export").await.out).unwrap();
-    let fresh = Ground::new();
+    let file = env.path().join("all");
+    std::fs::write(&file, env.run("export").await.out).unwrap();
+    let fresh = TestEnv::new();
     let beta = fresh.start("beta").await;
     let file = file.to_str().unwrap();
-    let told = fresh.cli(["import", file, "--wait", "1"]).await.exits(0);
-    assert!(told.out.starts_with(&format!("{} keys imported · on 1 of 1 member", all.len())), "{}", told.out);
+    let output = fresh.cli(["import", file, "--wait", "1"]).await.exits(0);
+    assert!(
+        output.out.starts_with(&format!("{} keys imported · on 1 of 1 member", all.len())),
+        "{}",
+        output.out
+    );
     assert_eq!(exported(&fresh, "export").await, all);
     assert_eq!(beta.get("below").await, alpha.get("below").await);
     assert_eq!(beta.get("large/set").await, alpha.get("large/set").await);
@@ -236,10 +244,10 @@ async fn what_is_exported_and_imported_elsewhere_reads_the_same() {
     // Once more: it is there already.
     let again = fresh.cli(["import", file]).await.exits(6);
     again
-        .says("line 1: ")
-        .says("exists already")
-        .says("nothing of lines 1 to ")
-        .says("try: chinwag import --existing skip");
+        .assert_stderr("line 1: ")
+        .assert_stderr("exists already")
+        .assert_stderr("nothing of lines 1 to ")
+        .assert_stderr("try: chinwag import --existing skip");
     beta.write(vec![
         set("text", "other"),
         WriteOp::Del { key: "zero".into(), kind: None },
@@ -263,30 +271,30 @@ async fn what_is_exported_and_imported_elsewhere_reads_the_same() {
 }
 
 #[tokio::test]
-async fn a_line_about_a_field_leaves_what_is_beside_it() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn importing_a_field_keeps_the_other_fields() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let of = |name: &str, op| Operation { field: vec![name.into()], ..Operation::from(op) };
     for op in [of("a", set("m", "1")), of("b", incr("m", 2)), of("raw", set("m", "x"))] {
         alpha.client.write(&WriteRequest { ops: vec![op], ..Default::default() }).await.unwrap();
     }
     alpha.write(vec![set("r", "a register")]).await.unwrap();
     let map = |fields: &str| format!(r#"{{"key":"m","field":["n"],"kind":"map","fields":{{{fields}}}}}"#);
-    file(&ground, "map", &map(r#""x":{"kind":"flag","on":true},"off":{"kind":"flag","on":false}"#));
-    file(&ground, "other", &map(r#""y":{"kind":"counter","count":3}"#));
-    file(&ground, "value", r#"{"key":"m","field":["a"],"kind":"register","value":"2"}"#);
-    file(&ground, "within", r#"{"key":"r","field":["a"],"kind":"register","value":"2"}"#);
+    write_file(&env, "map", &map(r#""x":{"kind":"flag","on":true},"off":{"kind":"flag","on":false}"#));
+    write_file(&env, "other", &map(r#""y":{"kind":"counter","count":3}"#));
+    write_file(&env, "value", r#"{"key":"m","field":["a"],"kind":"register","value":"2"}"#);
+    write_file(&env, "within", r#"{"key":"r","field":["a"],"kind":"register","value":"2"}"#);
     // Maps of which two are more than one write can delete.
     for n in 0..3 {
         let fields: Vec<String> =
             (0..600).map(|f| format!(r#""f{f}":{{"kind":"counter","count":{f}}}"#)).collect();
         let line = format!(r#"{{"key":"large{n}","kind":"map","fields":{{{}}}}}"#, fields.join(","));
-        file(&ground, &format!("large{n}"), &line);
+        write_file(&env, &format!("large{n}"), &line);
     }
     let small = |n| format!("{{\"key\":\"large{n}\",\"kind\":\"flag\",\"on\":true}}\n");
-    file(&ground, "small", &(0..3).map(small).collect::<String>());
-    plays(
-        &ground,
+    write_file(&env, "small", &(0..3).map(small).collect::<String>());
+    assert_transcript(
+        &env,
         r#"
         $ chinwag import map
         1 key imported · on 1 of 1 member after [..]
@@ -332,9 +340,9 @@ async fn a_line_about_a_field_leaves_what_is_beside_it() {
 }
 
 #[tokio::test]
-async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
-    let ground = Ground::new();
-    let _alpha = ground.start("alpha").await;
+async fn invalid_import_line_is_reported_and_aborts_its_batch() {
+    let env = TestEnv::new();
+    let _alpha = env.start("alpha").await;
     let good = r#"{"schema":"chinwag.cell/1","key":"a","kind":"register","value":"1"}"#;
     for (name, line) in [
         ("torn", r#"{"key":"b","kind":"register","val"#),
@@ -344,22 +352,22 @@ async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
         ("base64", r#"{"key":"b","kind":"register","value_base64":"?"}"#),
         ("twice", good),
     ] {
-        file(&ground, name, &format!("{good}\n\n{line}\n"));
+        write_file(&env, name, &format!("{good}\n\n{line}\n"));
     }
-    file(
-        &ground,
+    write_file(
+        &env,
         "long",
         &format!("{good}\n{{\"key\":\"b\",\"kind\":\"register\",\"value\":\"{}\"}}\n", "v".repeat(65_537)),
     );
-    file(
-        &ground,
+    write_file(
+        &env,
         "element",
         &format!("{good}\n{{\"key\":\"b\",\"kind\":\"set\",\"elements\":[\"{}\"]}}\n", "v".repeat(4_097)),
     );
-    file(&ground, "empty", "{\"key\":\"nothing\",\"kind\":\"set\",\"elements\":[]}\n");
-    file(&ground, "set", "{\"key\":\"a\",\"kind\":\"set\",\"elements\":[\"x\"]}\n");
-    plays(
-        &ground,
+    write_file(&env, "empty", "{\"key\":\"nothing\",\"kind\":\"set\",\"elements\":[]}\n");
+    write_file(&env, "set", "{\"key\":\"a\",\"kind\":\"set\",\"elements\":[\"x\"]}\n");
+    assert_transcript(
+        &env,
         r#"
         $ chinwag import torn
         ! error: line 3: this is not a line of an export
@@ -422,8 +430,8 @@ async fn a_line_that_cannot_be_imported_is_told_and_its_batch_is_not_written() {
 /// of read.
 #[tokio::test]
 async fn a_session_reads_its_own_writes_through_any_daemon() {
-    let ground = Ground::new();
-    let daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
+    let env = TestEnv::new();
+    let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut tokens: Vec<String> = Vec::new();
     for n in 0..60 {
         let (here, there) = (&daemons[n % 3], &daemons[(n + 1) % 3]);
@@ -438,66 +446,66 @@ async fn a_session_reads_its_own_writes_through_any_daemon() {
     let query = KeysQuery { after_write: after_write.clone(), ..KeysQuery::default() };
     assert_eq!(daemons[1].client.keys(&query).await.unwrap().keys.len(), 60);
     let token = daemons[0].write(vec![set("session/last", "x")]).await.unwrap().token.0;
-    let told =
-        ground.type_in(&format!("-n gamma keys session/l* --after {token} --after {}", tokens[7])).await;
-    assert_eq!(told.exits(0).out, "session/last\n");
-    let told = ground.type_in(&format!("-n gamma export session/last --after {token}")).await.exits(0);
-    assert!(told.out.contains(r#""value":"x""#), "{told:?}");
+    let output = env.run(&format!("-n gamma keys session/l* --after {token} --after {}", tokens[7])).await;
+    assert_eq!(output.exits(0).out, "session/last\n");
+    let output = env.run(&format!("-n gamma export session/last --after {token}")).await.exits(0);
+    assert!(output.out.contains(r#""value":"x""#), "{output:?}");
 }
 
 #[tokio::test]
-async fn a_token_that_is_none_or_that_nobody_brings_is_told() {
-    let ground = Ground::new();
-    let [alpha, beta] = ground.overlay(["alpha", "beta"]).await;
+async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
+    let env = TestEnv::new();
+    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
     let token = alpha.write_everywhere(vec![set("a", "1")]).await.token.0;
     for bad in ["hello", "", "00ff", &token[..token.len() - 2], &format!("{token}00"), &format!("{token},x")]
     {
         for line in [["get", "a"], ["keys", "a"], ["export", "a"]] {
-            let told = ground.cli(["-n", "alpha", line[0], line[1], "--after", bad]).await.exits(2);
-            told.says("invalid write token");
+            let output = env.cli(["-n", "alpha", line[0], line[1], "--after", bad]).await.exits(2);
+            output.assert_stderr("invalid write token");
         }
     }
-    ground.type_in("-n alpha get a --timeout 1").await.exits(2).says("--after");
+    env.run("-n alpha get a --timeout 1").await.exits(2).assert_stderr("--after");
     // A write that is made, but of another overlay.
-    let stranger = Ground::new();
-    let gamma = stranger.start("gamma").await;
+    let other_env = TestEnv::new();
+    let gamma = other_env.start("gamma").await;
     let foreign = gamma.write(vec![set("a", "1")]).await.unwrap().token.0;
-    let told = ground.type_in(&format!("-n beta get a --after {foreign} --timeout 0.3")).await.exits(5);
-    told.says("the token's write has not arrived within 300 ms")
-        .says("none of the writes that 12D3")
-        .says("try: chinwag -n beta members");
+    let output = env.run(&format!("-n beta get a --after {foreign} --timeout 0.3")).await.exits(5);
+    output
+        .assert_stderr("the token's write has not arrived within 300 ms")
+        .assert_stderr("none of the writes that 12D3")
+        .assert_stderr("try: chinwag -n beta members");
     // Of several the one that is lacking is named; what is here already is no matter.
-    let told = ground.type_in(&format!("-n beta keys --after {token},{foreign} --timeout 0")).await.exits(5);
-    assert_eq!(told.err.matches("nothing is here").count(), 1, "{}", told.err);
+    let output = env.run(&format!("-n beta keys --after {token},{foreign} --timeout 0")).await.exits(5);
+    assert_eq!(output.err.matches("nothing is here").count(), 1, "{}", output.err);
     // The next write of alpha, which is not made yet. Its counter is the last but one and the last byte of the token.
     let (head, number) = token.split_at(token.len() - 4);
     assert_eq!(number, "0101", "the first write of this process life");
     let next = format!("{head}0202");
-    let told = ground.type_in(&format!("-n beta get a --after {next} --timeout 0.1")).await.exits(5);
-    told.says("it is write 2 of alpha since it last started; writes up to 1 have arrived");
-    let waits = ground.cli(["-n", "beta", "get", "b", "--after", &next, "--timeout", "30"]);
-    let (told, ()) = tokio::join!(waits, async {
+    let output = env.run(&format!("-n beta get a --after {next} --timeout 0.1")).await.exits(5);
+    output.assert_stderr("it is write 2 of alpha since it last started; writes up to 1 have arrived");
+    let waits = env.cli(["-n", "beta", "get", "b", "--after", &next, "--timeout", "30"]);
+    let (output, ()) = tokio::join!(waits, async {
         alpha.write(vec![set("b", "now")]).await.unwrap();
     });
-    assert_eq!(told.exits(0).out, "now");
+    assert_eq!(output.exits(0).out, "now");
     drop(beta);
 }
 
 /// What a watcher shows within a moment of quiet.
-async fn told(watch: &mut Watch) -> Vec<WatchItem> {
+async fn drain(watch: &mut Watch) -> Vec<WatchItem> {
     let mut all = Vec::new();
-    while let Ok(told) = tokio::time::timeout(Duration::from_millis(300), watch.next()).await {
-        all.push(told.unwrap());
+    while let Ok(item) = tokio::time::timeout(Duration::from_millis(300), watch.next()).await {
+        all.push(item.unwrap());
     }
     all
 }
 
 /// The values that changes of `told` have set, and its last position.
-fn changes(told: &[WatchItem]) -> (Vec<String>, Option<Position>) {
+fn changes(items: &[WatchItem]) -> (Vec<String>, Option<Position>) {
     let mut position = None;
     let mut values = Vec::new();
-    for told in told {
-        match told {
+    for item in items {
+        match item {
             WatchItem::Ready(ready) => position = ready.position.clone(),
             WatchItem::Change(change) => {
                 position = change.position.clone();
@@ -511,12 +519,12 @@ fn changes(told: &[WatchItem]) -> (Vec<String>, Option<Position>) {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_without_a_gap_or_says_that_there_is_one() {
-    let ground = Ground::new();
-    let mut alpha = ground.start("alpha").await;
+async fn watch_resumes_without_a_gap_or_sends_a_reset() {
+    let env = TestEnv::new();
+    let mut alpha = env.start("alpha").await;
     let mut watch = alpha.client.watch(Some("w/*")).await.unwrap();
     alpha.write(vec![set("w/1", "a"), set("other", "x"), set("w/2", "b")]).await.unwrap();
-    let (values, position) = changes(&told(&mut watch).await);
+    let (values, position) = changes(&drain(&mut watch).await);
     assert_eq!(values, ["a", "b"]);
     drop(watch);
     // Nobody watches meanwhile.
@@ -524,10 +532,10 @@ async fn a_watch_goes_on_without_a_gap_or_says_that_there_is_one() {
         alpha.write(vec![set("w/1", &n.to_string()), set("other", "y")]).await.unwrap();
     }
     let mut watch = alpha.client.watch_after(Some("w/*"), position.as_ref()).await.unwrap();
-    let (values, last) = changes(&told(&mut watch).await);
+    let (values, last) = changes(&drain(&mut watch).await);
     assert_eq!(values, (0..50).map(|n| n.to_string()).collect::<Vec<_>>());
     alpha.write(vec![set("w/1", "c")]).await.unwrap();
-    assert_eq!(changes(&told(&mut watch).await).0, ["c"]);
+    assert_eq!(changes(&drain(&mut watch).await).0, ["c"]);
     // A browser says it in a header.
     let socket = alpha.client.socket().to_owned();
     let id = last.clone().unwrap().0;
@@ -535,57 +543,57 @@ async fn a_watch_goes_on_without_a_gap_or_says_that_there_is_one() {
     let mut stream = std::os::unix::net::UnixStream::connect(&socket).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     stream.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
-    let mut said = Vec::new();
-    let _ = stream.read_to_end(&mut said);
-    let said = String::from_utf8_lossy(&said).into_owned();
-    assert!(said.contains(r#""value":"c""#) && !said.contains(r#""value":"49""#), "{said}");
-    assert!(said.contains("\nid: "), "{said}");
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    let response = String::from_utf8_lossy(&response).into_owned();
+    assert!(response.contains(r#""value":"c""#) && !response.contains(r#""value":"49""#), "{response}");
+    assert!(response.contains("\nid: "), "{response}");
 
     // After a restart the past changes are lost, so the watch sends the current values.
     alpha.kill_9();
-    alpha.start_again().await;
+    alpha.restart().await;
     let mut watch = alpha.client.watch_after(Some("w/*"), last.as_ref()).await.unwrap();
-    let told = told(&mut watch).await;
+    let items = drain(&mut watch).await;
     let [WatchItem::Reset(reset), WatchItem::Cell(one), WatchItem::Cell(two), WatchItem::Ready(_)] =
-        &told[..]
+        &items[..]
     else {
-        panic!("{told:?}")
+        panic!("{items:?}")
     };
     assert!(reset.message.contains("another run"), "{reset:?}");
     assert_eq!((one.key.as_str(), &one.content), ("w/1", &register("c")));
     assert_eq!((two.key.as_str(), &two.content), ("w/2", &register("b")));
-    let told = ground.type_in("watch w/* --after nonsense").await.exits(2);
-    told.says("that is no position in a watch");
+    let output = env.run("watch w/* --after nonsense").await.exits(2);
+    output.assert_stderr("that is no position in a watch");
 }
 
 /// Over the daemon's end and start, the command itself goes on.
 #[tokio::test]
-async fn a_watch_that_reconnects_outlives_its_daemon() {
-    let ground = Ground::new();
-    let mut alpha = ground.start("alpha").await;
+async fn watch_with_reconnect_survives_a_daemon_restart() {
+    let env = TestEnv::new();
+    let mut alpha = env.start("alpha").await;
     alpha.write(vec![set("before", "1")]).await.unwrap();
-    let watch = ground.cli(["watch", "--reconnect", "--count", "2"]);
-    let (told, ()) = tokio::join!(watch, async {
+    let watch = env.cli(["watch", "--reconnect", "--count", "2"]);
+    let (output, ()) = tokio::join!(watch, async {
         // Until it is seen to listen, nothing tells that it does.
         tokio::time::sleep(Duration::from_secs(1)).await;
         alpha.write(vec![set("first", "2")]).await.unwrap();
         // Nor that it has received the change, which a killed daemon no longer sends.
         tokio::time::sleep(Duration::from_secs(1)).await;
         alpha.kill_9();
-        alpha.start_again().await;
+        alpha.restart().await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         alpha.write(vec![set("second", "3")]).await.unwrap();
     });
-    let told = told.exits(0);
-    assert!(told.out.contains("set    first") && told.out.contains("set    second"), "{told:?}");
-    assert!(told.out.contains("now    before  \"1\"\n"), "{told:?}");
-    told.says("the daemon stopped; waiting for it").says("changes are missing: ");
+    let output = output.exits(0);
+    assert!(output.out.contains("set    first") && output.out.contains("set    second"), "{output:?}");
+    assert!(output.out.contains("now    before  \"1\"\n"), "{output:?}");
+    output.assert_stderr("the daemon stopped; waiting for it").assert_stderr("changes are missing: ");
 }
 
 #[tokio::test]
-async fn clients_that_add_at_the_same_moment_are_told_different_sums() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn concurrent_increments_return_distinct_counts() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..100 {
         let client = alpha.client.clone();
@@ -607,33 +615,33 @@ async fn clients_that_add_at_the_same_moment_are_told_different_sums() {
 
 /// A member was away for longer than the history of the others: what they deleted meanwhile goes, and is saved.
 #[tokio::test]
-async fn keys_that_whole_cells_delete_can_be_imported_again() {
-    let ground = Ground::new();
+async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
+    let env = TestEnv::new();
     let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
-    let [alpha, mut beta] = ground.overlay_with(["alpha", "beta"], &flags).await;
+    let [alpha, mut beta] = env.overlay_with(["alpha", "beta"], &flags).await;
     alpha.write((0..20).map(|n| set(format!("k{n:02}"), &n.to_string())).collect()).await.unwrap();
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     beta.kill_9();
     alpha.write((0..20).map(|n| del(format!("k{n:02}"))).collect()).await.unwrap();
     for _ in 0..20 {
         alpha.write(vec![set("large", &"v".repeat(10_000))]).await.unwrap();
     }
-    beta.start_again().await;
-    agree(&[&alpha, &beta]).await;
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
     let is_ours = |entry: &std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("replaced-");
     let files: Vec<_> = std::fs::read_dir(&beta.data).unwrap().flatten().filter(is_ours).collect();
     assert_eq!(files.len(), 1);
     let path = files[0].path();
-    let told = ground.type_in(&format!("-n alpha import {}", path.display())).await;
-    assert!(told.exits(0).out.starts_with("20 keys imported"));
-    agree(&[&alpha, &beta]).await;
+    let output = env.run(&format!("-n alpha import {}", path.display())).await;
+    assert!(output.exits(0).out.starts_with("20 keys imported"));
+    wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.client.cell("k07", &CellQuery::default()).await.unwrap().content, register("7"));
 }
 
 #[tokio::test]
 async fn pages_of_keys_are_full_however_few_keys_match() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let all: Vec<String> = (0..1_024).map(|n| format!("k{n:04}")).collect();
     alpha.write(all.iter().map(|key| set(key, "v")).collect()).await.unwrap();
     for (end, limit) in [("", 512), ("", 1_000), ("11", 7), ("1023", 1)] {
@@ -651,11 +659,11 @@ async fn pages_of_keys_are_full_however_few_keys_match() {
 
 /// As in `chinwag watch | head -1`, on a daemon whose keys don't change any more.
 #[tokio::test]
-async fn a_watch_ends_when_its_reader_does() {
+async fn watch_exits_when_its_stdout_closes() {
     use tokio::io::AsyncBufReadExt as _;
-    let ground = Ground::new();
-    let _alpha = ground.start("alpha").await;
-    let mut watch = tokio::process::Command::from(ground.chinwag());
+    let env = TestEnv::new();
+    let _alpha = env.start("alpha").await;
+    let mut watch = tokio::process::Command::from(env.chinwag());
     let mut watch = watch
         .args(["watch", "--json"])
         .stdout(std::process::Stdio::piped())
@@ -665,24 +673,24 @@ async fn a_watch_ends_when_its_reader_does() {
     let mut lines = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(lines.next_line().await.unwrap().unwrap().contains("chinwag.ready/1"));
     drop(lines);
-    let ended = tokio::time::timeout(crate::support::PATIENCE, watch.wait()).await;
+    let ended = tokio::time::timeout(crate::support::TIMEOUT, watch.wait()).await;
     assert!(ended.expect("the watch ends").unwrap().success());
 }
 
 #[tokio::test]
 async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
     use chinwag_api::{AppliedOp, WatchItem};
-    let ground = Ground::new();
+    let env = TestEnv::new();
     // With a third member the verdict takes a moment, and not half a minute.
-    let [alpha, mut beta, _gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+    let [alpha, mut beta, _gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut watch = alpha.client.watch_after(None, None).await.unwrap();
     assert!(matches!(watch.next().await.unwrap(), WatchItem::Ready(_)));
     let mut next =
-        async || match tokio::time::timeout(crate::support::PATIENCE, watch.next()).await.unwrap().unwrap() {
+        async || match tokio::time::timeout(crate::support::TIMEOUT, watch.next()).await.unwrap().unwrap() {
             WatchItem::Change(change) => change.what,
             other => panic!("{other:?}"),
         };
-    ground.type_in("-n beta set here yes --ephemeral").await.exits(0);
+    env.run("-n beta set here yes --ephemeral").await.exits(0);
     assert_eq!(next().await, AppliedOp::Set { value: "yes".into() });
     beta.kill_9();
     assert_eq!(next().await, AppliedOp::Del {});

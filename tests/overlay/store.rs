@@ -1,83 +1,86 @@
 //! Damaged stores.
 
-use crate::support::{Ground, Told, add, agree, eventually, incr, register, rm, set};
+use crate::support::{CmdOutput, TestEnv, add, eventually, incr, register, rm, set, wait_converged};
 use chinwag_api::{Content, Count};
 use std::path::Path;
 
 /// A home directory whose store contains some keys. Its daemon has ended.
-async fn home(ground: &Ground) -> std::path::PathBuf {
-    let mut alpha = ground.start("alpha").await;
+async fn create_store(env: &TestEnv) -> std::path::PathBuf {
+    let mut alpha = env.start("alpha").await;
     for n in 0..50 {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
     }
     // Stopping moves the rows from the journal into the database, which these tests damage.
     alpha.terminate();
-    alpha.ended().await;
-    alpha.start_again().await;
+    alpha.wait_exit().await;
+    alpha.restart().await;
     alpha.kill_9();
     alpha.data.join("store.redb")
 }
 
 /// Starts a daemon on an unusable store.
-async fn is_refused(ground: &Ground, store: &Path) -> Told {
-    let told = ground.chinwagd_ends("alpha", &[]).await.exits(4);
-    told.says(&format!("{}", store.file_name().unwrap().display())).says("try: ")
+async fn assert_start_refused(env: &TestEnv, store: &Path) -> CmdOutput {
+    let output = env.run_daemon("alpha", &[]).await.exits(4);
+    output.assert_stderr(&format!("{}", store.file_name().unwrap().display())).assert_stderr("try: ")
 }
 
 #[tokio::test]
-async fn a_store_that_cannot_be_read_is_told() {
+async fn unreadable_store_is_reported() {
     use std::os::unix::fs::PermissionsExt as _;
-    let ground = Ground::new();
-    let store = home(&ground).await;
+    let env = TestEnv::new();
+    let store = create_store(&env).await;
     std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o000)).unwrap();
     // Root ignores a file's mode, unless it runs without its capabilities.
     let is_root = rustix::process::geteuid().is_root();
     let prefix: &[&str] =
         if is_root { &["setpriv", "--bounding-set=-all", "--inh-caps=-all"] } else { &["env"] };
-    let refused = ground.chinwagd_ends_under(prefix, "alpha").await;
-    refused.exits(4).says("store.redb").says("Permission denied");
+    let refused = env.run_daemon_under(prefix, "alpha").await;
+    refused.exits(4).assert_stderr("store.redb").assert_stderr("Permission denied");
     std::fs::remove_file(&store).unwrap();
     std::fs::create_dir(&store).unwrap();
-    is_refused(&ground, &store).await.says("the store").says("cannot be used");
+    assert_start_refused(&env, &store).await.assert_stderr("the store").assert_stderr("cannot be used");
     assert!(store.is_dir());
 }
 
 #[tokio::test]
-async fn a_store_of_other_bytes_is_told_and_left_as_it_is() {
-    let ground = Ground::new();
-    let store = home(&ground).await;
+async fn corrupt_store_is_reported_and_unchanged() {
+    let env = TestEnv::new();
+    let store = create_store(&env).await;
     let whole = std::fs::read(&store).unwrap();
     let noise: Vec<u8> = (0u32..65_536).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     let cut = &whole[..whole.len() / 2];
     let headless = [&noise[..512], &whole[512..]].concat();
     for bytes in [&noise[..], &noise[..100], b"SQLite format 3\0", cut, &headless] {
         std::fs::write(&store, bytes).unwrap();
-        is_refused(&ground, &store).await.says("cannot be used").says("it has been left as it is");
+        assert_start_refused(&env, &store)
+            .await
+            .assert_stderr("cannot be used")
+            .assert_stderr("it has been left as it is");
         assert_eq!(std::fs::read(&store).unwrap(), bytes);
     }
     std::fs::write(&store, whole).unwrap();
-    let alpha = ground.start("alpha").await;
+    let alpha = env.start("alpha").await;
     assert_eq!(alpha.get("k49").await, Ok(register("value number 49")));
 }
 
 /// Whichever byte is damaged, the daemon refuses to start, or it starts and shows only correct values.
 #[tokio::test]
 async fn flipped_bytes_never_show_a_wrong_value() {
-    const PLACES: usize = 16;
-    let ground = Ground::new();
-    let store = home(&ground).await;
+    const OFFSETS: usize = 16;
+    let env = TestEnv::new();
+    let store = create_store(&env).await;
     let whole = std::fs::read(&store).unwrap();
     let (mut refused, mut started) = (0, 0);
-    for place in 0..PLACES {
+    for place in 0..OFFSETS {
         let mut bytes = whole.clone();
         // Flips a few bits in a range of bytes, everywhere in the file.
-        let at = place * bytes.len() / PLACES + 37 * place;
+        let at = place * bytes.len() / OFFSETS + 37 * place;
         bytes[at..at + 64].iter_mut().step_by(5).for_each(|byte| *byte ^= 0x21);
         std::fs::write(&store, &bytes).unwrap();
-        let told = ground.try_start("alpha").await;
-        match told {
-            Err(told) => {
-                told.exits(4).says("try: ");
+        let output = env.try_start("alpha").await;
+        match output {
+            Err(output) => {
+                output.exits(4).assert_stderr("try: ");
                 refused += 1;
             }
             Ok(mut alpha) => {
@@ -92,11 +95,11 @@ async fn flipped_bytes_never_show_a_wrong_value() {
             }
         }
     }
-    eprintln!("of {PLACES} damaged stores {refused} were refused and {started} used");
+    eprintln!("of {OFFSETS} damaged stores {refused} were refused and {started} used");
 }
 
 /// Flips a bit in each occurrence of `text` in the file. Returns the number of occurrences.
-fn flip(file: &Path, text: &str) -> usize {
+fn flip_bits(file: &Path, text: &str) -> usize {
     let mut bytes = std::fs::read(file).unwrap();
     let found: Vec<usize> =
         (0..bytes.len() - text.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
@@ -108,51 +111,51 @@ fn flip(file: &Path, text: &str) -> usize {
 }
 
 #[tokio::test]
-async fn a_damaged_row_is_set_aside_and_comes_back_from_the_others() {
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn damaged_row_is_quarantined_and_repaired_from_peers() {
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     alpha.write_everywhere(vec![set("k", "a value that is easy to find")]).await;
     gamma.write_everywhere(vec![set("own", "another that is easy to find")]).await;
     alpha.write_everywhere(vec![set("other", "v")]).await;
     gamma.terminate();
-    gamma.ended().await;
+    gamma.wait_exit().await;
     let store = gamma.data.join("store.redb");
-    assert!(flip(&store, "a value that is easy") > 0 && flip(&store, "another that is easy") > 0);
+    assert!(flip_bits(&store, "a value that is easy") > 0 && flip_bits(&store, "another that is easy") > 0);
 
-    gamma.start_again().await;
+    gamma.restart().await;
     let rows =
-        gamma.told("store.row_quarantined").into_iter().map(|row| row.fields["rows"].as_u64().unwrap());
+        gamma.events("store.row_quarantined").into_iter().map(|event| event.fields["rows"].as_u64().unwrap());
     assert!(rows.sum::<u64>() >= 2, "{}", gamma.log());
-    agree(&[&alpha, &beta, &gamma]).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.get("k").await, Ok(register("a value that is easy to find")));
     assert_eq!(gamma.get("own").await, Ok(register("another that is easy to find")));
     // The repair is permanent: the next start finds no damage.
-    let quarantined = gamma.told("store.row_quarantined").len();
+    let quarantined = gamma.events("store.row_quarantined").len();
     gamma.kill_9();
-    gamma.start_again().await;
-    agree(&[&alpha, &beta, &gamma]).await;
-    assert_eq!(gamma.told("store.row_quarantined").len(), quarantined);
+    gamma.restart().await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
+    assert_eq!(gamma.events("store.row_quarantined").len(), quarantined);
 }
 
 #[tokio::test]
-async fn writes_that_are_lost_with_the_journal_are_counted_in_the_log() {
-    let ground = Ground::new();
-    let mut alpha = ground.start("alpha").await;
+async fn writes_lost_with_the_journal_are_counted_in_the_log() {
+    let env = TestEnv::new();
+    let mut alpha = env.start("alpha").await;
     for n in 0..5 {
         alpha.write(vec![set(format!("k{n}"), "v")]).await.unwrap();
     }
     alpha.kill_9();
     std::fs::remove_file(alpha.data.join("store.journal")).unwrap();
-    alpha.start_again().await;
+    alpha.restart().await;
     let lost = eventually("the loss is logged", async || {
-        alpha.told("store.row_quarantined").pop().ok_or_else(|| alpha.log())
+        alpha.events("store.row_quarantined").pop().ok_or_else(|| alpha.log())
     })
     .await;
     assert_eq!(lost.fields["rows"], 5);
-    assert!(alpha.told("store.missing")[0].field("path").ends_with("store.journal"));
+    assert!(alpha.events("store.missing")[0].field("path").ends_with("store.journal"));
 }
 
-pub(crate) fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
         std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
@@ -161,25 +164,25 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 
 /// A machine restored from a backup: its newer writes return from other members, and its new writes have new dots.
 #[tokio::test]
-async fn a_disk_that_went_back_in_time_loses_and_confuses_nothing() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn data_directory_restored_from_a_backup_loses_no_write() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     beta.write_everywhere(vec![set("k", "1"), incr("n", 1), add("s", &["old", "kept"])]).await;
     beta.kill_9();
-    let backup = ground.path().join("backup");
-    copy(&beta.data, &backup);
+    let backup = env.path().join("backup");
+    copy_dir(&beta.data, &backup);
 
-    beta.start_again().await;
-    agree(&[&alpha, &beta]).await;
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
     let ops = vec![set("k", "2"), set("new", "v"), incr("n", 10), add("s", &["later"]), rm("s", &["old"])];
     beta.write_everywhere(ops).await;
     beta.kill_9();
     std::fs::remove_dir_all(&beta.data).unwrap();
-    copy(&backup, &beta.data);
+    copy_dir(&backup, &beta.data);
 
-    beta.start_again().await;
+    beta.restart().await;
     beta.write(vec![set("first", "v"), incr("n", 100)]).await.unwrap();
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     for daemon in [&alpha, &beta] {
         assert_eq!(daemon.get("k").await, Ok(register("2")), "{}", daemon.name);
         assert_eq!(daemon.get("new").await, Ok(register("v")));
@@ -191,16 +194,16 @@ async fn a_disk_that_went_back_in_time_loses_and_confuses_nothing() {
 
 /// Two processes with one key would create two histories. At least one of them must notice and stop.
 #[tokio::test]
-async fn a_copied_data_directory_does_not_run_twice() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn one_of_two_daemons_with_the_same_key_exits() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     beta.write_everywhere(vec![set("k", "v")]).await;
     beta.kill_9();
-    copy(&ground.data("beta"), &ground.data("twin"));
-    beta.start_again().await;
-    agree(&[&alpha, &beta]).await;
-    let mut twin = ground.spawn("twin", &["--listen", "127.0.0.1:0"], &[]);
-    let ended = eventually("one of the two stops", async || match (beta.has_ended(), twin.has_ended()) {
+    copy_dir(&env.data_dir("beta"), &env.data_dir("twin"));
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
+    let mut twin = env.spawn("twin", &["--listen", "127.0.0.1:0"], &[]);
+    let ended = eventually("one of the two stops", async || match (beta.exit_status(), twin.exit_status()) {
         (None, None) => Err("both run".to_owned()),
         ended => Ok(ended),
     })
@@ -210,49 +213,49 @@ async fn a_copied_data_directory_does_not_run_twice() {
     let code = ended.0.or(ended.1).and_then(|status| status.code()).unwrap();
     assert!(unit.contains(&format!("\nRestartPreventExitStatus={code}\n")), "{ended:?}");
     assert!(loser.log().contains("a newer process has taken over this node's key"), "{}", loser.log());
-    assert!(!loser.told("self.conflict").is_empty());
+    assert!(!loser.events("self.conflict").is_empty());
 
     // A supervisor that starts it anyway does not stop the winner.
-    assert_eq!(loser.try_start_again().await.unwrap_err().code(), Some(code));
+    assert_eq!(loser.try_restart().await.unwrap_err().code(), Some(code));
     let data = loser.data.to_str().unwrap();
-    ground.cli(["up", "-d", "--data", data]).await.exits(code).says("has taken over");
-    assert!(ground.cli(["doctor", "--data", data]).await.exits(1).out.contains("has taken over"));
+    env.cli(["up", "-d", "--data", data]).await.exits(code).assert_stderr("has taken over");
+    assert!(env.cli(["doctor", "--data", data]).await.exits(1).out.contains("has taken over"));
     alpha.write(vec![set("later", "v")]).await.unwrap();
-    winner.must_answer().await;
-    agree(&[&alpha, winner]).await;
+    winner.expect_ready().await;
+    wait_converged(&[&alpha, winner]).await;
     let status = alpha.status().await;
     assert!(status.healthy, "{status:?}");
 }
 
 #[tokio::test]
-async fn a_store_that_was_lost_is_filled_again_by_the_others() {
-    let ground = Ground::new();
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn lost_store_is_refilled_from_peers() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     for n in 0..200 {
         let daemon = if n % 2 == 0 { &alpha } else { &beta };
         daemon.write(vec![set(format!("k{n}"), "v")]).await.unwrap();
     }
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     beta.kill_9();
     std::fs::remove_file(beta.data.join("store.redb")).unwrap();
-    beta.start_again().await;
-    agree(&[&alpha, &beta]).await;
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.status().await.keys, 200);
 }
 
 #[tokio::test]
-async fn a_store_of_a_newer_format_is_told_and_left_as_it_is() {
-    let ground = Ground::new();
-    let store = home(&ground).await;
+async fn store_of_a_newer_format_is_reported_and_unchanged() {
+    let env = TestEnv::new();
+    let store = create_store(&env).await;
     let meta = redb::TableDefinition::<&str, u64>::new("meta");
     let db = redb::Database::open(&store).unwrap();
     let txn = db.begin_write().unwrap();
     txn.open_table(meta).unwrap().insert("format", 1_000).unwrap();
     txn.commit().unwrap();
     drop(db);
-    let told = is_refused(&ground, &store).await;
-    let told = told.says("was written by a newer chinwagd").says("its format is 1000");
-    told.says("try: run the newer chinwagd again");
+    let output = assert_start_refused(&env, &store).await;
+    let output = output.assert_stderr("was written by a newer chinwagd").assert_stderr("its format is 1000");
+    output.assert_stderr("try: run the newer chinwagd again");
 
     // A database of another program.
     std::fs::remove_file(&store).unwrap();
@@ -261,5 +264,5 @@ async fn a_store_of_a_newer_format_is_told_and_left_as_it_is() {
     txn.open_table(redb::TableDefinition::<&str, u64>::new("meta")).unwrap().insert("colour", 7).unwrap();
     txn.commit().unwrap();
     drop(db);
-    is_refused(&ground, &store).await.says("not one of chinwag's");
+    assert_start_refused(&env, &store).await.assert_stderr("not one of chinwag's");
 }

@@ -1,14 +1,14 @@
 //! What a person sees, command by command.
 
-use crate::support::transcript::plays;
-use crate::support::{Ground, agree, set};
+use crate::support::transcript::assert_transcript;
+use crate::support::{TestEnv, set, wait_converged};
 
 #[tokio::test]
-async fn a_lone_daemon_in_text() {
-    let ground = Ground::new();
-    let _alpha = ground.start("alpha").await;
-    plays(
-        &ground,
+async fn standalone_text_output_matches_its_transcript() {
+    let env = TestEnv::new();
+    let _alpha = env.start("alpha").await;
+    assert_transcript(
+        &env,
         r#"
         $ chinwag version
         chinwag  0.1.0, protocol 4
@@ -96,11 +96,11 @@ async fn a_lone_daemon_in_text() {
 }
 
 #[tokio::test]
-async fn a_lone_daemon_in_json() {
-    let ground = Ground::new();
-    let _alpha = ground.start("alpha").await;
-    plays(
-        &ground,
+async fn standalone_json_output_matches_its_transcript() {
+    let env = TestEnv::new();
+    let _alpha = env.start("alpha").await;
+    assert_transcript(
+        &env,
         r#"
         $ chinwag --json version
         {"schema":"chinwag.versions/1","version":"0.1.0","protocol":4,"protocol_min":4,"daemon":{"version":"0.1.0","protocol":4,"protocol_min":4}}
@@ -159,13 +159,13 @@ async fn a_lone_daemon_in_json() {
 }
 
 #[tokio::test]
-async fn three_members_in_text() {
-    let ground = Ground::new();
-    let [alpha, beta, gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn three_member_output_matches_its_transcript() {
+    let env = TestEnv::new();
+    let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     alpha.write_everywhere(vec![set("k", "v")]).await;
-    agree(&[&alpha, &beta, &gamma]).await;
-    plays(
-        &ground,
+    wait_converged(&[&alpha, &beta, &gamma]).await;
+    assert_transcript(
+        &env,
         r#"
         $ chinwag status
         ! error: 3 daemons are running (alpha, beta, gamma); pick one with -n
@@ -207,9 +207,9 @@ async fn three_members_in_text() {
 }
 
 #[tokio::test]
-async fn a_watch_in_text_and_in_json() {
-    let ground = Ground::new();
-    let alpha = ground.start("alpha").await;
+async fn watch_output_matches_its_transcript() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
     let writes = async {
         // Whoever watches says in text not when it is ready, so it is written until it has seen enough.
         for n in 0u64.. {
@@ -217,8 +217,8 @@ async fn a_watch_in_text_and_in_json() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    let session = plays(
-        &ground,
+    let session = assert_transcript(
+        &env,
         r#"
         $ chinwag watch 'w/*' --count 2
         [..]:[..]:[..].[..]  set    w/[..]  "v"  alpha  +[..] ms

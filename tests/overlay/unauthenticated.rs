@@ -1,6 +1,6 @@
 //! Strangers at the open ports.
 
-use crate::support::{Daemon, Ground, PATIENCE, agree, eventually, register, set, so};
+use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_base::address::Transport;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -32,23 +32,23 @@ pub(crate) fn resident_kib(daemon: &Daemon) -> Option<u64> {
 }
 
 /// Checks that the overlay still works and no member is accused.
-async fn is_unimpressed(alpha: &Daemon, beta: &Daemon, round: &str) {
+async fn assert_healthy(alpha: &Daemon, beta: &Daemon, round: &str) {
     alpha.write_everywhere(vec![set(round, "v")]).await;
     assert_eq!(beta.get(round).await, Ok(register("v")));
     let status = alpha.status().await;
     assert!(status.healthy && status.members.alive == 2, "{status:?}");
-    assert_eq!((alpha.accused(), beta.accused()), (vec![], vec![]), "{round}");
+    assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]), "{round}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_at_the_tcp_port_disturbs_nobody() {
-    let ground = Ground::new();
-    let [alpha, beta] = ground.overlay(["alpha", "beta"]).await;
+async fn garbage_on_the_tcp_port_does_not_affect_members() {
+    let env = TestEnv::new();
+    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
     let at = port(&alpha, Transport::Tcp).await;
     let before = resident_kib(&alpha);
 
     let multistream = b"\x13/multistream/1.0.0\n";
-    let mut openings: Vec<Vec<u8>> = vec![
+    let mut payloads: Vec<Vec<u8>> = vec![
         // Length prefixes of 4 GiB, and of more than any number has.
         vec![0xff; 64],
         b"\xff\xff\xff\xff\x0f".to_vec(),
@@ -59,20 +59,20 @@ async fn garbage_at_the_tcp_port_disturbs_nobody() {
         b"SSH-2.0-OpenSSH_9.9\r\n".to_vec(),
         Vec::new(),
     ];
-    openings.extend((1..40).map(|seed| noise(seed, 64 << (seed % 8))));
-    for bytes in &openings {
+    payloads.extend((1..40).map(|seed| noise(seed, 64 << (seed % 8))));
+    for bytes in &payloads {
         let mut stream = TcpStream::connect(at).unwrap();
         // It may hang up on us while we speak.
         let _ = stream.write_all(bytes);
     }
-    is_unimpressed(&alpha, &beta, "garbage").await;
+    assert_healthy(&alpha, &beta, "garbage").await;
 
     // A stranger that opens politely and then waits is shown the door; so are more of them than there is room for.
     let mut slow: Vec<TcpStream> = (0..100).filter_map(|_| TcpStream::connect(at).ok()).collect();
     for stream in &mut slow {
         let _ = stream.write_all(&multistream[..7]);
     }
-    is_unimpressed(&alpha, &beta, "slow").await;
+    assert_healthy(&alpha, &beta, "slow").await;
     let mut first = slow.remove(0);
     first.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let mut sink = [0; 1_024];
@@ -85,12 +85,12 @@ async fn garbage_at_the_tcp_port_disturbs_nobody() {
         Err(_) => Ok(()),
     })
     .await;
-    is_unimpressed(&alpha, &beta, "after").await;
+    assert_healthy(&alpha, &beta, "after").await;
 
     // A newcomer finds its way in between.
     let token = alpha.invite().await;
-    let gamma = ground.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
-    agree(&[&alpha, &beta, &gamma]).await;
+    let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
     drop(slow);
     if let (Some(before), Some(after)) = (before, resident_kib(&alpha)) {
         eprintln!("alpha had {before} KiB resident before all that and {after} KiB after it");
@@ -99,10 +99,10 @@ async fn garbage_at_the_tcp_port_disturbs_nobody() {
 }
 
 #[tokio::test]
-async fn garbage_at_the_quic_port_disturbs_nobody() {
-    let ground = Ground::new();
+async fn garbage_on_the_quic_port_does_not_affect_members() {
+    let env = TestEnv::new();
     let flags = ["--listen", "/ip4/127.0.0.1/udp/0/quic-v1"];
-    let [alpha, beta] = ground.overlay_with(["alpha", "beta"], &flags).await;
+    let [alpha, beta] = env.overlay_with(["alpha", "beta"], &flags).await;
     let at = port(&alpha, Transport::Quic).await;
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for seed in 0..2_000u64 {
@@ -113,32 +113,32 @@ async fn garbage_at_the_quic_port_disturbs_nobody() {
         }
         let _ = socket.send_to(&bytes, at);
     }
-    is_unimpressed(&alpha, &beta, "garbage").await;
+    assert_healthy(&alpha, &beta, "garbage").await;
 }
 
 /// The handshake of one that has no grant, as far as it comes.
 #[tokio::test]
-async fn a_libp2p_program_that_is_no_member_is_refused() {
-    let (here, there) = (Ground::new(), Ground::new());
+async fn peer_without_a_valid_grant_is_refused() {
+    let (here, there) = (TestEnv::new(), TestEnv::new());
     let [alpha] = here.overlay(["alpha"]).await;
-    there.found("mallory", "home").await;
+    there.init("mallory", "home").await;
     // An overlay of the same name and another root; its own papers say that alpha is one of its members.
     let mallory = there.start("mallory").await;
-    let lie = chinwag_api::runtime::Entry {
+    let forged = chinwag_api::runtime::Entry {
         name: "liar".parse().unwrap(),
         pid: std::process::id(),
         socket: there.runtime().join("liar.sock"),
-        data: there.data("liar"),
+        data: there.data_dir("liar"),
         overlay: mallory.status().await.overlay.map(|overlay| overlay.id),
         overlay_name: None,
         id: alpha.status().await.id,
         addresses: alpha.status().await.addresses,
     };
-    let _listener = std::os::unix::net::UnixListener::bind(&lie.socket).unwrap();
-    std::fs::write(there.runtime().join("liar.json"), chinwag_api::schema::to_json(&lie)).unwrap();
-    tokio::time::timeout(PATIENCE, async {
+    let _listener = std::os::unix::net::UnixListener::bind(&forged.socket).unwrap();
+    std::fs::write(there.runtime().join("liar.json"), chinwag_api::schema::to_json(&forged)).unwrap();
+    tokio::time::timeout(TIMEOUT, async {
         eventually("mallory is refused", async || {
-            so(!alpha.told("grant.refused").is_empty(), || "not yet".into())
+            ensure(!alpha.events("grant.refused").is_empty(), || "not yet".into())
         })
         .await;
     })

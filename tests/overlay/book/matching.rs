@@ -8,7 +8,7 @@ use regex_lite::Regex;
 use std::sync::LazyLock;
 
 /// What differs, in the order in which it is looked for; later rows see the shapes of earlier ones.
-const SHAPES: [(&str, &str); 37] = [
+const PLACEHOLDERS: [(&str, &str); 37] = [
     // The time of a line of the log.
     (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "<utc>"),
     // A snapshot, named by its time.
@@ -66,24 +66,25 @@ const SHAPES: [(&str, &str); 37] = [
     (r"\(budget <time>\)|OVER ITS BUDGET of <time>", "(budget)"),
 ];
 
-static COMPILED: LazyLock<Vec<(Regex, &str)>> =
-    LazyLock::new(|| SHAPES.iter().map(|(pattern, shape)| (Regex::new(pattern).unwrap(), *shape)).collect());
+static COMPILED: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
+    PLACEHOLDERS.iter().map(|(pattern, placeholder)| (Regex::new(pattern).unwrap(), *placeholder)).collect()
+});
 
 /// The line with shapes for what differs.
-fn shaped(line: &str) -> String {
+fn normalize(line: &str) -> String {
     let mut line = line.split_whitespace().collect::<Vec<_>>().join(" ");
-    for (pattern, shape) in COMPILED.iter() {
-        line = pattern.replace_all(&line, *shape).into_owned();
+    for (pattern, placeholder) in COMPILED.iter() {
+        line = pattern.replace_all(&line, *placeholder).into_owned();
     }
     line
 }
 
 /// Whether a line is what is shown. `…` in `shown` is anything.
-fn line_fits(shown: &str, said: &str) -> bool {
+fn line_matches(expected: &str, actual: &str) -> bool {
     // An id keeps its shape, so that its own ellipsis is none of ours.
-    let (shown, said) = (shaped(shown), shaped(said));
-    let mut pieces = shown.split('…');
-    let Some(mut rest) = said.strip_prefix(pieces.next().unwrap_or_default()) else { return false };
+    let (expected, actual) = (normalize(expected), normalize(actual));
+    let mut pieces = expected.split('…');
+    let Some(mut rest) = actual.strip_prefix(pieces.next().unwrap_or_default()) else { return false };
     let pieces: Vec<&str> = pieces.collect();
     let Some((last, middle)) = pieces.split_last() else { return rest.is_empty() };
     for piece in middle {
@@ -96,23 +97,25 @@ fn line_fits(shown: &str, said: &str) -> bool {
 }
 
 /// Whether all that was said is what is shown. A line `…` alone is any number of lines.
-pub(crate) fn fits(shown: &[String], said: &[String]) -> bool {
-    match shown.split_first() {
-        None => said.is_empty(),
-        Some((first, rest)) if first.trim() == "…" => (0..=said.len()).any(|n| fits(rest, &said[n..])),
-        Some((first, rest)) => {
-            said.split_first().is_some_and(|(line, later)| line_fits(first, line) && fits(rest, later))
+pub(crate) fn matches(expected: &[String], actual: &[String]) -> bool {
+    match expected.split_first() {
+        None => actual.is_empty(),
+        Some((first, rest)) if first.trim() == "…" => {
+            (0..=actual.len()).any(|n| matches(rest, &actual[n..]))
         }
+        Some((first, rest)) => actual
+            .split_first()
+            .is_some_and(|(line, later)| line_matches(first, line) && matches(rest, later)),
     }
 }
 
 /// Whether what was said begins with what is shown.
-pub(crate) fn begins(shown: &[String], said: &[String]) -> bool {
-    (0..=said.len()).any(|n| fits(shown, &said[..n]))
+pub(crate) fn matches_prefix(expected: &[String], actual: &[String]) -> bool {
+    (0..=actual.len()).any(|n| matches(expected, &actual[..n]))
 }
 
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::*;
 
     fn lines(text: &str) -> Vec<String> {
@@ -120,8 +123,8 @@ mod checked {
     }
 
     #[test]
-    fn what_differs_from_run_to_run_fits_and_nothing_else() {
-        for (shown, said) in [
+    fn only_run_specific_values_may_differ() {
+        for (expected, actual) in [
             ("joined alpha in 38 ms", "joined alpha in 1.2 s"),
             ("up 4m12s", "up 0.3 ms"),
             ("  alpha  127.0.0.1:41731  12D3…q7Vf", "alpha 127.0.0.1:1 12D3…m2Xk"),
@@ -148,9 +151,9 @@ mod checked {
             ),
             ("a … z", "a b c z"),
         ] {
-            assert!(line_fits(shown, said), "{shown} | {said} | {}", shaped(said));
+            assert!(line_matches(expected, actual), "{expected} | {actual} | {}", normalize(actual));
         }
-        for (shown, said) in [
+        for (expected, actual) in [
             ("joined alpha in 38 ms", "joined beta in 38 ms"),
             (
                 "✓ joined home through ada (1.2.3.4) in 0.4 s: 3 members, 1 key",
@@ -172,17 +175,17 @@ mod checked {
             ),
             ("a … z", "a b c"),
         ] {
-            assert!(!line_fits(shown, said), "{shown} | {said} | {}", shaped(said));
+            assert!(!line_matches(expected, actual), "{expected} | {actual} | {}", normalize(actual));
         }
     }
 
     #[test]
-    fn an_ellipsis_alone_is_any_lines() {
-        assert!(fits(&lines("a\n…\nz"), &lines("a\nb\nc\nz")));
-        assert!(fits(&lines("a\n…"), &lines("a")));
-        assert!(!fits(&lines("a\n…\nz"), &lines("a\nb")));
-        assert!(!fits(&lines("a"), &lines("a\nb")));
-        assert!(begins(&lines("a\nb"), &lines("a\nb\nc")));
-        assert!(!begins(&lines("a\nc"), &lines("a\nb\nc")));
+    fn ellipsis_line_matches_any_number_of_lines() {
+        assert!(matches(&lines("a\n…\nz"), &lines("a\nb\nc\nz")));
+        assert!(matches(&lines("a\n…"), &lines("a")));
+        assert!(!matches(&lines("a\n…\nz"), &lines("a\nb")));
+        assert!(!matches(&lines("a"), &lines("a\nb")));
+        assert!(matches_prefix(&lines("a\nb"), &lines("a\nb\nc")));
+        assert!(!matches_prefix(&lines("a\nc"), &lines("a\nb\nc")));
     }
 }

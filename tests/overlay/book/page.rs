@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 
 /// What becomes of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Mode {
     /// Each of its commands runs to its end.
-    Runs,
+    Foreground,
     /// Its last command goes on after what it is shown to say.
-    RunsOn,
+    Background,
     /// Its last command goes on, and says what is shown while later blocks run.
-    Watches,
+    Watcher,
     /// It does not run here, for this reason.
     NotRun(String),
 }
@@ -31,9 +31,9 @@ pub(crate) struct Step {
     /// Whose machine; empty for the reader's own.
     pub(crate) machine: String,
     /// What is typed; `None` for Ctrl-C.
-    pub(crate) typed: Option<String>,
+    pub(crate) input: Option<String>,
     /// What comes back.
-    pub(crate) said: Vec<String>,
+    pub(crate) output: Vec<String>,
     /// The lines of the page that `said` fills: from and to, counted from zero.
     pub(crate) lines: (usize, usize),
 }
@@ -41,7 +41,7 @@ pub(crate) struct Step {
 /// A console block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Block {
-    pub(crate) fate: Fate,
+    pub(crate) mode: Mode,
     pub(crate) steps: Vec<Step>,
     /// Its first line, counted from one as editors do.
     pub(crate) line: usize,
@@ -79,13 +79,13 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
             }
             let body: Vec<(usize, &str)> = lines.by_ref().take_while(|(_, line)| *line != "```").collect();
             if language == "console" {
-                let fate = mark.take().unwrap_or(Fate::Runs);
-                blocks.push(Block { fate, steps: steps(&body).map_err(at)?, line: number + 1 });
+                let mode = mark.take().unwrap_or(Mode::Foreground);
+                blocks.push(Block { mode, steps: steps(&body).map_err(at)?, line: number + 1 });
             } else if body.iter().any(|(_, line)| line.starts_with("$ ")) {
                 return Err(at(format!("a command in a block in `{language}`, which nobody runs")));
             }
         } else if let Some(comment) = line.strip_prefix("<!-- ").and_then(|l| l.strip_suffix(" -->")) {
-            mark = Some(fate(comment).ok_or_else(|| at(format!("what is the mark `{comment}`?")))?);
+            mark = Some(parse_mark(comment).ok_or_else(|| at(format!("what is the mark `{comment}`?")))?);
         } else if mark.is_some() && !line.is_empty() {
             return Err(at("a mark above no block".into()));
         }
@@ -93,12 +93,12 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
     Ok(blocks)
 }
 
-fn fate(mark: &str) -> Option<Fate> {
+fn parse_mark(mark: &str) -> Option<Mode> {
     match mark {
-        "runs on" => Some(Fate::RunsOn),
-        "watches" => Some(Fate::Watches),
+        "runs on" => Some(Mode::Background),
+        "watches" => Some(Mode::Watcher),
         _ if mark.starts_with("not run: ") || mark.starts_with("not run yet: ") => {
-            Some(Fate::NotRun(mark.to_owned()))
+            Some(Mode::NotRun(mark.to_owned()))
         }
         _ => None,
     }
@@ -110,19 +110,19 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
     while let Some((number, line)) = body.next() {
         if *line == "^C" {
             let machine = steps.last().map(|s| s.machine.clone()).unwrap_or_default();
-            steps.push(Step { machine, typed: None, said: Vec::new(), lines: (number + 1, number + 1) });
-        } else if let Some((machine, typed)) = prompt(line) {
-            let (mut typed, mut end) = (typed.to_owned(), number + 1);
-            while typed.ends_with('\\') {
+            steps.push(Step { machine, input: None, output: Vec::new(), lines: (number + 1, number + 1) });
+        } else if let Some((machine, input)) = prompt(line) {
+            let (mut input, mut end) = (input.to_owned(), number + 1);
+            while input.ends_with('\\') {
                 let (number, more) = body.next().ok_or("a command that goes on in no line")?;
-                typed = format!("{typed}\n{more}");
+                input = format!("{input}\n{more}");
                 end = number + 1;
             }
             let machine = machine.to_owned();
-            steps.push(Step { machine, typed: Some(typed), said: Vec::new(), lines: (end, end) });
+            steps.push(Step { machine, input: Some(input), output: Vec::new(), lines: (end, end) });
         } else {
             let step = steps.last_mut().ok_or("output of no command")?;
-            step.said.push((*line).to_owned());
+            step.output.push((*line).to_owned());
             step.lines.1 = number + 1;
         }
     }
@@ -131,29 +131,29 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
 
 /// The machine and what is typed there, if this is a line with a prompt.
 fn prompt(line: &str) -> Option<(&str, &str)> {
-    let (machine, typed) = line.split_once("$ ")?;
-    machine.chars().all(|c| c.is_ascii_lowercase()).then_some((machine, typed))
+    let (machine, input) = line.split_once("$ ")?;
+    machine.chars().all(|c| c.is_ascii_lowercase()).then_some((machine, input))
 }
 
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_cut_into_commands_and_what_they_say() {
+    fn page_is_parsed_into_commands_and_output() {
         let page = "# T\n\n```console\n$ a \\\n    b\nout\n\nada$ c\n```\n\n<!-- not run: docker -->\n```console\n$ d\n```\n";
         let found = blocks(page).unwrap();
         assert_eq!(found.len(), 2);
         let [a, c] = found[0].steps.as_slice() else { panic!("{found:?}") };
-        assert_eq!((a.machine.as_str(), a.typed.as_deref()), ("", Some("a \\\n    b")));
-        assert_eq!((&a.said, a.lines), (&vec!["out".to_owned(), String::new()], (5, 7)));
-        assert_eq!((c.machine.as_str(), c.typed.as_deref(), c.lines), ("ada", Some("c"), (8, 8)));
-        assert_eq!(found[0].fate, Fate::Runs);
-        assert_eq!(found[1].fate, Fate::NotRun("not run: docker".into()));
+        assert_eq!((a.machine.as_str(), a.input.as_deref()), ("", Some("a \\\n    b")));
+        assert_eq!((&a.output, a.lines), (&vec!["out".to_owned(), String::new()], (5, 7)));
+        assert_eq!((c.machine.as_str(), c.input.as_deref(), c.lines), ("ada", Some("c"), (8, 8)));
+        assert_eq!(found[0].mode, Mode::Foreground);
+        assert_eq!(found[1].mode, Mode::NotRun("not run: docker".into()));
     }
 
     #[test]
-    fn what_would_go_unnoticed_is_refused() {
+    fn malformed_blocks_and_marks_are_rejected() {
         for bad in [
             "```sh\n$ rm\n```",
             "```text\n$ rm\n```",

@@ -8,8 +8,8 @@
 //! repeated until it fits, as a person would, since what others did arrives in its own time. Secrets that an earlier
 //! command printed stand in for those that the page shows.
 
-use super::matching::{begins, fits};
-use super::page::{Block, Fate, Step};
+use super::matching::{matches, matches_prefix};
+use super::page::{Block, Mode, Step};
 use crate::support::machine::MachineLock;
 use chinwag_api::runtime::Runtime;
 use regex_lite::Regex;
@@ -27,27 +27,27 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// How long a command may take. Far above what is usual, because the machine may be busy.
-const COMMAND_WITHIN: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a command that looks is repeated until it fits.
-const LOOKS_FOR: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A watcher says nothing when it is ready, so it is given this long before the page goes on.
-const WATCHER_SETTLES: Duration = Duration::from_secs(2);
+const WATCHER_STARTUP: Duration = Duration::from_secs(2);
 /// What `invite` adds because the stage's daemons listen on loopback.
-const STAGE_LINE: &str = "This daemon listens on loopback only, so only this machine can join by it.";
+const LOOPBACK_NOTE: &str = "This daemon listens on loopback only, so only this machine can join by it.";
 /// Secrets in what is typed: an invite, and a write's token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     [r"\bcw2[a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())
 });
 
 /// A page's machines and what runs there.
-pub(crate) struct Stage {
+pub(crate) struct Runner {
     dir: TempDir,
     machines: BTreeMap<String, Machine>,
     /// The last of each kind that was printed.
     secrets: [Option<String>; 2],
-    running: Vec<Running>,
+    running: Vec<Process>,
     _lock: MachineLock,
 }
 
@@ -58,27 +58,27 @@ struct Machine {
 }
 
 /// A command that has been started.
-struct Running {
+struct Process {
     machine: String,
     child: Child,
-    said: Arc<Mutex<Vec<String>>>,
+    output: Arc<Mutex<Vec<String>>>,
     reader: Option<std::thread::JoinHandle<()>>,
-    shown: Vec<String>,
-    typed: String,
+    expected: Vec<String>,
+    input: String,
 }
 
 /// What went otherwise than the page shows: the step, and what it said.
 #[derive(Debug)]
-pub(crate) struct Otherwise {
+pub(crate) struct Mismatch {
     pub(crate) step: Step,
-    pub(crate) said: Vec<String>,
+    pub(crate) output: Vec<String>,
 }
 
-impl Stage {
+impl Runner {
     pub(crate) fn new() -> Self {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cwb-").tempdir_in("/tmp").unwrap();
-        Stage {
+        Runner {
             dir,
             machines: BTreeMap::new(),
             secrets: [None, None],
@@ -88,86 +88,87 @@ impl Stage {
     }
 
     /// Plays a block and tells what went otherwise.
-    pub(crate) fn play(&mut self, block: &Block) -> Vec<Otherwise> {
-        let mut otherwise = Vec::new();
+    pub(crate) fn play(&mut self, block: &Block) -> Vec<Mismatch> {
+        let mut mismatches = Vec::new();
         // What may follow it is Ctrl-C.
-        let last = block.steps.iter().rposition(|step| step.typed.is_some());
+        let last = block.steps.iter().rposition(|step| step.input.is_some());
         for (number, step) in block.steps.iter().enumerate() {
-            let goes_on = Some(number) == last && matches!(block.fate, Fate::RunsOn | Fate::Watches);
-            let said = match &step.typed {
+            let is_background =
+                Some(number) == last && matches!(block.mode, Mode::Background | Mode::Watcher);
+            let output = match &step.input {
                 None => self.interrupt(step),
-                Some(typed) if goes_on => self.start_and_leave(step, typed, &block.fate),
-                Some(typed) => self.run(step, typed),
+                Some(input) if is_background => self.start_background(step, input, &block.mode),
+                Some(input) => self.run(step, input),
             };
-            otherwise.extend(said.map(|said| Otherwise { step: step.clone(), said }));
+            mismatches.extend(output.map(|output| Mismatch { step: step.clone(), output }));
         }
-        otherwise
+        mismatches
     }
 
     /// Ends what goes on; tells which watchers have not said what was shown.
-    pub(crate) fn end(&mut self) -> Vec<String> {
+    pub(crate) fn finish(&mut self) -> Vec<String> {
         let running = std::mem::take(&mut self.running);
-        let mut unsaid = Vec::new();
+        let mut failures = Vec::new();
         for mut command in running {
             // A filter behind a watcher may hold back what it has until its input ends, which is when the daemon has
             // ended, a moment before: interrupted at once it would take that with it.
-            let begun = Instant::now();
-            while !command.has_said_what_is_shown() && begun.elapsed() < LOOKS_FOR / 3 {
+            let started = Instant::now();
+            while !command.has_expected_output() && started.elapsed() < RETRY_TIMEOUT / 3 {
                 if command.child.try_wait().unwrap().is_some() {
                     break;
                 }
-                std::thread::sleep(LOOK_EVERY);
+                std::thread::sleep(RETRY_INTERVAL);
             }
             command.interrupt();
-            let said = command.wait();
-            if !begins(&command.shown, &said) {
-                unsaid.push(format!("$ {}\n{}", command.typed, said.join("\n")));
+            let output = command.wait();
+            if !matches_prefix(&command.expected, &output) {
+                failures.push(format!("$ {}\n{}", command.input, output.join("\n")));
             }
         }
-        unsaid
+        failures
     }
 
     /// Runs a command to its end; `None` if it said what is shown.
-    fn run(&mut self, step: &Step, typed: &str) -> Option<Vec<String>> {
-        let begun = Instant::now();
+    fn run(&mut self, step: &Step, input: &str) -> Option<Vec<String>> {
+        let started = Instant::now();
         loop {
-            let mut command = self.start(&step.machine, typed, &step.said);
-            let said = self.told(&step.machine, command.wait());
-            if fits(&step.said, &said) {
+            let mut command = self.start(&step.machine, input, &step.output);
+            let output = self.normalize_output(&step.machine, command.wait());
+            if matches(&step.output, &output) {
                 return None;
             }
-            let looks_for = if super::is_blessing() { LOOKS_FOR / 10 } else { LOOKS_FOR };
-            if !only_looks(typed) || begun.elapsed() > looks_for {
-                return Some(said);
+            let retry_timeout = if super::is_blessing() { RETRY_TIMEOUT / 10 } else { RETRY_TIMEOUT };
+            if !is_read_only(input) || started.elapsed() > retry_timeout {
+                return Some(output);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
 
     /// Starts a command that goes on.
-    fn start_and_leave(&mut self, step: &Step, typed: &str, fate: &Fate) -> Option<Vec<String>> {
-        let mut command = self.start(&step.machine, typed, &step.said);
-        let begun = Instant::now();
-        let otherwise = loop {
-            if *fate == Fate::Watches {
-                std::thread::sleep(WATCHER_SETTLES);
+    fn start_background(&mut self, step: &Step, input: &str, mode: &Mode) -> Option<Vec<String>> {
+        let mut command = self.start(&step.machine, input, &step.output);
+        let started = Instant::now();
+        let mismatch = loop {
+            if *mode == Mode::Watcher {
+                std::thread::sleep(WATCHER_STARTUP);
                 break None;
             }
             let ended = command.child.try_wait().unwrap().is_some();
-            let said = self.told(&step.machine, command.said.lock().unwrap().clone());
-            if begins(&step.said, &said) {
+            let output = self.normalize_output(&step.machine, command.output.lock().unwrap().clone());
+            if matches_prefix(&step.output, &output) {
                 break None;
             }
-            if ended || begun.elapsed() > LOOKS_FOR {
-                break Some(said);
+            if ended || started.elapsed() > RETRY_TIMEOUT {
+                break Some(output);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(RETRY_INTERVAL);
         };
-        if *fate == Fate::RunsOn {
-            command.shown.clear();
+        if *mode == Mode::Background {
+            command.expected.clear();
         }
         self.running.push(command);
-        otherwise
+        mismatch
     }
 
     /// Ctrl-C for what runs on this machine since last.
@@ -175,35 +176,36 @@ impl Stage {
         let at = self.running.iter().rposition(|command| command.machine == step.machine);
         let mut command = self.running.remove(at.expect("something runs, because the page stops it"));
         command.interrupt();
-        let said = command.wait();
-        let said = self.told(&step.machine, said);
-        let fits = begins(&command.shown, &said) && (step.said.is_empty() || ends(&step.said, &said));
-        (!fits).then_some(said)
+        let output = command.wait();
+        let output = self.normalize_output(&step.machine, output);
+        let matches = matches_prefix(&command.expected, &output)
+            && (step.output.is_empty() || matches_suffix(&step.output, &output));
+        (!matches).then_some(output)
     }
 
-    fn start(&mut self, machine: &str, typed: &str, shown: &[String]) -> Running {
+    fn start(&mut self, machine: &str, input: &str, expected: &[String]) -> Process {
         // Who reads the README builds first; here that is done.
-        let typed = self
-            .with_secrets(typed)
+        let input = self
+            .with_secrets(input)
             .replace("cargo run --release -- ", "chinwag ")
             .replace("cargo run -- ", "chinwag ");
         let (reader, writer) = std::io::pipe().unwrap();
         let mut command = Command::new("sh");
-        command.arg("-c").arg(&typed).env_clear().process_group(0);
-        self.machine(machine).equip(&mut command);
+        command.arg("-c").arg(&input).env_clear().process_group(0);
+        self.machine(machine).set_env(&mut command);
         command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer);
         let child = command.spawn().unwrap();
         // The command holds the pipe's writing ends, and the reader must see when it has let go of them.
         drop(command);
-        let said = Arc::new(Mutex::new(Vec::new()));
-        let heard = said.clone();
+        let output = Arc::new(Mutex::new(Vec::new()));
+        let sink = output.clone();
         let reader = std::thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
-                heard.lock().unwrap().push(line);
+                sink.lock().unwrap().push(line);
             }
         });
-        let (machine, shown) = (machine.to_owned(), shown.to_vec());
-        Running { machine, child, said, reader: Some(reader), shown, typed }
+        let (machine, expected) = (machine.to_owned(), expected.to_vec());
+        Process { machine, child, output, reader: Some(reader), expected, input }
     }
 
     fn machine(&mut self, name: &str) -> &Machine {
@@ -212,35 +214,35 @@ impl Stage {
     }
 
     /// What was said as a reader would see it; secrets in it are remembered.
-    fn told(&mut self, machine: &str, said: Vec<String>) -> Vec<String> {
+    fn normalize_output(&mut self, machine: &str, output: Vec<String>) -> Vec<String> {
         let machine = &self.machines[machine];
         let (home, runtime) = (machine.home.display().to_string(), machine.runtime.display().to_string());
         let shown_home = format!("/home/{}", machine.user());
-        let said: Vec<String> = said
+        let output: Vec<String> = output
             .into_iter()
-            .filter(|line| line.as_str() != STAGE_LINE)
+            .filter(|line| line.as_str() != LOOPBACK_NOTE)
             .map(|line| line.replace(&runtime, "/run/user/1000").replace(&home, &shown_home))
             .collect();
         for (secret, pattern) in self.secrets.iter_mut().zip(SECRETS.iter()) {
-            if let Some(found) = said.iter().filter_map(|line| pattern.find(line)).next_back() {
+            if let Some(found) = output.iter().filter_map(|line| pattern.find(line)).next_back() {
                 *secret = Some(found.as_str().to_owned());
             }
         }
-        said
+        output
     }
 
-    fn with_secrets(&self, typed: &str) -> String {
-        let mut typed = typed.to_owned();
+    fn with_secrets(&self, input: &str) -> String {
+        let mut input = input.to_owned();
         for (secret, pattern) in self.secrets.iter().zip(SECRETS.iter()) {
             if let Some(secret) = secret {
-                typed = pattern.replace_all(&typed, secret.as_str()).into_owned();
+                input = pattern.replace_all(&input, secret.as_str()).into_owned();
             }
         }
-        typed
+        input
     }
 }
 
-impl Drop for Stage {
+impl Drop for Runner {
     fn drop(&mut self) {
         for command in &mut self.running {
             command.kill();
@@ -276,7 +278,7 @@ impl Machine {
         if self.name.is_empty() { "you" } else { &self.name }
     }
 
-    fn equip(&self, command: &mut Command) {
+    fn set_env(&self, command: &mut Command) {
         let bin = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
         command.env("PATH", format!("{}:/usr/local/bin:/usr/bin:/bin", bin.display()));
         command
@@ -292,27 +294,27 @@ impl Machine {
     }
 }
 
-impl Running {
-    fn has_said_what_is_shown(&self) -> bool {
-        begins(&self.shown, &self.said.lock().unwrap())
+impl Process {
+    fn has_expected_output(&self) -> bool {
+        matches_prefix(&self.expected, &self.output.lock().unwrap())
     }
 
     /// Waits for its end and gives all that it said.
     fn wait(&mut self) -> Vec<String> {
-        let by = Instant::now() + COMMAND_WITHIN;
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
         while self.child.try_wait().unwrap().is_none() {
-            if Instant::now() > by {
+            if Instant::now() > deadline {
                 self.kill();
-                panic!("it does not end: {}\n{}", self.typed, self.said.lock().unwrap().join("\n"));
+                panic!("it does not end: {}\n{}", self.input, self.output.lock().unwrap().join("\n"));
             }
             std::thread::sleep(Duration::from_millis(2));
         }
         // Whatever the shell has left in the background may hold the pipe open.
-        let by = Instant::now() + Duration::from_secs(1);
-        while self.reader.as_ref().is_some_and(|reader| !reader.is_finished()) && Instant::now() < by {
+        let deadline = Instant::now() + Duration::from_secs(1);
+        while self.reader.as_ref().is_some_and(|reader| !reader.is_finished()) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
         }
-        self.said.lock().unwrap().clone()
+        self.output.lock().unwrap().clone()
     }
 
     fn group(&self) -> Option<Pid> {
@@ -346,68 +348,70 @@ fn free_port() -> u16 {
 }
 
 /// Whether a command changes nothing, so that it can be repeated.
-fn only_looks(typed: &str) -> bool {
-    const LOOKS: [&str; 6] = ["get", "members", "reach", "status", "keys", "version"];
-    const LOOKS_INTO_THE_DHT: [&str; 3] = ["find", "get", "ls"];
-    let words: Vec<&str> = typed.split_whitespace().collect();
+fn is_read_only(input: &str) -> bool {
+    const READS: [&str; 6] = ["get", "members", "reach", "status", "keys", "version"];
+    const DHT_READS: [&str; 3] = ["find", "get", "ls"];
+    let words: Vec<&str> = input.split_whitespace().collect();
     match words.as_slice() {
         ["chinwag", "-n", _, "dht", verb, ..] | ["chinwag", "dht", verb, ..] => {
-            LOOKS_INTO_THE_DHT.contains(verb) && !typed.contains(['&', ';'])
+            DHT_READS.contains(verb) && !input.contains(['&', ';'])
         }
         ["chinwag", "-n", _, "--json", verb, ..]
         | ["chinwag", "-n", _, verb, ..]
         | ["chinwag", "--json", verb, ..]
-        | ["chinwag", verb, ..] => LOOKS.contains(verb) && !typed.contains(['&', ';']),
+        | ["chinwag", verb, ..] => READS.contains(verb) && !input.contains(['&', ';']),
         ["curl", ..] => !["-d", "-X", "--data", "--data-binary"].iter().any(|flag| words.contains(flag)),
         _ => false,
     }
 }
 
 /// Whether what was said ends with what is shown.
-fn ends(shown: &[String], said: &[String]) -> bool {
-    (0..=said.len()).any(|n| fits(shown, &said[n..]))
+fn matches_suffix(expected: &[String], output: &[String]) -> bool {
+    (0..=output.len()).any(|n| matches(expected, &output[n..]))
 }
 
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::super::page::blocks;
     use super::*;
 
     /// How many steps of a page go otherwise than it shows, and how many watchers say something else.
-    fn otherwise(page: &str) -> (usize, usize) {
-        let mut stage = Stage::new();
-        let steps = blocks(page).unwrap().iter().map(|block| stage.play(block).len()).sum();
-        (steps, stage.end().len())
+    fn count_mismatches(page: &str) -> (usize, usize) {
+        let mut runner = Runner::new();
+        let steps = blocks(page).unwrap().iter().map(|block| runner.play(block).len()).sum();
+        (steps, runner.finish().len())
     }
 
     #[test]
-    fn what_goes_as_shown_passes() {
-        assert_eq!(otherwise("```console\n$ echo a; echo b >&2\na\nb\n$ true\n```"), (0, 0));
-        assert_eq!(otherwise("```console\nada$ echo ~ $CHINWAG_NAME\n/home/ada ada\n```"), (0, 0));
-        assert_eq!(otherwise("<!-- runs on -->\n```console\n$ echo a; exec sleep 60\na\n^C\n```"), (0, 0));
+    fn matching_output_passes() {
+        assert_eq!(count_mismatches("```console\n$ echo a; echo b >&2\na\nb\n$ true\n```"), (0, 0));
+        assert_eq!(count_mismatches("```console\nada$ echo ~ $CHINWAG_NAME\n/home/ada ada\n```"), (0, 0));
+        assert_eq!(
+            count_mismatches("<!-- runs on -->\n```console\n$ echo a; exec sleep 60\na\n^C\n```"),
+            (0, 0)
+        );
         let watched = "<!-- watches -->\n```console\n$ echo a; exec sleep 60\na\n```";
-        assert_eq!(otherwise(watched), (0, 0));
+        assert_eq!(count_mismatches(watched), (0, 0));
         // The secret that was printed, not the one that is shown.
         let secret = "```console\n$ echo cw2home-AAAA-BBBB\ncw2home-CCCC-DDDD\n$ echo cw2home-CCCC-DDDD | cut -c9-\nAAAA-BBBB\n```";
-        assert_eq!(otherwise(secret), (0, 0));
+        assert_eq!(count_mismatches(secret), (0, 0));
     }
 
     #[test]
-    fn what_goes_otherwise_is_noticed() {
+    fn mismatched_output_is_reported() {
         for wrong in ["$ echo a\nb", "$ echo a", "$ echo a\na\nb", "$ no-such-command"] {
-            assert_eq!(otherwise(&format!("```console\n{wrong}\n```")), (1, 0), "{wrong}");
+            assert_eq!(count_mismatches(&format!("```console\n{wrong}\n```")), (1, 0), "{wrong}");
         }
-        assert_eq!(otherwise("<!-- runs on -->\n```console\n$ echo a\nb\n```"), (1, 0));
-        assert_eq!(otherwise("<!-- watches -->\n```console\n$ echo a; exec sleep 5\nb\n```"), (0, 1));
+        assert_eq!(count_mismatches("<!-- runs on -->\n```console\n$ echo a\nb\n```"), (1, 0));
+        assert_eq!(count_mismatches("<!-- watches -->\n```console\n$ echo a; exec sleep 5\nb\n```"), (0, 1));
     }
 
     #[test]
-    fn only_what_changes_nothing_is_repeated() {
-        for looks in ["chinwag -n a get k", "chinwag members", "chinwag -n a dht find k", "curl -s http://x"]
-        {
-            assert!(only_looks(looks), "{looks}");
+    fn only_read_only_commands_are_retried() {
+        for read in ["chinwag -n a get k", "chinwag members", "chinwag -n a dht find k", "curl -s http://x"] {
+            assert!(is_read_only(read), "{read}");
         }
-        for acts in [
+        for write in [
             "chinwag set k get",
             "chinwag -n a incr k",
             "chinwag -n a dht put get k",
@@ -415,7 +419,7 @@ mod checked {
             "kill 1",
             "chinwag leave && chinwag status",
         ] {
-            assert!(!only_looks(acts), "{acts}");
+            assert!(!is_read_only(write), "{write}");
         }
     }
 }

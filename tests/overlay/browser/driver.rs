@@ -2,7 +2,7 @@
 //! from file descriptor 3 and writes to 4.
 
 use crate::support::settings;
-use crate::support::{PATIENCE, eventually_within, so};
+use crate::support::{TIMEOUT, ensure, eventually_with_timeout};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::Duration;
@@ -28,13 +28,13 @@ const FLAGS: [&str; 9] = [
 /// A browser with one page at a time in front.
 pub(super) struct Browser {
     process: Child,
-    to: ChildStdin,
-    from: BufReader<ChildStdout>,
+    stdin: ChildStdin,
+    stdout: BufReader<ChildStdout>,
     calls: u64,
     /// The page in front.
     session: Option<String>,
     /// Errors of scripts and violations of the policy, of all pages.
-    complaints: Vec<String>,
+    errors: Vec<String>,
     _profile: TempDir,
 }
 
@@ -55,17 +55,17 @@ impl Browser {
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut process = command.spawn().unwrap();
-        let (to, from) = (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()));
-        let (session, complaints) = (None, Vec::new());
-        Some(Browser { process, to, from, calls: 0, session, complaints, _profile: profile })
+        let (stdin, stdout) = (process.stdin.take().unwrap(), BufReader::new(process.stdout.take().unwrap()));
+        let (session, errors) = (None, Vec::new());
+        Some(Browser { process, stdin, stdout, calls: 0, session, errors, _profile: profile })
     }
 
     /// Ends it, and returns what its pages complained of.
-    pub(super) async fn end(mut self) -> Vec<String> {
+    pub(super) async fn close(mut self) -> Vec<String> {
         self.session = None;
         self.call("Browser.close", json!({})).await;
-        tokio::time::timeout(PATIENCE, self.process.wait()).await.expect("it ends").unwrap();
-        self.complaints
+        tokio::time::timeout(TIMEOUT, self.process.wait()).await.expect("it ends").unwrap();
+        self.errors
     }
 
     /// Opens an address in a new page, and leaves the others.
@@ -91,18 +91,18 @@ impl Browser {
 
     /// Waits until an expression is true. A member of a small side takes half a minute to declare the others down.
     pub(super) async fn until(&mut self, condition: &str) {
-        self.until_within(3 * PATIENCE, condition).await;
+        self.until_with_timeout(3 * TIMEOUT, condition).await;
     }
 
     /// The same, with another time limit.
-    pub(super) async fn until_within(&mut self, patience: Duration, condition: &str) {
+    pub(super) async fn until_with_timeout(&mut self, timeout: Duration, condition: &str) {
         let heading = "document.querySelector('main')?.innerText.slice(0, 600)";
-        eventually_within(patience, condition, async || {
+        eventually_with_timeout(timeout, condition, async || {
             // While a page loads, it has no elements yet.
             let holds =
                 self.value(&format!("(() => {{ try {{ return !!({condition}) }} catch {{}} }})()")).await;
             let shown = if holds == true { Value::Null } else { self.value(heading).await };
-            so(holds == true, || format!("the page shows {shown:#}"))
+            ensure(holds == true, || format!("the page shows {shown:#}"))
         })
         .await;
     }
@@ -146,7 +146,7 @@ impl Browser {
     }
 
     /// Checks that nothing lies beyond the right edge of the window, where only sideways scrolling reaches it.
-    pub(super) async fn fits(&mut self, screen: &str) {
+    pub(super) async fn assert_no_overflow(&mut self, screen: &str) {
         let beyond = "document.documentElement.scrollWidth <= innerWidth ? [] : \
                       [...document.querySelectorAll('body *')].filter((e) => e.getBoundingClientRect().right > innerWidth) \
                       .map((e) => `${innerWidth} px: ${e.tagName} ${e.getAttribute('class')}`)";
@@ -161,8 +161,8 @@ impl Browser {
             message["sessionId"] = session.as_str().into();
         }
         let bytes = [message.to_string().as_bytes(), b"\0"].concat();
-        self.to.write_all(&bytes).await.unwrap();
-        let reply = tokio::time::timeout(PATIENCE, self.reply(id)).await;
+        self.stdin.write_all(&bytes).await.unwrap();
+        let reply = tokio::time::timeout(TIMEOUT, self.reply(id)).await;
         let reply = reply.unwrap_or_else(|_| panic!("the browser does not answer {method}"));
         assert!(reply["error"].is_null(), "{method}: {reply:#}");
         reply["result"].clone()
@@ -171,26 +171,26 @@ impl Browser {
     async fn reply(&mut self, id: u64) -> Value {
         loop {
             let mut bytes = Vec::new();
-            self.from.read_until(0, &mut bytes).await.unwrap();
+            self.stdout.read_until(0, &mut bytes).await.unwrap();
             assert_eq!(bytes.pop(), Some(0), "the browser has ended");
             let message: Value = serde_json::from_slice(&bytes).unwrap();
             if message["id"] == id {
                 return message;
             }
-            self.note(&message);
+            self.record_error(&message);
         }
     }
 
-    fn note(&mut self, event: &Value) {
+    fn record_error(&mut self, event: &Value) {
         match event["method"].as_str() {
             Some("Runtime.exceptionThrown") => {
-                self.complaints.push(event["params"]["exceptionDetails"].to_string());
+                self.errors.push(event["params"]["exceptionDetails"].to_string());
             }
             Some("Log.entryAdded") => {
                 let entry = &event["params"]["entry"];
                 // A failed request is what some tests are about.
                 if entry["source"] != "network" && entry["level"] == "error" {
-                    self.complaints.push(entry.to_string());
+                    self.errors.push(entry.to_string());
                 }
             }
             _ => {}

@@ -5,7 +5,7 @@
 
 mod driver;
 
-use crate::support::{Daemon, Ground, PATIENCE, set};
+use crate::support::{Daemon, TIMEOUT, TestEnv, set};
 use chinwag_api::paths;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::limits::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
@@ -22,62 +22,62 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 /// From the end of the daemon until the page says so.
-const NOTICED_WITHIN: Duration = Duration::from_secs(4);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// `chinwag web` or `chinwag lab --web`.
-struct Served {
+struct WebServer {
     process: Child,
     /// Its line of JSON.
-    told: Value,
+    info: Value,
 }
 
-impl Served {
-    async fn start(ground: &Ground, line: &str) -> Self {
-        let mut command = Command::from(ground.chinwag());
+impl WebServer {
+    async fn start(env: &TestEnv, line: &str) -> Self {
+        let mut command = Command::from(env.chinwag());
         command.args(line.split_whitespace()).arg("--json").kill_on_drop(true);
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
-        let line = tokio::time::timeout(2 * PATIENCE, lines.next_line()).await.expect("it starts").unwrap();
-        Served { process, told: serde_json::from_str(&line.expect("a line of JSON")).unwrap() }
+        let line = tokio::time::timeout(2 * TIMEOUT, lines.next_line()).await.expect("it starts").unwrap();
+        WebServer { process, info: serde_json::from_str(&line.expect("a line of JSON")).unwrap() }
     }
 
     fn url(&self) -> &str {
-        self.told["url"].as_str().unwrap()
+        self.info["url"].as_str().unwrap()
     }
 
     /// Ctrl-C.
     async fn interrupt(mut self) -> ExitStatus {
         let pid = Pid::from_raw(self.process.id().unwrap().try_into().unwrap()).unwrap();
         kill_process(pid, Signal::INT).unwrap();
-        tokio::time::timeout(PATIENCE, self.process.wait()).await.expect("it ends").unwrap()
+        tokio::time::timeout(TIMEOUT, self.process.wait()).await.expect("it ends").unwrap()
     }
 }
 
 /// The buttons of a member in the lab.
-fn of(member: &str, n: usize) -> String {
+fn lab_button(member: &str, n: usize) -> String {
     format!("tr:has(a[href='#/member/{member}']) button:nth-of-type({n})")
 }
 
 #[tokio::test]
-async fn a_lab_can_be_played_with_in_a_browser() {
+async fn lab_page_shows_writes_and_injects_faults() {
     let Some(mut browser) = Browser::start().await else { return };
-    let ground = Ground::new();
-    let lab = Served::start(&ground, "lab 5 --web").await;
+    let env = TestEnv::new();
+    let lab = WebServer::start(&env, "lab 5 --web").await;
     browser.open(lab.url()).await;
     browser.until_heading("^All 5 members agree").await;
     assert_eq!(browser.value("location.href.includes(sessionStorage.token)").await, false);
 
     // It lives: a write appears by itself.
-    ground.type_in("-n beta set greeting hello").await.exits(0);
+    env.run("-n beta set greeting hello").await.exits(0);
     browser.until("/greeting = hello by beta/.test(document.querySelector('.writes').textContent)").await;
-    works_by_keyboard(&mut browser).await;
-    breaks_and_heals(&mut browser).await;
-    fits_small_screens(&mut browser).await;
-    assert_eq!(browser.end().await, [""; 0], "errors in the browser");
-    ends_with_a_paused_daemon(&ground, lab).await;
+    check_keyboard(&mut browser).await;
+    check_faults_and_recovery(&mut browser).await;
+    check_small_screens(&mut browser).await;
+    assert_eq!(browser.close().await, [""; 0], "errors in the browser");
+    check_shutdown_with_paused_daemon(&env, lab).await;
 }
 
-async fn works_by_keyboard(browser: &mut Browser) {
+async fn check_keyboard(browser: &mut Browser) {
     browser.value("document.querySelector('input[type=range]').focus()").await;
     for _ in 0..3 {
         browser.press("ArrowLeft").await;
@@ -100,30 +100,32 @@ async fn works_by_keyboard(browser: &mut Browser) {
     assert_eq!(filter, json!(["search", "gre", true]));
 }
 
-async fn breaks_and_heals(browser: &mut Browser) {
+async fn check_faults_and_recovery(browser: &mut Browser) {
     browser.value("location.hash = '#/lab'").await;
-    browser.click(&of("epsilon", 2), "Pause").await;
+    browser.click(&lab_button("epsilon", 2), "Pause").await;
     browser.until_heading("epsilon is (suspected|down)").await;
-    browser.click(&of("epsilon", 2), "Resume").await;
+    browser.click(&lab_button("epsilon", 2), "Resume").await;
     browser.until_heading("^All 5").await;
 
-    browser.click(&of("beta", 3), "Kill").await;
+    browser.click(&lab_button("beta", 3), "Kill").await;
     browser.until_heading("beta is down").await;
-    browser.click(&of("beta", 3), "Start").await;
+    browser.click(&lab_button("beta", 3), "Start").await;
     browser.until_heading("^All 5").await;
 
     browser.click(".tools button", "Cut in half").await;
     browser.until_heading("delta and epsilon are down").await;
     // A daemon that starts again is still on its side.
-    browser.click(&of("delta", 3), "Kill").await;
-    browser.click(&of("delta", 3), "Start").await;
-    browser.until(&format!("document.querySelector(\"{}\").textContent === 'Kill'", of("delta", 3))).await;
+    browser.click(&lab_button("delta", 3), "Kill").await;
+    browser.click(&lab_button("delta", 3), "Start").await;
+    browser
+        .until(&format!("document.querySelector(\"{}\").textContent === 'Kill'", lab_button("delta", 3)))
+        .await;
     browser.click(".tools .choice button", "epsilon").await;
     browser.until_heading("alpha, beta and gamma are down").await;
     browser
         .until(&format!(
             "document.querySelector(\"{}\").closest('tr').querySelector('.is-sync')",
-            of("delta", 3)
+            lab_button("delta", 3)
         ))
         .await;
     browser.click(".tools button", "Write on both sides").await;
@@ -137,24 +139,24 @@ async fn breaks_and_heals(browser: &mut Browser) {
     browser.until_heading("greeting has two values").await;
 }
 
-async fn fits_small_screens(browser: &mut Browser) {
+async fn check_small_screens(browser: &mut Browser) {
     for (width, height) in [(320, 600), (390, 844), (768, 1024)] {
         browser.resize(width, height).await;
         for screen in ["", "keys", "keys/greeting", "reach", "lab", "member/beta"] {
             browser.value(&format!("location.hash = '#/{screen}'")).await;
             browser.until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(300)).await;
-            browser.fits(screen).await;
+            browser.assert_no_overflow(screen).await;
         }
     }
 }
 
 /// Nothing of a lab stays, and a paused daemon is resumed, since it could not end.
-async fn ends_with_a_paused_daemon(ground: &Ground, lab: Served) {
-    let running = || Runtime::at(ground.runtime()).list().unwrap().live;
+async fn check_shutdown_with_paused_daemon(env: &TestEnv, lab: WebServer) {
+    let running = || Runtime::at(env.runtime()).list().unwrap().live;
     let pids: Vec<Pid> = running().iter().map(|entry| Pid::from_raw(entry.pid as i32).unwrap()).collect();
     assert_eq!(pids.len(), 5);
-    let dir = PathBuf::from(lab.told["dir"].as_str().unwrap());
+    let dir = PathBuf::from(lab.info["dir"].as_str().unwrap());
     assert!(dir.exists());
     kill_process(pids[2], Signal::STOP).unwrap();
     assert!(lab.interrupt().await.success());
@@ -163,45 +165,45 @@ async fn ends_with_a_paused_daemon(ground: &Ground, lab: Served) {
 }
 
 /// Markup, text from right to left, and as long as it may be.
-fn hostile(bytes: usize) -> String {
+fn hostile_text(bytes: usize) -> String {
     let mark = "<img src=x onerror=window.ran=1>שלום";
     mark.to_owned() + &"x".repeat(bytes - mark.len())
 }
 
 #[tokio::test]
-async fn the_page_of_a_daemon_survives_what_others_write_and_its_end() {
+async fn daemon_page_escapes_values_and_reports_disconnects() {
     let Some(mut browser) = Browser::start().await else { return };
-    let ground = Ground::new();
-    let [mut alpha, beta] = ground.overlay(["alpha", "beta"]).await;
+    let env = TestEnv::new();
+    let [mut alpha, beta] = env.overlay(["alpha", "beta"]).await;
     beta.write_everywhere(vec![
         // The value also turns the direction of what follows it.
-        set(hostile(KEY_BYTES_MAX), &hostile(VALUE_BYTES_MAX).replace("שלום", "\u{202e}\u{202e} ")),
+        set(hostile_text(KEY_BYTES_MAX), &hostile_text(VALUE_BYTES_MAX).replace("שלום", "\u{202e}\u{202e} ")),
         set("greeting", "hello"),
     ])
     .await;
-    never_takes_text_for_markup(&mut browser, &ground, &alpha).await;
-    says_each_verdict(&mut browser).await;
-    notices_the_end(&mut browser, &ground, &mut alpha).await;
-    assert_eq!(browser.end().await, [""; 0], "errors in the browser");
+    check_escaping(&mut browser, &env, &alpha).await;
+    check_summaries(&mut browser).await;
+    check_disconnect(&mut browser, &env, &mut alpha).await;
+    assert_eq!(browser.close().await, [""; 0], "errors in the browser");
 }
 
 /// A name with markup is refused between members and on the command line, so a relay puts it into the daemon's replies.
-async fn never_takes_text_for_markup(browser: &mut Browser, ground: &Ground, daemon: &Daemon) {
+async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     let socket = daemon.client.socket().to_owned();
-    let name = hostile(NAME_BYTES_MAX);
+    let name = hostile_text(NAME_BYTES_MAX);
     let escaped = json!(name).to_string();
-    let relay = Fake::listen(&ground.path().join("relay.sock"), move |asked| {
-        let (status, body) = relayed(&socket, asked);
+    let relay = Fake::listen(&env.path().join("relay.sock"), move |request| {
+        let (status, body) = forward(&socket, request);
         FakeResponse::Reply(status, body.replace(r#""beta""#, &escaped))
     });
-    let web = Served::start(ground, &format!("web --socket {}", relay.socket().display())).await;
+    let web = WebServer::start(env, &format!("web --socket {}", relay.socket().display())).await;
     browser.open(web.url()).await;
     browser.until_heading("^All 2 members agree").await;
     browser.until("document.querySelector('.strip').textContent.includes('<img src=x')").await;
     browser.until("document.querySelector('.writes').textContent.includes('<img src=x')").await;
     for width in [1440, 320] {
         browser.resize(width, 900).await;
-        let key = paths::escape(&hostile(KEY_BYTES_MAX));
+        let key = paths::escape(&hostile_text(KEY_BYTES_MAX));
         for screen in
             ["", "keys", &format!("keys/{key}"), &format!("member/{}", paths::escape(&name)), "reach"]
         {
@@ -211,15 +213,15 @@ async fn never_takes_text_for_markup(browser: &mut Browser, ground: &Ground, dae
             let markup =
                 browser.value("[document.querySelectorAll('img, main script').length, window.ran ?? 0]");
             assert_eq!(markup.await, json!([0, 0]), "{screen:.60}");
-            browser.fits(screen).await;
+            browser.assert_no_overflow(screen).await;
         }
     }
 }
 
 /// What a daemon replies to a `GET`.
-fn relayed(socket: &Path, asked: &FakeRequest) -> (u16, String) {
+fn forward(socket: &Path, request: &FakeRequest) -> (u16, String) {
     let mut stream = UnixStream::connect(socket).unwrap();
-    write!(stream, "{} {} HTTP/1.0\r\nhost: x\r\n\r\n", asked.method, asked.path).unwrap();
+    write!(stream, "{} {} HTTP/1.0\r\nhost: x\r\n\r\n", request.method, request.path).unwrap();
     let mut reply = String::new();
     stream.read_to_string(&mut reply).unwrap();
     let (head, body) = reply.split_once("\r\n\r\n").unwrap();
@@ -227,34 +229,40 @@ fn relayed(socket: &Path, asked: &FakeRequest) -> (u16, String) {
 }
 
 /// The page has the sentences of `chinwag top`, whose tests read the same cases.
-async fn says_each_verdict(browser: &mut Browser) {
+async fn check_summaries(browser: &mut Browser) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/web/page/summaries.json");
     let cases: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let cases = cases.as_array().unwrap();
     assert!(cases.len() > 15, "{} cases", cases.len());
     let all = json!(cases);
-    let said = format!("import('/summary.js').then(({{summarize}}) => {all}.map((c) => summarize(c.view)))");
-    let said = browser.value(&said).await;
-    for (case, said) in cases.iter().zip(said.as_array().unwrap()) {
-        assert_eq!((&said["heading"], &said["line"]), (&case["heading"], &case["line"]), "{}", case["case"]);
+    let summaries =
+        format!("import('/summary.js').then(({{summarize}}) => {all}.map((c) => summarize(c.view)))");
+    let summaries = browser.value(&summaries).await;
+    for (case, summaries) in cases.iter().zip(summaries.as_array().unwrap()) {
+        assert_eq!(
+            (&summaries["heading"], &summaries["line"]),
+            (&case["heading"], &case["line"]),
+            "{}",
+            case["case"]
+        );
     }
 }
 
-async fn notices_the_end(browser: &mut Browser, ground: &Ground, alpha: &mut Daemon) {
-    let web = Served::start(ground, "-n alpha web").await;
+async fn check_disconnect(browser: &mut Browser, env: &TestEnv, alpha: &mut Daemon) {
+    let web = WebServer::start(env, "-n alpha web").await;
     browser.resize(1440, 900).await;
     browser.open(web.url()).await;
     browser.until_heading("^All 2 members agree").await;
     let silent = "document.querySelector('h1').textContent === 'alpha does not answer.'";
 
     alpha.pause();
-    browser.until_within(NOTICED_WITHIN, silent).await;
+    browser.until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
     alpha.resume();
     browser.until_heading("^All 2 members agree").await;
 
     alpha.kill_9();
-    browser.until_within(NOTICED_WITHIN, silent).await;
-    alpha.start_again().await;
+    browser.until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
+    alpha.restart().await;
     browser.until_heading("^All 2 members agree").await;
 
     web.interrupt().await;

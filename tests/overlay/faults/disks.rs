@@ -1,9 +1,9 @@
 //! Disks that lose, refuse or damage data, while the overlay continues.
 
-use super::rng::Luck;
+use super::rng::Rng;
 use crate::full_disk::Disk;
 use crate::support::settings::is_long;
-use crate::support::{Daemon, Ground, add, agree, eventually, incr, register, set};
+use crate::support::{Daemon, TestEnv, add, eventually, incr, register, set, wait_converged};
 use chinwag_api::{Bytes, Content, Count, Kind, MemberState, Wait, WriteRequest};
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ async fn fill(daemons: &[&Daemon], round: usize) {
 }
 
 /// Whether each daemon has the values of this many `fill` writes.
-async fn is_full(daemons: &[&Daemon], fills: usize) {
-    agree(daemons).await;
+async fn assert_filled(daemons: &[&Daemon], fills: usize) {
+    wait_converged(daemons).await;
     for daemon in daemons {
         let Ok(Content::Set { elements }) = daemon.get("s").await else { panic!("a set") };
         assert_eq!(elements.len(), fills, "{}", daemon.name);
@@ -34,9 +34,9 @@ async fn is_full(daemons: &[&Daemon], fills: usize) {
 /// Without its data directory it has no key, so it is a new member that needs an invite; the other members keep their
 /// state.
 #[tokio::test]
-async fn a_member_whose_data_directory_was_deleted_joins_anew_and_gets_everything() {
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     fill(&[&alpha, &beta, &gamma], 0).await;
     let id = gamma.status().await.id;
 
@@ -47,27 +47,27 @@ async fn a_member_whose_data_directory_was_deleted_joins_anew_and_gets_everythin
     assert_eq!(alpha.get("meanwhile").await, Ok(register("v")));
     gamma.kill_9();
     for daemon in [&alpha, &beta] {
-        daemon.comes_to_see("gamma", MemberState::Down).await;
+        daemon.wait_for_state("gamma", MemberState::Down).await;
     }
     drop(gamma);
 
     // It finds no home directory, and starts as a new node.
     let token = alpha.invite().await;
-    let gamma = ground.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     assert_ne!(gamma.status().await.id, id);
-    agree(&[&alpha, &beta, &gamma]).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.get("meanwhile").await, Ok(register("v")));
     alpha.write_everywhere(vec![chinwag_api::WriteOp::Del { key: "meanwhile".into(), kind: None }]).await;
-    is_full(&[&alpha, &beta, &gamma], 3).await;
+    assert_filled(&[&alpha, &beta, &gamma], 3).await;
 }
 
 /// Values written through several members, one of which may stop at any time.
 #[derive(Default)]
 struct Written {
     /// Values that all members have stored.
-    surely: BTreeSet<Bytes>,
+    durable: BTreeSet<Bytes>,
     /// Unacknowledged values.
-    perhaps: BTreeSet<Bytes>,
+    uncertain: BTreeSet<Bytes>,
 }
 
 impl Written {
@@ -82,16 +82,16 @@ impl Written {
         let is_everywhere = reply.as_ref().is_ok_and(|reply| reply.met);
         // A damaged store may lose a write before other members have received it.
         let is_kept = is_everywhere || reply.is_ok() && !is_damaged;
-        if is_kept { &mut self.surely } else { &mut self.perhaps }.insert(name.as_str().into());
+        if is_kept { &mut self.durable } else { &mut self.uncertain }.insert(name.as_str().into());
         is_everywhere
     }
 
-    async fn is_in(&self, daemon: &Daemon) {
+    async fn assert_stored_on(&self, daemon: &Daemon) {
         let Ok(Content::Set { elements }) = daemon.get("s").await else { panic!("a set") };
         let elements = BTreeSet::from_iter(elements);
-        assert!(self.surely.is_subset(&elements), "{} lacks {:?}", daemon.name, &self.surely - &elements);
-        let strange = &(&elements - &self.surely) - &self.perhaps;
-        assert!(strange.is_empty(), "{} has {strange:?}", daemon.name);
+        assert!(self.durable.is_subset(&elements), "{} lacks {:?}", daemon.name, &self.durable - &elements);
+        let unexpected = &(&elements - &self.durable) - &self.uncertain;
+        assert!(unexpected.is_empty(), "{} has {unexpected:?}", daemon.name);
         let count = Content::Counter { count: Count(elements.len() as i128) };
         assert_eq!(daemon.get("n").await, Ok(count), "what one write changes is there together");
         for name in elements {
@@ -104,53 +104,53 @@ impl Written {
 /// Whichever bytes are damaged, the member recovers everything: by itself, or after its store was moved away, as its
 /// error message says. The error may appear at the start, or later, when the daemon first reads a damaged page.
 #[tokio::test]
-async fn flipped_bytes_in_one_store_cost_the_overlay_nothing() {
+async fn bit_flips_in_one_store_lose_no_replicated_write() {
     let rounds = if is_long() { 20 } else { 3 };
-    let mut luck = Luck::of_this_run();
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay(["alpha", "beta", "gamma"]).await;
+    let mut rng = Rng::from_clock();
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut written = Written::default();
     let (mut refused, mut stopped) = (0, 0);
     for round in 0..rounds {
         let (data, store) = (gamma.data.clone(), gamma.data.join("store.redb"));
         let move_aside = |n: usize| std::fs::rename(&store, data.join(format!("store.{round}.{n}")));
-        let says_so = |gamma: &Daemon| assert!(gamma.log().contains("try: "), "{}", gamma.log());
+        let assert_logs_hint = |gamma: &Daemon| assert!(gamma.log().contains("try: "), "{}", gamma.log());
         if round > 0 {
             gamma.kill_9();
             let mut bytes = std::fs::read(&store).unwrap();
             for _ in 0..64 {
-                let at = luck.below(bytes.len() as u64) as usize;
-                bytes[at] ^= 1 << luck.below(8);
+                let at = rng.below(bytes.len() as u64) as usize;
+                bytes[at] ^= 1 << rng.below(8);
             }
             std::fs::write(&store, bytes).unwrap();
             // And one bit in the used part of the journal.
             let journal = data.join("store.journal");
             let mut bytes = std::fs::read(&journal).unwrap();
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-            bytes[luck.below(used as u64) as usize] ^= 1 << luck.below(8);
+            bytes[rng.below(used as u64) as usize] ^= 1 << rng.below(8);
             std::fs::write(&journal, bytes).unwrap();
             // The other members continue.
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();
-            if gamma.try_start_again().await.is_err() {
+            if gamma.try_restart().await.is_err() {
                 refused += 1;
-                says_so(&gamma);
+                assert_logs_hint(&gamma);
                 move_aside(0).unwrap();
-                gamma.start_again().await;
+                gamma.restart().await;
             }
         }
         for n in 0..3 {
             if !written.write([&alpha, &beta, &gamma][n], n == 2, round).await {
                 // The damage is the reason for its end.
-                gamma.ended().await;
+                gamma.wait_exit().await;
                 stopped += 1;
-                says_so(&gamma);
+                assert_logs_hint(&gamma);
                 move_aside(1 + n).unwrap();
-                gamma.start_again().await;
+                gamma.restart().await;
             }
         }
-        agree(&[&alpha, &beta, &gamma]).await;
+        wait_converged(&[&alpha, &beta, &gamma]).await;
         for daemon in [&alpha, &beta, &gamma] {
-            written.is_in(daemon).await;
+            written.assert_stored_on(daemon).await;
         }
     }
     let damaged = rounds - 1;
@@ -158,11 +158,11 @@ async fn flipped_bytes_in_one_store_cost_the_overlay_nothing() {
 }
 
 #[tokio::test]
-async fn a_member_that_is_killed_while_its_disk_is_full_has_all_that_it_acknowledged() {
-    let ground = Ground::new();
-    let Some(_disk) = Disk::mount(&ground.data("beta"), "12m") else { return };
-    let filler = ground.data("beta").join("filler");
-    let [alpha, mut beta] = ground.overlay(["alpha", "beta"]).await;
+async fn kill_with_a_full_disk_loses_no_acknowledged_write() {
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.data_dir("beta"), "12m") else { return };
+    let filler = env.data_dir("beta").join("filler");
+    let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
     std::fs::write(&filler, vec![0; 7 * 1024 * 1024]).unwrap();
     let value = "v".repeat(30_000);
     let mut acknowledged = 0;
@@ -177,18 +177,18 @@ async fn a_member_that_is_killed_while_its_disk_is_full_has_all_that_it_acknowle
     beta.kill_9();
 
     // On a full disk it may refuse to start, but must not damage the existing data.
-    let started = beta.try_start_again().await.is_ok();
+    let started = beta.try_restart().await.is_ok();
     eprintln!("{acknowledged} writes fitted; a start on the full disk: {started}");
     std::fs::remove_file(&filler).unwrap();
     if !started {
         assert!(beta.log().contains("try: "), "{}", beta.log());
-        beta.start_again().await;
+        beta.restart().await;
     }
     eventually("beta takes writes again", async || {
         beta.write(vec![set("more", &value)]).await.map(|_| ()).map_err(|failure| failure.to_string())
     })
     .await;
-    agree(&[&alpha, &beta]).await;
+    wait_converged(&[&alpha, &beta]).await;
     for daemon in [&alpha, &beta] {
         for n in 0..acknowledged {
             assert_eq!(daemon.get(&format!("k{n}")).await, Ok(register(&value)), "{} of {}", n, daemon.name);

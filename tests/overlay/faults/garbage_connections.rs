@@ -1,9 +1,9 @@
 //! Unauthenticated connections to the open ports while members write.
 
-use super::recorder::Witness;
-use super::workload::{Load, agree_on};
+use super::recorder::Recorder;
+use super::workload::{Load, check_converged};
 use crate::support::history::Answer;
-use crate::support::{Ground, PATIENCE, eventually, so};
+use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
 use crate::unauthenticated::{noise, port, resident_kib};
 use chinwag_base::address::Transport;
 use chinwag_sim::observation::Host;
@@ -18,15 +18,15 @@ const WRITES_MIN: usize = 80;
 const GROWTH_KIB_MAX: u64 = 200 * 1_024;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_garbage_connections_during_writes_disturb_nobody() {
-    let (ground, witness) = (Ground::new(), Witness::default());
-    (0..3).for_each(|host| witness.starts(Host(host)));
-    let daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
+async fn garbage_connections_do_not_disrupt_writes() {
+    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    (0..3).for_each(|host| recorder.record_start(Host(host)));
+    let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let before = resident_kib(&daemons[0]);
-    let load = Load::begin("all", &daemons, &witness);
+    let load = Load::begin("all", &daemons, &recorder);
     let at = port(&daemons[0], Transport::Tcp).await;
-    let begun = Instant::now();
-    let knock = move || {
+    let started = Instant::now();
+    let connect_all = move || {
         let mut held = Vec::new();
         for seed in 0..CONNECTIONS {
             // The daemon may refuse or close the connection.
@@ -39,19 +39,19 @@ async fn a_thousand_garbage_connections_during_writes_disturb_nobody() {
         }
         held
     };
-    let held = tokio::task::spawn_blocking(knock).await.unwrap();
-    let (took, writes) = (begun.elapsed(), load.done());
+    let held = tokio::task::spawn_blocking(connect_all).await.unwrap();
+    let (took, writes) = (started.elapsed(), load.done());
     // On a fast machine the connections end after a few writes, but the checkers need some of each kind.
-    let more = async || so(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
+    let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
     eventually("the writers go on", more).await;
     let history = load.end().await;
-    agree_on(&history, &daemons).await;
+    check_converged(&history, &daemons).await;
     drop(held);
     eprintln!("{CONNECTIONS} connections in {took:?}, and {writes} writes meanwhile");
     assert!(writes > 0 && history.count(Answer::None) == 0, "all are answered");
-    witness.judges(&daemons.each_ref(), &[], PATIENCE).await;
+    recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
     for daemon in &daemons {
-        assert_eq!(daemon.accused(), [""; 0], "by {}", daemon.name);
+        assert_eq!(daemon.suspected(), [""; 0], "by {}", daemon.name);
     }
     if let (Some(before), Some(after)) = (before, resident_kib(&daemons[0])) {
         assert!(after < before + GROWTH_KIB_MAX, "{before} KiB before, {after} KiB after");

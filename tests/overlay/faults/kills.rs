@@ -4,33 +4,33 @@
 //! and restarted, independently of the others, so often two or all three are down at once. Every second start is itself
 //! killed at a random moment, and repeated.
 
-use super::recorder::Witness;
-use super::rng::Luck;
-use super::workload::{Life, Load, history_of};
+use super::recorder::Recorder;
+use super::rng::Rng;
+use super::workload::{Load, Uptime, history_of};
 use crate::support::history::Answer;
 use crate::support::settings::is_long;
-use crate::support::writer::{Writer, state, state_under};
-use crate::support::{Daemon, Ground, PATIENCE, agree};
+use crate::support::writer::{Writer, state, state_filtered};
+use crate::support::{Daemon, TIMEOUT, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The complete history is checked on all three in the last rounds, and in every n-th one.
-const ROUNDS_BETWEEN_LOOKS: usize = 20;
+const ROUNDS_BETWEEN_CHECKS: usize = 20;
 const WRITERS_EACH: usize = 2;
 /// Maximum time until a start is killed.
 const START_MAX: Duration = Duration::from_millis(60);
 
 /// The times of one daemon's faults in one round.
-struct Fate {
-    life: Life,
+struct KillPlan {
+    uptime: Uptime,
     start: Option<Duration>,
 }
 
-impl Fate {
-    fn draw(luck: &mut Luck) -> Self {
-        let start = Duration::from_micros(luck.below(START_MAX.as_micros() as u64));
-        Fate { life: Life::draw(luck), start: (luck.below(2) == 0).then_some(start) }
+impl KillPlan {
+    fn random(rng: &mut Rng) -> Self {
+        let start = Duration::from_micros(rng.below(START_MAX.as_micros() as u64));
+        KillPlan { uptime: Uptime::random(rng), start: (rng.below(2) == 0).then_some(start) }
     }
 
     fn kills(&self) -> usize {
@@ -39,58 +39,64 @@ impl Fate {
 }
 
 /// Runs a daemon under load, kills it, restarts it, and checks its state.
-async fn live(daemon: &mut Daemon, writers: &mut Vec<Writer>, fate: &Fate, host: Host, witness: &Witness) {
+async fn kill_and_restart(
+    daemon: &mut Daemon,
+    writers: &mut Vec<Writer>,
+    plan: &KillPlan,
+    host: Host,
+    recorder: &Recorder,
+) {
     let load = Load::resume(std::mem::take(writers), daemon);
-    load.last(&fate.life).await;
+    load.run_for(&plan.uptime).await;
     daemon.kill_9();
-    witness.killed(host);
+    recorder.record_kill(host);
     *writers = load.stop().await;
 
-    if let Some(start) = fate.start {
-        witness.starts(host);
-        daemon.spawn_again();
+    if let Some(start) = plan.start {
+        recorder.record_start(host);
+        daemon.respawn();
         tokio::time::sleep(start).await;
         daemon.kill_9();
-        witness.killed(host);
+        recorder.record_kill(host);
     }
-    witness.starts(host);
-    daemon.start_again().await;
+    recorder.record_start(host);
+    daemon.restart().await;
     for writer in writers {
-        let own = state_under(daemon, |key| writer.owns(key)).await;
-        let violations = writer.history().under(|key| writer.owns(key)).violations(&own);
+        let own = state_filtered(daemon, |key| writer.owns(key)).await;
+        let violations = writer.history().filter(|key| writer.owns(key)).violations(&own);
         assert!(violations.is_empty(), "{} after a kill: {violations:#?}", daemon.name);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kill_9_of_all_members_at_random_moments_loses_nothing_that_was_acknowledged() {
+async fn random_kills_of_all_members_lose_no_acknowledged_write() {
     let rounds = if is_long() { 102 } else { 4 };
-    let mut luck = Luck::of_this_run();
-    let (ground, witness, hosts) = (Ground::new(), Witness::default(), [Host(0), Host(1), Host(2)]);
-    hosts.iter().for_each(|host| witness.starts(*host));
-    let mut daemons = ground.overlay(["alpha", "beta", "gamma"]).await;
+    let mut rng = Rng::from_clock();
+    let (env, recorder, hosts) = (TestEnv::new(), Recorder::default(), [Host(0), Host(1), Host(2)]);
+    hosts.iter().for_each(|host| recorder.record_start(*host));
+    let mut daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut writers = hosts.map(|host| {
         let done = Arc::default();
         let daemon = &daemons[host.index()];
         let writer = |n| Writer::new(format!("{}{n}", daemon.name), daemon.client.clone(), Arc::clone(&done));
-        (0..WRITERS_EACH).map(|n| writer(n).watched(host, &witness)).collect::<Vec<_>>()
+        (0..WRITERS_EACH).map(|n| writer(n).with_recorder(host, &recorder)).collect::<Vec<_>>()
     });
     let (mut kills, mut slowest) = (0, Duration::ZERO);
     for round in 1..=rounds {
-        let fates: [Fate; 3] = std::array::from_fn(|_| Fate::draw(&mut luck));
-        kills += fates.iter().map(Fate::kills).sum::<usize>();
+        let plans: [KillPlan; 3] = std::array::from_fn(|_| KillPlan::random(&mut rng));
+        kills += plans.iter().map(KillPlan::kills).sum::<usize>();
         let [alpha, beta, gamma] = &mut daemons;
         let [a, b, c] = &mut writers;
         tokio::join!(
-            live(alpha, a, &fates[0], hosts[0], &witness),
-            live(beta, b, &fates[1], hosts[1], &witness),
-            live(gamma, c, &fates[2], hosts[2], &witness),
+            kill_and_restart(alpha, a, &plans[0], hosts[0], &recorder),
+            kill_and_restart(beta, b, &plans[1], hosts[1], &recorder),
+            kill_and_restart(gamma, c, &plans[2], hosts[2], &recorder),
         );
 
-        let begun = Instant::now();
-        agree(&daemons.each_ref()).await;
-        slowest = slowest.max(begun.elapsed());
-        if round == rounds || round % ROUNDS_BETWEEN_LOOKS == 0 {
+        let started = Instant::now();
+        wait_converged(&daemons.each_ref()).await;
+        slowest = slowest.max(started.elapsed());
+        if round == rounds || round % ROUNDS_BETWEEN_CHECKS == 0 {
             let history = history_of(writers.iter().flatten());
             for daemon in &daemons {
                 let violations = history.violations(&state(daemon).await);
@@ -98,12 +104,13 @@ async fn kill_9_of_all_members_at_random_moments_loses_nothing_that_was_acknowle
             }
         }
     }
-    witness.judges(&daemons.each_ref(), &[], PATIENCE).await;
+    recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
     let history = history_of(writers.iter().flatten());
-    let [yes, no, none] = [Answer::Acknowledged, Answer::Refused, Answer::None].map(|a| history.count(a));
+    let [acknowledged, refused, unanswered] =
+        [Answer::Acknowledged, Answer::Refused, Answer::None].map(|a| history.count(a));
     eprintln!(
-        "{kills} kills in {rounds} rounds; {yes} writes acknowledged, {no} refused, {none} unanswered; all agreed \
+        "{kills} kills in {rounds} rounds; {acknowledged} writes acknowledged, {refused} refused, {unanswered} unanswered; all agreed \
          within {slowest:?} of the last start of each round"
     );
-    assert!(kills >= 3 * rounds && yes > rounds && none > 0, "the kills fell into writes");
+    assert!(kills >= 3 * rounds && acknowledged > rounds && unanswered > 0, "the kills fell into writes");
 }

@@ -4,7 +4,7 @@
 //! values and generations. Rows that no checker needs are skipped. The last rows of a killed
 //! process may be missing.
 
-use crate::support::Row;
+use crate::support::LogEvent;
 use chinwag_base::{Generation, Incarnation, Moment, Value};
 use chinwag_crdt::{ChangeKind, Kind};
 use chinwag_membership::State;
@@ -13,34 +13,35 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// An observation with a sequence number for equal times, since logs have a resolution of a millisecond.
 #[derive(Debug, Clone)]
-pub(crate) struct Seen {
+pub(crate) struct TimedFact {
     at_unix_ms: u64,
-    place: Place,
+    tiebreak: Tiebreak,
     fact: Fact,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum Tiebreak {
     BeforeLogs,
     Log,
     AfterLogs,
 }
 
-impl Seen {
+impl TimedFact {
     pub(crate) fn before_logs(at_unix_ms: u64, fact: Fact) -> Self {
-        Seen { at_unix_ms, place: Place::BeforeLogs, fact }
+        TimedFact { at_unix_ms, tiebreak: Tiebreak::BeforeLogs, fact }
     }
 
     pub(crate) fn after_logs(at_unix_ms: u64, fact: Fact) -> Self {
-        Seen { at_unix_ms, place: Place::AfterLogs, fact }
+        TimedFact { at_unix_ms, tiebreak: Tiebreak::AfterLogs, fact }
     }
 }
 
 /// Sorts the observations by time; equal times keep their order.
-pub(crate) fn in_order(mut seen: Vec<Seen>) -> Vec<Observation> {
-    seen.sort_by_key(|it| (it.at_unix_ms, it.place));
-    let first = seen.first().map_or(0, |it| it.at_unix_ms);
-    seen.into_iter()
+pub(crate) fn sort_by_time(mut facts: Vec<TimedFact>) -> Vec<Observation> {
+    facts.sort_by_key(|it| (it.at_unix_ms, it.tiebreak));
+    let first = facts.first().map_or(0, |it| it.at_unix_ms);
+    facts
+        .into_iter()
         .map(|it| Observation { at: Moment::from_millis(it.at_unix_ms - first), fact: it.fact })
         .collect()
 }
@@ -50,33 +51,33 @@ pub(crate) fn in_order(mut seen: Vec<Seen>) -> Vec<Observation> {
 /// A daemon writes its log in a separate thread and without waiting, so kill -9 loses the last rows, including those of
 /// acknowledged writes. The checkers know what a write replaced only from its row, so such a write must look unanswered
 /// to them. `history.rs` checks without the log that it isn't lost.
-pub(crate) fn strike_answers_without_rows(observations: &mut Vec<Observation>) -> usize {
+pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> usize {
     let mut host_of = BTreeMap::new();
-    let mut since_last_row: BTreeMap<Host, Vec<usize>> = BTreeMap::new();
-    let mut struck = Vec::new();
+    let mut since_last_entry: BTreeMap<Host, Vec<usize>> = BTreeMap::new();
+    let mut removed = Vec::new();
     for (index, observation) in observations.iter().enumerate() {
         match &observation.fact {
             Fact::WriteRequested { request, host, .. } => {
                 host_of.insert(*request, *host);
             }
             Fact::WriteAnswered { request, answer: Answer::Written { .. } } => {
-                since_last_row.entry(host_of[request]).or_default().push(index);
+                since_last_entry.entry(host_of[request]).or_default().push(index);
             }
             // Rows are written in order, so if this one was written, all earlier ones were too.
             Fact::Applied { host, local: true, .. } => {
-                since_last_row.remove(host);
+                since_last_entry.remove(host);
             }
-            Fact::Stopped { host, .. } => struck.extend(since_last_row.remove(host).unwrap_or_default()),
+            Fact::Stopped { host, .. } => removed.extend(since_last_entry.remove(host).unwrap_or_default()),
             _ => {}
         }
     }
     let mut index = 0;
-    let struck: BTreeSet<usize> = struck.into_iter().collect();
+    let removed: BTreeSet<usize> = removed.into_iter().collect();
     observations.retain(|_| {
         index += 1;
-        !struck.contains(&(index - 1))
+        !removed.contains(&(index - 1))
     });
-    struck.len()
+    removed.len()
 }
 
 /// Reads the log of one daemon.
@@ -89,60 +90,60 @@ pub(crate) struct Reader<'a> {
 
 impl Reader<'_> {
     /// The observation in a row, if a checker needs it.
-    pub(crate) fn read(&self, row: &Row) -> Option<Seen> {
-        let fact = match row.event.as_str() {
-            "member.joined" | "member.alive" => self.believed(row, State::Alive)?,
-            "member.suspect" => self.believed(row, State::Suspect)?,
-            "member.down" => self.believed(row, State::Down)?,
-            "member.stopped" => self.believed(row, State::Stopped)?,
+    pub(crate) fn read(&self, entry: &LogEvent) -> Option<TimedFact> {
+        let fact = match entry.event.as_str() {
+            "member.joined" | "member.alive" => self.member_fact(entry, State::Alive)?,
+            "member.suspect" => self.member_fact(entry, State::Suspect)?,
+            "member.down" => self.member_fact(entry, State::Down)?,
+            "member.stopped" => self.member_fact(entry, State::Stopped)?,
             "member.left" | "member.evicted" | "member.expired" => {
-                Fact::MemberRemoved { host: self.host, about: (self.host_of)(row.field("name"))? }
+                Fact::MemberRemoved { host: self.host, about: (self.host_of)(entry.field("name"))? }
             }
             "write.applied" => Fact::Applied {
                 host: self.host,
-                key: row.field("key").parse().ok()?,
-                what: self.what(row)?,
-                local: row.field("path") == "local",
+                key: entry.field("key").parse().ok()?,
+                what: self.what(entry)?,
+                local: entry.field("path") == "local",
             },
             _ => return None,
         };
-        Some(Seen { at_unix_ms: row.at_unix_ms, place: Place::Log, fact })
+        Some(TimedFact { at_unix_ms: entry.at_unix_ms, tiebreak: Tiebreak::Log, fact })
     }
 
-    fn believed(&self, row: &Row, state: State) -> Option<Fact> {
-        let generation = u64::from_str_radix(row.field("generation"), 16).ok();
-        let incarnation = row.fields.get("incarnation").and_then(|inc| inc.as_u64());
+    fn member_fact(&self, entry: &LogEvent, state: State) -> Option<Fact> {
+        let generation = u64::from_str_radix(entry.field("generation"), 16).ok();
+        let incarnation = entry.fields.get("incarnation").and_then(|inc| inc.as_u64());
         Some(Fact::MemberChanged {
             host: self.host,
-            about: (self.host_of)(row.field("name"))?,
+            about: (self.host_of)(entry.field("name"))?,
             state,
             generation: generation.map(Generation::new),
             incarnation: incarnation.map(Incarnation::new),
-            unverified: is(row, "unverified"),
+            unverified: flag(entry, "unverified"),
         })
     }
 
-    fn what(&self, row: &Row) -> Option<ChangeKind> {
-        let value = || Value::new(row.field("value").as_bytes()).ok();
-        Some(match row.field("op") {
+    fn what(&self, entry: &LogEvent) -> Option<ChangeKind> {
+        let value = || Value::new(entry.field("value").as_bytes()).ok();
+        Some(match entry.field("op") {
             "set" => ChangeKind::Set {
                 value: value()?,
-                was: self.was(row),
-                concurrent: is(row, "concurrent"),
-                shown: !is(row, "hidden"),
+                was: self.previous_values(entry),
+                concurrent: flag(entry, "concurrent"),
+                shown: !flag(entry, "hidden"),
             },
             "del" => ChangeKind::Deleted {
-                kind: match row.field("kind") {
+                kind: match entry.field("kind") {
                     "register" => Kind::Register,
                     "counter" => Kind::Counter,
                     "flag" => Kind::Flag,
                     _ => Kind::Set,
                 },
-                was: self.was(row),
-                survives: is(row, "survives"),
+                was: self.previous_values(entry),
+                survives: flag(entry, "survives"),
             },
-            "incr" => ChangeKind::Incremented { by: number(row, "by")?, total: number(row, "total")? },
-            "reset" => ChangeKind::Reset { taken: number(row, "taken")?, total: number(row, "total")? },
+            "incr" => ChangeKind::Incremented { by: number(entry, "by")?, total: number(entry, "total")? },
+            "reset" => ChangeKind::Reset { taken: number(entry, "taken")?, total: number(entry, "total")? },
             "add" => ChangeKind::Added { element: value()? },
             "rm" => ChangeKind::Removed { element: value()? },
             "enable" => ChangeKind::Enabled,
@@ -151,25 +152,25 @@ impl Reader<'_> {
         })
     }
 
-    fn was(&self, row: &Row) -> Vec<Value> {
-        let values = row.fields.get("was").and_then(|was| was.as_array()).into_iter().flatten();
+    fn previous_values(&self, entry: &LogEvent) -> Vec<Value> {
+        let values = entry.fields.get("was").and_then(|was| was.as_array()).into_iter().flatten();
         values.filter_map(|value| Value::new(value.as_str()?.as_bytes()).ok()).collect()
     }
 }
 
-fn is(row: &Row, field: &str) -> bool {
-    row.fields.get(field).and_then(|value| value.as_bool()).unwrap_or_default()
+fn flag(entry: &LogEvent, field: &str) -> bool {
+    entry.fields.get(field).and_then(|value| value.as_bool()).unwrap_or_default()
 }
 
 /// A number, or its digits if it exceeds 64 bits.
-fn number(row: &Row, field: &str) -> Option<i128> {
-    let value = row.fields.get(field)?;
+fn number(entry: &LogEvent, field: &str) -> Option<i128> {
+    let value = entry.fields.get(field)?;
     value.as_i64().map(i128::from).or_else(|| value.as_str()?.parse().ok())
 }
 
 /// Tests that the checkers find errors in a log.
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::*;
     use chinwag_crdt::Op;
     use chinwag_sim::checkers::{self, TimeLimits};
@@ -177,17 +178,17 @@ mod checked {
     use std::time::Duration;
 
     /// The checkers that report an error if the second of two daemons has logged these rows.
-    fn wrong(rows: &[&str]) -> Vec<&'static str> {
+    fn failed_checkers(entries: &[&str]) -> Vec<&'static str> {
         let value = Value::new(&b"v"[..]).unwrap();
         let host_of = |name: &str| ["alpha", "beta"].iter().position(|n| *n == name).map(|n| Host(n as u32));
         let reader = Reader { host: Host(1), host_of: &host_of };
         let key = || "set/a".parse().unwrap();
         let request = Request(1);
         let written = Answer::Written { holders: 1, durable_on: 1, met: true };
-        let mut seen = vec![
-            Seen::after_logs(1_000, Fact::Started { host: Host(0) }),
-            Seen::after_logs(1_000, Fact::Started { host: Host(1) }),
-            Seen::before_logs(
+        let mut facts = vec![
+            TimedFact::after_logs(1_000, Fact::Started { host: Host(0) }),
+            TimedFact::after_logs(1_000, Fact::Started { host: Host(1) }),
+            TimedFact::before_logs(
                 2_000,
                 Fact::WriteRequested {
                     request,
@@ -195,25 +196,25 @@ mod checked {
                     ops: [Op::Add { key: key(), element: value.clone() }].into(),
                 },
             ),
-            Seen::after_logs(2_000, Fact::WriteAnswered { request, answer: written }),
-            Seen::after_logs(90_000, Fact::Healed),
-            Seen::after_logs(90_000, Fact::Meshed),
+            TimedFact::after_logs(2_000, Fact::WriteAnswered { request, answer: written }),
+            TimedFact::after_logs(90_000, Fact::Healed),
+            TimedFact::after_logs(90_000, Fact::Meshed),
         ];
         for host in [Host(0), Host(1)] {
             let state = chinwag_base::Digest::of("", b"");
-            seen.push(Seen::after_logs(90_000, Fact::Digests { host, state, clock: state }));
+            facts.push(TimedFact::after_logs(90_000, Fact::Digests { host, state, clock: state }));
             let read = Some(chinwag_crdt::Read::Set(vec![value.clone()]));
-            seen.push(Seen::after_logs(90_000, Fact::KeyRead { host, key: key(), read }));
+            facts.push(TimedFact::after_logs(90_000, Fact::KeyRead { host, key: key(), read }));
         }
-        seen.push(Seen::after_logs(90_000, Fact::Ended));
-        for row in rows {
-            seen.extend(reader.read(&serde_json::from_str(row).unwrap()));
+        facts.push(TimedFact::after_logs(90_000, Fact::Ended));
+        for entry in entries {
+            facts.extend(reader.read(&serde_json::from_str(entry).unwrap()));
         }
         let second = Duration::from_secs(1);
         let patience =
             TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second };
         let mut checkers = checkers::all(patience);
-        in_order(seen).iter().for_each(|observation| checkers.observe(observation));
+        sort_by_time(facts).iter().for_each(|observation| checkers.observe(observation));
         checkers.violations().iter().map(|violation| violation.checker).collect()
     }
 
@@ -228,59 +229,66 @@ mod checked {
     }
 
     #[test]
-    fn a_log_in_which_all_is_well_is_found_so() {
-        assert_eq!(wrong(&[&member(3_000, "alive", 1), &applied(2_000, "add")]), [""; 0]);
+    fn valid_log_has_no_violations() {
+        assert_eq!(failed_checkers(&[&member(3_000, "alive", 1), &applied(2_000, "add")]), [""; 0]);
     }
 
     #[test]
-    fn a_death_of_somebody_who_runs_is_found() {
-        assert_eq!(wrong(&[&member(3_000, "alive", 1), &member(50_000, "down", 1)]), ["false-death"]);
+    fn false_down_verdict_is_detected() {
+        assert_eq!(
+            failed_checkers(&[&member(3_000, "alive", 1), &member(50_000, "down", 1)]),
+            ["false-death"]
+        );
     }
 
     #[test]
-    fn an_incarnation_that_falls_is_found() {
-        assert_eq!(wrong(&[&member(3_000, "alive", 2), &member(4_000, "alive", 1)]), ["incarnations"]);
+    fn decreasing_incarnation_is_detected() {
+        assert_eq!(
+            failed_checkers(&[&member(3_000, "alive", 2), &member(4_000, "alive", 1)]),
+            ["incarnations"]
+        );
     }
 
     #[test]
-    fn an_element_that_comes_back_is_found() {
-        let rows = [applied(2_000, "add"), applied(3_000, "rm"), applied(4_000, "add")];
-        assert!(wrong(&rows.each_ref().map(String::as_str)).contains(&"resurrection"));
+    fn resurrected_element_is_detected() {
+        let entries = [applied(2_000, "add"), applied(3_000, "rm"), applied(4_000, "add")];
+        assert!(failed_checkers(&entries.each_ref().map(String::as_str)).contains(&"resurrection"));
     }
 
     #[test]
-    fn an_answer_is_struck_if_its_row_may_have_died_with_the_process() {
+    fn answer_is_removed_if_a_kill_may_have_lost_its_log_entry() {
         let host = Host(0);
-        let asked =
-            |n, at| Seen::before_logs(at, Fact::WriteRequested { request: Request(n), host, ops: [].into() });
+        let asked = |n, at| {
+            TimedFact::before_logs(at, Fact::WriteRequested { request: Request(n), host, ops: [].into() })
+        };
         let written = |n, at| {
             let answer = Answer::Written { holders: 1, durable_on: 1, met: true };
-            Seen::after_logs(at, Fact::WriteAnswered { request: Request(n), answer })
+            TimedFact::after_logs(at, Fact::WriteAnswered { request: Request(n), answer })
         };
-        let row = |at| {
+        let entry = |at| {
             let fact = Fact::Applied {
                 host,
                 key: "set/a".parse().unwrap(),
                 what: ChangeKind::NoEffect,
                 local: true,
             };
-            Seen { at_unix_ms: at, place: Place::Log, fact }
+            TimedFact { at_unix_ms: at, tiebreak: Tiebreak::Log, fact }
         };
-        let seen = vec![
+        let facts = vec![
             asked(1, 1),
-            row(2),
+            entry(2),
             written(1, 3),
             asked(2, 4),
-            row(5),
+            entry(5),
             written(2, 6),
             asked(3, 7),
             written(3, 8),
-            Seen::after_logs(9, Fact::Stopped { host, how: Stop::Killed }),
+            TimedFact::after_logs(9, Fact::Stopped { host, how: Stop::Killed }),
             asked(4, 10),
             written(4, 11),
         ];
-        let mut observations = in_order(seen);
-        assert_eq!(strike_answers_without_rows(&mut observations), 2);
+        let mut observations = sort_by_time(facts);
+        assert_eq!(remove_unlogged_answers(&mut observations), 2);
         let answered = |it: &Observation| match it.fact {
             Fact::WriteAnswered { request, .. } => Some(request.0),
             _ => None,

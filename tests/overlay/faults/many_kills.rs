@@ -1,9 +1,9 @@
 //! One daemon is killed repeatedly while clients write: a thousand times with `CHINWAG_LONG=1`. Its store is checked
 //! after each kill.
 
-use super::rng::Luck;
-use super::workload::{Life, Load, history_of};
-use crate::support::Ground;
+use super::rng::Rng;
+use super::workload::{Load, Uptime, history_of};
+use crate::support::TestEnv;
 use crate::support::history::Answer;
 use crate::support::settings::is_long;
 use crate::support::writer::{Writer, state};
@@ -11,28 +11,28 @@ use std::sync::Arc;
 
 const WRITERS: usize = 4;
 /// Kills between two checks of the complete history. The store is checked after each kill.
-const LIVES_BETWEEN_LOOKS: usize = 50;
+const KILLS_BETWEEN_CHECKS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_survives_kill_9_again_and_again_and_every_check_is_clean() {
-    let lives = if is_long() { 1_000 } else { 10 };
-    let mut luck = Luck::of_this_run();
-    let ground = Ground::new();
+async fn store_passes_check_after_each_of_many_kills() {
+    let kills = if is_long() { 1_000 } else { 10 };
+    let mut rng = Rng::from_clock();
+    let env = TestEnv::new();
     // Frequent checkpoints, so that some kills interrupt them.
-    let mut daemon = ground.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
+    let mut daemon = env.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
     let done = Arc::default();
     let writer = |n| Writer::new(format!("w{n}"), daemon.client.clone(), Arc::clone(&done));
     let mut writers: Vec<Writer> = (0..WRITERS).map(writer).collect();
     let data = daemon.data.display().to_string();
-    for n in 1..=lives {
+    for n in 1..=kills {
         let load = Load::resume(writers, &daemon);
-        load.last(&Life::draw(&mut luck)).await;
+        load.run_for(&Uptime::random(&mut rng)).await;
         daemon.kill_9();
         writers = load.stop().await;
-        let told = ground.cli(["check", "--data", &data]).await;
-        assert_eq!(told.code, 0, "after kill {n}: {}{}", told.out, told.err);
-        daemon.start_again().await;
-        if n == lives || n % LIVES_BETWEEN_LOOKS == 0 {
+        let output = env.cli(["check", "--data", &data]).await;
+        assert_eq!(output.code, 0, "after kill {n}: {}{}", output.out, output.err);
+        daemon.restart().await;
+        if n == kills || n % KILLS_BETWEEN_CHECKS == 0 {
             let violations = history_of(&writers).violations(&state(&daemon).await);
             assert!(violations.is_empty(), "after kill {n}: {violations:#?}");
             let check = daemon.client.check(&Default::default()).await.unwrap();
@@ -40,9 +40,10 @@ async fn a_store_survives_kill_9_again_and_again_and_every_check_is_clean() {
         }
     }
     let history = history_of(&writers);
-    let [yes, no, none] = [Answer::Acknowledged, Answer::Refused, Answer::None].map(|a| history.count(a));
+    let [acknowledged, refused, unanswered] =
+        [Answer::Acknowledged, Answer::Refused, Answer::None].map(|a| history.count(a));
     eprintln!(
-        "{lives} kills; {yes} writes acknowledged, {no} refused, {none} unanswered; every check was clean"
+        "{kills} kills; {acknowledged} writes acknowledged, {refused} refused, {unanswered} unanswered; every check was clean"
     );
-    assert!(yes > lives && none > 0, "the kills fell into writes");
+    assert!(acknowledged > kills && unanswered > 0, "the kills fell into writes");
 }

@@ -4,11 +4,11 @@
 //! Each device is created outside and then moved into its namespace. The test keeps its file descriptor, so the router
 //! needs no privileges in the namespace, and is an ordinary thread of the test.
 
-use super::recorder::Witness;
-use super::router::{Link, MTU, Router, Seen};
+use super::recorder::Recorder;
+use super::router::{Link, MTU, Router, Stats};
 use crate::support::namespace::Namespace;
 use crate::support::settings::{is_strict, skip};
-use crate::support::{Daemon, Ground, agree};
+use crate::support::{Daemon, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -46,7 +46,7 @@ impl Net {
         let (mut machines, mut devices) = (Vec::new(), Vec::new());
         for (n, name) in NAMES.into_iter().enumerate() {
             let machine = Namespace::new(name)?;
-            devices.push(plug_in(&machine, Self::address(n))?);
+            devices.push(attach_tun(&machine, Self::address(n))?);
             machines.push(machine);
         }
         Ok(Net { router: Router::new(devices, seed), machines })
@@ -68,23 +68,23 @@ impl Net {
     }
 
     /// Cuts the links from each machine in `from` to each in `to`.
-    pub(crate) fn cut(&self, from: &[usize], to: &[usize], witness: &Witness) {
+    pub(crate) fn cut(&self, from: &[usize], to: &[usize], recorder: &Recorder) {
         for (from, to) in pairs(from, to) {
-            witness.cuts(from, to);
+            recorder.record_cut(from, to);
             self.router.change(from, to, |link| link.cut = true);
         }
     }
 
     /// Repairs these links.
-    pub(crate) fn mend(&self, from: &[usize], to: &[usize], witness: &Witness) {
+    pub(crate) fn heal(&self, from: &[usize], to: &[usize], recorder: &Recorder) {
         for (from, to) in pairs(from, to) {
             self.router.change(from, to, |link| link.cut = false);
-            witness.mends(from, to);
+            recorder.record_heal(from, to);
         }
     }
 
-    pub(crate) fn seen(&self) -> Seen {
-        self.router.seen()
+    pub(crate) fn stats(&self) -> Stats {
+        self.router.stats()
     }
 
     /// The command prefix that runs a program on a machine.
@@ -93,7 +93,7 @@ impl Net {
     }
 
     /// Starts the daemon of a machine.
-    pub(crate) async fn start(&self, ground: &Ground, machine: usize, once: &[&str]) -> Daemon {
+    pub(crate) async fn start(&self, env: &TestEnv, machine: usize, first_start_flags: &[&str]) -> Daemon {
         let address = Self::address(machine);
         // Some machines use one transport only, so that both are tested.
         let listen = match machine {
@@ -102,19 +102,20 @@ impl Net {
             _ => format!("/ip4/{address}/udp/7171/quic-v1"),
         };
         let program = self.program(machine);
-        ground.start_under(&program, NAMES[machine], &["--listen", &listen, "--mdns=off"], once).await
+        env.start_under(&program, NAMES[machine], &["--listen", &listen, "--mdns=off"], first_start_flags)
+            .await
     }
 
     /// Starts an overlay of all machines, and waits until it has converged.
-    pub(crate) async fn overlay(&self, ground: &Ground, witness: &Witness) -> [Daemon; MACHINES] {
-        ALL.iter().for_each(|machine| witness.starts(Host(*machine as u32)));
-        ground.found(NAMES[0], "home").await;
-        let mut daemons = vec![self.start(ground, 0, &[]).await];
+    pub(crate) async fn overlay(&self, env: &TestEnv, recorder: &Recorder) -> [Daemon; MACHINES] {
+        ALL.iter().for_each(|machine| recorder.record_start(Host(*machine as u32)));
+        env.init(NAMES[0], "home").await;
+        let mut daemons = vec![self.start(env, 0, &[]).await];
         for machine in 1..MACHINES {
             let token = daemons[0].invite().await;
-            daemons.push(self.start(ground, machine, &["--join", &token]).await);
+            daemons.push(self.start(env, machine, &["--join", &token]).await);
         }
-        agree(&daemons.iter().collect::<Vec<_>>()).await;
+        wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
         daemons.try_into().unwrap()
     }
 }
@@ -125,7 +126,7 @@ fn pairs(from: &[usize], to: &[usize]) -> impl Iterator<Item = (usize, usize)> {
 }
 
 /// Creates a machine's device `wan` and its address. Returns the network's end of the device.
-pub(crate) fn plug_in(machine: &Namespace, address: Ipv4Addr) -> Result<SyncDevice, String> {
+pub(crate) fn attach_tun(machine: &Namespace, address: Ipv4Addr) -> Result<SyncDevice, String> {
     // Interface names have at most 15 bytes, and this one must be unique on the host for a moment.
     static DEVICES: AtomicUsize = AtomicUsize::new(0);
     let name = format!("cw{}t{}", std::process::id(), DEVICES.fetch_add(1, Ordering::Relaxed));

@@ -1,28 +1,28 @@
 //! The default log of each of three machines, as text, after one was cut off. The README shows bob's.
 
 use super::net::Net;
-use super::recorder::Witness;
-use crate::support::{Daemon, Ground, PATIENCE, agree, eventually_within, set};
+use super::recorder::Recorder;
+use crate::support::{Daemon, TIMEOUT, TestEnv, eventually_with_timeout, set, wait_converged};
 use regex_lite::Regex;
 use std::time::Instant;
 
 const NAMES: [&str; 3] = ["ada", "bob", "cleo"];
 
 /// The log of a daemon from a byte on.
-struct Story<'a> {
+struct LogTail<'a> {
     daemon: &'a Daemon,
     from: usize,
 }
 
-impl Story<'_> {
+impl LogTail<'_> {
     fn text(&self) -> String {
         self.daemon.log()[self.from..].to_owned()
     }
 
     /// Waits for a line that matches. Returns the first one's place in the log, and its groups.
-    async fn line(&self, pattern: &str) -> (usize, Vec<String>) {
+    async fn wait_for_line(&self, pattern: &str) -> (usize, Vec<String>) {
         let regex = Regex::new(&pattern.replace(' ', " +")).unwrap();
-        eventually_within(3 * PATIENCE, &format!("{} logs {pattern:?}", self.daemon.name), async || {
+        eventually_with_timeout(3 * TIMEOUT, &format!("{} logs {pattern:?}", self.daemon.name), async || {
             let text = self.text();
             let found = regex.captures(&text).ok_or_else(|| text.clone())?;
             let groups = found.iter().skip(1).flatten().map(|group| group.as_str().to_owned());
@@ -32,7 +32,7 @@ impl Story<'_> {
     }
 
     /// Of all `sync.done` lines: the writes received, and the most that one peer was sent.
-    fn synced(&self) -> (u64, u64) {
+    fn sync_totals(&self) -> (u64, u64) {
         let (regex, text) = (Regex::new(r"sync\.done .* received=(\d+) sent=(\d+)").unwrap(), self.text());
         let numbers =
             regex.captures_iter(&text).map(|found| [1, 2].map(|n| found[n].parse::<u64>().unwrap()));
@@ -53,8 +53,8 @@ fn seconds(text: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_default_log_alone_shows_a_partition_and_its_repair() {
     let Some(net) = Net::new(8) else { return };
-    let (ground, witness) = (Ground::new(), Witness::default());
-    ground.found(NAMES[0], "home").await;
+    let (env, recorder) = (TestEnv::new(), Recorder::default());
+    env.init(NAMES[0], "home").await;
     let mut daemons: Vec<Daemon> = Vec::new();
     for (machine, name) in NAMES.into_iter().enumerate() {
         let listen = format!("{}:7171", Net::address(machine));
@@ -64,63 +64,66 @@ async fn each_default_log_alone_shows_a_partition_and_its_repair() {
             None => None,
         };
         flags.extend(invite.iter().flat_map(|token| ["--join", token]));
-        daemons.push(ground.start_under(&net.program(machine), name, &flags, &[]).await);
+        daemons.push(env.start_under(&net.program(machine), name, &flags, &[]).await);
     }
     let all: Vec<&Daemon> = daemons.iter().collect();
-    agree(&all).await;
+    wait_converged(&all).await;
     all[0].write_everywhere(vec![set("lunch", "pizza")]).await;
     for daemon in &daemons {
-        Story { daemon, from: 0 }.line("converged members=3/3 keys=1 ").await;
+        LogTail { daemon, from: 0 }.wait_for_line("converged members=3/3 keys=1 ").await;
     }
-    Story { daemon: all[0], from: 0 }.line("member.joined name=cleo role=member invited_by=ada").await;
+    LogTail { daemon: all[0], from: 0 }
+        .wait_for_line("member.joined name=cleo role=member invited_by=ada")
+        .await;
 
-    let stories = [0, 1, 2].map(|n| Story { daemon: all[n], from: all[n].log().len() });
-    let [ada, bob, cleo] = &stories;
-    net.cut(&[0, 1], &[2], &witness);
-    net.cut(&[2], &[0, 1], &witness);
+    let tails = [0, 1, 2].map(|n| LogTail { daemon: all[n], from: all[n].log().len() });
+    let [ada, bob, cleo] = &tails;
+    net.cut(&[0, 1], &[2], &recorder);
+    net.cut(&[2], &[0, 1], &recorder);
     let cut = Instant::now();
-    ada.line("WARN member.down name=cleo").await;
-    bob.line("WARN member.down name=cleo").await;
-    cleo.line("WARN member.(unreachable|down) name=ada").await;
-    cleo.line("WARN member.(unreachable|down) name=bob").await;
-    for (story, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
-        story.daemon.write(vec![set(key, &format!("secret of {}", story.daemon.name))]).await.unwrap();
+    ada.wait_for_line("WARN member.down name=cleo").await;
+    bob.wait_for_line("WARN member.down name=cleo").await;
+    cleo.wait_for_line("WARN member.(unreachable|down) name=ada").await;
+    cleo.wait_for_line("WARN member.(unreachable|down) name=bob").await;
+    for (tail, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
+        tail.daemon.write(vec![set(key, &format!("secret of {}", tail.daemon.name))]).await.unwrap();
         // So that the next write finds this one in all logs of its side.
-        for side in &stories {
-            if (side.daemon.name == "cleo") == (story.daemon.name == "cleo") {
-                side.line(&format!("write.(local|received) key={key} op=set")).await;
+        for side in &tails {
+            if (side.daemon.name == "cleo") == (tail.daemon.name == "cleo") {
+                side.wait_for_line(&format!("write.(local|received) key={key} op=set")).await;
             }
         }
     }
-    net.mend(&[0, 1], &[2], &witness);
-    net.mend(&[2], &[0, 1], &witness);
+    net.heal(&[0, 1], &[2], &recorder);
+    net.heal(&[2], &[0, 1], &recorder);
     let at_least = cut.elapsed().as_secs_f64();
-    let digest = agree(&all).await;
+    let digest = wait_converged(&all).await;
 
-    for (story, missing, synced) in
+    for (tail, missing, synced) in
         [(ada, &NAMES[2..], (3, 2)), (bob, &NAMES[2..], (3, 2)), (cleo, &NAMES[..2], (2, 3))]
     {
-        let (agreed, after) =
-            story.line(&format!(r"converged members=3/3 keys=5 digest={} after=(\w+.*)", &digest[..8])).await;
-        let text = story.text();
-        eprintln!("--- {}:\n{text}", story.daemon.name);
+        let (agreed, after) = tail
+            .wait_for_line(&format!(r"converged members=3/3 keys=5 digest={} after=(\w+.*)", &digest[..8]))
+            .await;
+        let text = tail.text();
+        eprintln!("--- {}:\n{text}", tail.daemon.name);
         assert_eq!(text.find("converged"), Some(agreed), "no member has converged during the cut");
         assert!(seconds(&after[0]) <= cut.elapsed().as_secs_f64() + 1.0);
         for name in missing {
-            let (back, away) = story.line(&format!(r"member.alive name={name} away=(\S+)")).await;
+            let (back, away) = tail.wait_for_line(&format!(r"member.alive name={name} away=(\S+)")).await;
             // It was last heard a little before the cut.
             let possible = at_least - 1.0..cut.elapsed().as_secs_f64() + 5.0;
             assert!(back < agreed && possible.contains(&seconds(&away[0])), "{away:?} for {possible:?}");
         }
-        assert_eq!(story.synced(), synced, "{text}");
-        let (conflict, _) = story.line("WARN conflict key=note shown=cleo also=bob ").await;
+        assert_eq!(tail.sync_totals(), synced, "{text}");
+        let (conflict, _) = tail.wait_for_line("WARN conflict key=note shown=cleo also=bob ").await;
         assert!(conflict < agreed && text.matches(" conflict ").count() == 1, "{text}");
-        assert!(!story.daemon.log().contains("secret"), "{text}");
+        assert!(!tail.daemon.log().contains("secret"), "{text}");
 
-        let name = &story.daemon.name;
-        assert_eq!(ground.type_in(&format!("-n {name} keys --conflicts")).await.exits(0).out, "note\n");
-        assert_eq!(story.daemon.status().await.conflicts, 1);
-        let shown = ground.type_in(&format!("-n {name} logs")).await.exits(0).out;
+        let name = &tail.daemon.name;
+        assert_eq!(env.run(&format!("-n {name} keys --conflicts")).await.exits(0).out, "note\n");
+        assert_eq!(tail.daemon.status().await.conflicts, 1);
+        let shown = env.run(&format!("-n {name} logs")).await.exits(0).out;
         assert!(shown.contains(&text), "`logs` has the same lines: {shown}");
     }
 }

@@ -1,8 +1,8 @@
 //! Records a test's actions as observations for the simulator's checkers: clients' requests and answers, kills, starts,
 //! cuts, and the final state. The daemons' logs provide the rest (`log.rs`).
 
-use super::log::{self, Seen};
-use crate::support::{Daemon, PATIENCE, agree};
+use super::log::{self, TimedFact};
+use crate::support::{Daemon, TIMEOUT, wait_converged};
 use chinwag_api::{Bytes, CellQuery, Client, Content, Kind as FailureKind, MemberState, WriteOp};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value};
 use chinwag_crdt::{Dot, Hlc, Op, Read, Sibling};
@@ -15,115 +15,115 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Records all actions of a test. Clones share the record.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Witness(Arc<Mutex<Testimony>>);
+pub(crate) struct Recorder(Arc<Mutex<Recording>>);
 
 #[derive(Debug, Default)]
-struct Testimony {
-    seen: Vec<Seen>,
+struct Recording {
+    facts: Vec<TimedFact>,
     requests: u64,
     keys: BTreeSet<Key>,
 }
 
 /// The checkers' time limits: as long as any in these tests, since a busy machine is slow. The checks show that events
 /// happen, not how fast.
-fn patience(crash_known: Duration) -> TimeLimits {
-    TimeLimits { crash_known, meshed: PATIENCE, converged: PATIENCE, grace_period: Duration::from_secs(10) }
+fn deadlines(crash_known: Duration) -> TimeLimits {
+    TimeLimits { crash_known, meshed: TIMEOUT, converged: TIMEOUT, grace_period: Duration::from_secs(10) }
 }
 
 fn now_unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
 }
 
-impl Witness {
-    fn testimony(&self) -> MutexGuard<'_, Testimony> {
+impl Recorder {
+    fn recording(&self) -> MutexGuard<'_, Recording> {
         self.0.lock().unwrap()
     }
 
     /// Records a fact that precedes all log rows of this millisecond.
-    fn sees_before(&self, fact: Fact) {
-        self.testimony().seen.push(Seen::before_logs(now_unix_ms(), fact));
+    fn record_before_logs(&self, fact: Fact) {
+        self.recording().facts.push(TimedFact::before_logs(now_unix_ms(), fact));
     }
 
     /// Records a fact that follows them.
-    fn sees(&self, fact: Fact) {
-        self.testimony().seen.push(Seen::after_logs(now_unix_ms(), fact));
+    fn record(&self, fact: Fact) {
+        self.recording().facts.push(TimedFact::after_logs(now_unix_ms(), fact));
     }
 
     /// A client is about to send a request to a host's daemon.
-    pub(crate) fn asks(&self, host: Host, op: &WriteOp) -> Request {
+    pub(crate) fn record_request(&self, host: Host, op: &WriteOp) -> Request {
         let ops = ops_of(op);
-        let mut testimony = self.testimony();
-        testimony.requests += 1;
-        let request = Request(testimony.requests);
+        let mut recording = self.recording();
+        recording.requests += 1;
+        let request = Request(recording.requests);
         for op in &ops {
-            testimony.keys.insert(op.key().clone());
+            recording.keys.insert(op.key().clone());
         }
         let fact = Fact::WriteRequested { request, host, ops: ops.into() };
-        testimony.seen.push(Seen::before_logs(now_unix_ms(), fact));
+        recording.facts.push(TimedFact::before_logs(now_unix_ms(), fact));
         request
     }
 
     /// The write was acknowledged, with this number of holders. The disks aren't inspected.
-    pub(crate) fn is_told_written(&self, request: Request, holders: usize) {
+    pub(crate) fn record_ack(&self, request: Request, holders: usize) {
         let answer = Answer::Written { holders, durable_on: holders, met: true };
-        self.sees(Fact::WriteAnswered { request, answer });
+        self.record(Fact::WriteAnswered { request, answer });
     }
 
     /// The write was refused.
-    pub(crate) fn is_told_refused(&self, request: Request) {
-        self.sees(Fact::WriteAnswered { request, answer: Answer::Refused });
+    pub(crate) fn record_refusal(&self, request: Request) {
+        self.record(Fact::WriteAnswered { request, answer: Answer::Refused });
     }
 
     /// A daemon is about to be started.
-    pub(crate) fn starts(&self, host: Host) {
+    pub(crate) fn record_start(&self, host: Host) {
         // No process logs anything within a millisecond of its start, but the previous one may have.
-        self.sees(Fact::Started { host });
+        self.record(Fact::Started { host });
     }
 
     /// A daemon has been killed.
-    pub(crate) fn killed(&self, host: Host) {
-        self.sees(Fact::Stopped { host, how: Stop::Killed });
+    pub(crate) fn record_kill(&self, host: Host) {
+        self.record(Fact::Stopped { host, how: Stop::Killed });
     }
 
     /// A daemon is about to be paused.
-    pub(crate) fn pauses(&self, host: Host) {
-        self.sees_before(Fact::Paused { host });
+    pub(crate) fn record_pause(&self, host: Host) {
+        self.record_before_logs(Fact::Paused { host });
     }
 
     /// It is about to resume.
-    pub(crate) fn resumes(&self, host: Host) {
-        self.sees_before(Fact::Resumed { host });
+    pub(crate) fn record_resume(&self, host: Host) {
+        self.record_before_logs(Fact::Resumed { host });
     }
 
     /// No packet passes from one host to the other any more.
-    pub(crate) fn cuts(&self, from: usize, to: usize) {
-        self.sees_before(Fact::Cut { from: Host(from as u32), to: Host(to as u32) });
+    pub(crate) fn record_cut(&self, from: usize, to: usize) {
+        self.record_before_logs(Fact::Cut { from: Host(from as u32), to: Host(to as u32) });
     }
 
     /// Packets pass again.
-    pub(crate) fn mends(&self, from: usize, to: usize) {
-        self.sees(Fact::Restored { from: Host(from as u32), to: Host(to as u32) });
+    pub(crate) fn record_heal(&self, from: usize, to: usize) {
+        self.record(Fact::Restored { from: Host(from as u32), to: Host(to as u32) });
     }
 
     /// Ends the faults, waits until all daemons have converged, reads their states, and runs the simulator's checkers.
     /// `daemons` are all daemons by host, including stopped ones, which are listed in `gone`.
-    pub(crate) async fn judges(&self, daemons: &[&Daemon], gone: &[usize], crash_known: Duration) {
-        self.sees(Fact::Healed);
-        let runs = |host: &usize| !gone.contains(host);
+    pub(crate) async fn check(&self, daemons: &[&Daemon], stopped: &[usize], crash_known: Duration) {
+        self.record(Fact::Healed);
+        let runs = |host: &usize| !stopped.contains(host);
         let running: Vec<&Daemon> = (0..daemons.len()).filter(runs).map(|host| daemons[host]).collect();
-        agree(&running).await;
-        self.sees(Fact::Meshed);
+        wait_converged(&running).await;
+        self.record(Fact::Meshed);
         for host in (0..daemons.len()).filter(runs) {
-            self.looks_at(daemons, host).await;
+            self.record_final_state(daemons, host).await;
         }
-        self.sees(Fact::Ended);
-        let mut seen = self.testimony().seen.clone();
+        self.record(Fact::Ended);
+        let mut facts = self.recording().facts.clone();
         for (host, daemon) in daemons.iter().enumerate() {
-            seen.extend(Self::logs(daemons, host, daemon));
+            facts.extend(Self::logs(daemons, host, daemon));
         }
-        let mut observations = log::in_order(seen);
-        let struck = log::strike_answers_without_rows(&mut observations);
-        let mut checkers = checkers::all(patience(crash_known));
+        let mut observations = log::sort_by_time(facts);
+        let removed = log::remove_unlogged_answers(&mut observations);
+        let mut checkers = checkers::all(deadlines(crash_known));
         observations.iter().for_each(|observation| checkers.observe(observation));
         let violations = checkers.violations();
         assert!(violations.is_empty(), "{violations:#?}");
@@ -132,44 +132,45 @@ impl Witness {
             .filter(|(_, count)| *count > 0)
             .map(|(what, count)| format!("{count} {what}"))
             .collect();
-        eprintln!("the simulator's checkers saw {}; {struck} answers had no row", looked_at.join(", "));
-        for must in ["register writes compared", "counters compared", "elements compared", "digests compared"]
+        eprintln!("the simulator's checkers saw {}; {removed} answers had no row", looked_at.join(", "));
+        for required in
+            ["register writes compared", "counters compared", "elements compared", "digests compared"]
         {
-            assert!(checkers.coverage().any(|(what, count)| what == must && count > 0), "no {must}");
+            assert!(checkers.coverage().any(|(what, count)| what == required && count > 0), "no {required}");
         }
     }
 
     /// The observations in a daemon's log.
-    fn logs(daemons: &[&Daemon], host: usize, daemon: &Daemon) -> Vec<Seen> {
+    fn logs(daemons: &[&Daemon], host: usize, daemon: &Daemon) -> Vec<TimedFact> {
         let host_of = |name: &str| daemons.iter().position(|d| d.name == name).map(|n| Host(n as u32));
         let reader = log::Reader { host: Host(host as u32), host_of: &host_of };
-        daemon.rows().iter().filter_map(|row| reader.read(row)).collect()
+        daemon.all_events().iter().filter_map(|entry| reader.read(entry)).collect()
     }
 
-    async fn looks_at(&self, daemons: &[&Daemon], host: usize) {
+    async fn record_final_state(&self, daemons: &[&Daemon], host: usize) {
         let (daemon, at) = (daemons[host], Host(host as u32));
         let state = Digest::of("digest", &daemon.status().await.digest.to_bytes());
         // The API doesn't provide the clock's digest. `behind` compares clocks, and `agree` waits for it to be zero.
-        self.sees(Fact::Digests { host: at, state, clock: state });
+        self.record(Fact::Digests { host: at, state, clock: state });
         for (about, member) in daemons.iter().enumerate() {
-            let state = daemon.sees(&member.name).await.map(|member| match member.state {
+            let state = daemon.member(&member.name).await.map(|member| match member.state {
                 MemberState::Alive => State::Alive,
                 MemberState::Suspect => State::Suspect,
                 MemberState::Down => State::Down,
                 MemberState::Stopped => State::Stopped,
             });
-            self.sees(Fact::MemberSnapshot { host: at, about: Host(about as u32), state });
+            self.record(Fact::MemberSnapshot { host: at, about: Host(about as u32), state });
         }
-        let keys = self.testimony().keys.clone();
+        let keys = self.recording().keys.clone();
         for key in keys {
-            let read = shown(&daemon.client, &key).await;
-            self.sees(Fact::KeyRead { host: at, key, read });
+            let read = read_key(&daemon.client, &key).await;
+            self.record(Fact::KeyRead { host: at, key, read });
         }
     }
 }
 
 /// A daemon's value for a key.
-async fn shown(client: &Client, key: &Key) -> Option<Read> {
+async fn read_key(client: &Client, key: &Key) -> Option<Read> {
     match client.cell(key.as_str(), &CellQuery { siblings: true, ..CellQuery::default() }).await {
         Ok(cell) => Some(read_of(&cell.content)),
         Err(failure) if failure.kind == FailureKind::NoSuchKey => None,

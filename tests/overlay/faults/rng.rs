@@ -2,19 +2,19 @@
 
 /// A simple generator (xorshift64*), sufficient for tests.
 #[derive(Debug)]
-pub(crate) struct Luck(u64);
+pub(crate) struct Rng(u64);
 
-impl Luck {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
-        Luck(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+        Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
     /// Seeded from the clock. Prints the seed: a real run can't be repeated exactly, but its random choices can.
-    pub(crate) fn of_this_run() -> Self {
+    pub(crate) fn from_clock() -> Self {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let seed = now.map_or(1, |now| now.as_nanos() as u64);
         eprintln!("seed {seed}");
-        Luck::new(seed)
+        Rng::new(seed)
     }
 
     /// A number below `bound`.

@@ -8,7 +8,7 @@
 //! Packets on one link stay in order: while a delay decreases, later packets wait for earlier ones. Each link has its
 //! own seeded generator for losses, so traffic on one link doesn't affect another.
 
-use super::rng::Luck;
+use super::rng::Rng;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 /// Maximum packet size.
 pub(crate) const MTU: usize = 1_400;
 /// Maximum number of packets in flight per link; a full queue drops new ones.
-const UNDER_WAY_MAX: usize = 4_096;
+const IN_FLIGHT_MAX: usize = 4_096;
 /// Maximum time until the thread notices that it should end.
-const LOOK_UP_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 
@@ -40,7 +40,7 @@ pub(crate) struct Link {
 
 /// Counters of the router, so that a test can verify that its faults had an effect.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct Stats {
     pub(crate) tcp: u64,
     pub(crate) udp: u64,
     pub(crate) lost: u64,
@@ -52,33 +52,33 @@ pub(crate) struct Seen {
 
 /// A link and its state.
 #[derive(Debug)]
-struct Lane {
+struct LinkState {
     link: Link,
-    luck: Luck,
-    under_way: usize,
+    rng: Rng,
+    in_flight: usize,
     last_due: Option<Instant>,
 }
 
-impl Lane {
+impl LinkState {
     fn new(seed: u64) -> Self {
-        Lane { link: Link::default(), luck: Luck::new(seed), under_way: 0, last_due: None }
+        LinkState { link: Link::default(), rng: Rng::new(seed), in_flight: 0, last_due: None }
     }
 
     /// When a packet sent now arrives, or `None` if it is lost.
-    fn carry(&mut self, now: Instant, seen: &mut Seen) -> Option<Instant> {
+    fn schedule(&mut self, now: Instant, stats: &mut Stats) -> Option<Instant> {
         if self.link.cut {
-            seen.cut += 1;
+            stats.cut += 1;
             return None;
         }
-        if self.luck.below(1_000) < self.link.loss_permille {
-            seen.lost += 1;
+        if self.rng.below(1_000) < self.link.loss_permille {
+            stats.lost += 1;
             return None;
         }
-        if self.under_way >= UNDER_WAY_MAX {
-            seen.overflowed += 1;
+        if self.in_flight >= IN_FLIGHT_MAX {
+            stats.overflowed += 1;
             return None;
         }
-        self.under_way += 1;
+        self.in_flight += 1;
         let due = (now + self.link.delay).max(self.last_due.unwrap_or(now));
         self.last_due = Some(due);
         Some(due)
@@ -87,32 +87,32 @@ impl Lane {
 
 /// All links between the machines.
 #[derive(Debug)]
-struct Wires {
+struct Topology {
     machines: usize,
-    lanes: Vec<Lane>,
-    seen: Seen,
+    link_states: Vec<LinkState>,
+    stats: Stats,
 }
 
-impl Wires {
+impl Topology {
     fn new(machines: usize, seed: u64) -> Self {
-        let lanes = (0..machines * machines).map(|n| Lane::new(seed + n as u64)).collect();
-        Wires { machines, lanes, seen: Seen::default() }
+        let link_states = (0..machines * machines).map(|n| LinkState::new(seed + n as u64)).collect();
+        Topology { machines, link_states, stats: Stats::default() }
     }
 
-    fn lane(&mut self, from: usize, to: usize) -> &mut Lane {
-        &mut self.lanes[from * self.machines + to]
+    fn link_state(&mut self, from: usize, to: usize) -> &mut LinkState {
+        &mut self.link_states[from * self.machines + to]
     }
 
     /// When and where a packet sent now by `from` arrives.
     fn route(&mut self, from: usize, packet: &[u8], now: Instant) -> Option<(usize, Instant)> {
         let to = destination(packet).filter(|to| *to < self.machines && *to != from)?;
         match packet[9] {
-            TCP => self.seen.tcp += 1,
-            UDP => self.seen.udp += 1,
+            TCP => self.stats.tcp += 1,
+            UDP => self.stats.udp += 1,
             _ => {}
         }
-        let Wires { machines, lanes, seen } = self;
-        let due = lanes[from * *machines + to].carry(now, seen)?;
+        let Topology { machines, link_states, stats } = self;
+        let due = link_states[from * *machines + to].schedule(now, stats)?;
         Some((to, due))
     }
 }
@@ -131,7 +131,7 @@ fn destination(packet: &[u8]) -> Option<usize> {
 
 /// A packet in flight. The next one to arrive compares as the greatest, as required by the heap.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct UnderWay {
+struct InFlight {
     due: Reverse<(Instant, u64)>,
     from: usize,
     to: usize,
@@ -141,55 +141,55 @@ struct UnderWay {
 /// A thread that owns all devices and forwards packets between them until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Router {
-    wires: Arc<Mutex<Wires>>,
-    ends: Arc<AtomicBool>,
+    topology: Arc<Mutex<Topology>>,
+    stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Router {
     /// Forwards packets between these non-blocking devices.
     pub(crate) fn new(devices: Vec<tun_rs::SyncDevice>, seed: u64) -> Self {
-        let wires = Arc::new(Mutex::new(Wires::new(devices.len(), seed)));
-        let ends = Arc::new(AtomicBool::new(false));
+        let topology = Arc::new(Mutex::new(Topology::new(devices.len(), seed)));
+        let stop = Arc::new(AtomicBool::new(false));
         let thread = std::thread::spawn({
-            let (wires, ends) = (wires.clone(), ends.clone());
-            move || run(&devices, &wires, &ends)
+            let (topology, stop) = (topology.clone(), stop.clone());
+            move || run(&devices, &topology, &stop)
         });
-        Router { wires, ends, thread: Some(thread) }
+        Router { topology, stop, thread: Some(thread) }
     }
 
-    fn wires(&self) -> MutexGuard<'_, Wires> {
-        self.wires.lock().unwrap()
+    fn topology(&self) -> MutexGuard<'_, Topology> {
+        self.topology.lock().unwrap()
     }
 
     /// Changes the link from one machine to another.
     pub(crate) fn change(&self, from: usize, to: usize, change: impl FnOnce(&mut Link)) {
-        change(&mut self.wires().lane(from, to).link);
+        change(&mut self.topology().link_state(from, to).link);
     }
 
     /// The counters so far.
-    pub(crate) fn seen(&self) -> Seen {
-        self.wires().seen
+    pub(crate) fn stats(&self) -> Stats {
+        self.topology().stats
     }
 }
 
 impl Drop for Router {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
     }
 }
 
-fn run(devices: &[tun_rs::SyncDevice], wires: &Mutex<Wires>, ends: &AtomicBool) {
-    let mut waiting: BinaryHeap<UnderWay> = BinaryHeap::new();
+fn run(devices: &[tun_rs::SyncDevice], topology: &Mutex<Topology>, stop: &AtomicBool) {
+    let mut waiting: BinaryHeap<InFlight> = BinaryHeap::new();
     let mut number = 0;
     let mut packet = [0; 2 * MTU];
-    while !ends.load(Ordering::Relaxed) {
+    while !stop.load(Ordering::Relaxed) {
         let first = waiting.peek().map(|next| next.due.0.0.saturating_duration_since(Instant::now()));
-        let patience = first.unwrap_or(LOOK_UP_EVERY).min(LOOK_UP_EVERY);
-        let timeout = Timespec { tv_sec: 0, tv_nsec: patience.subsec_nanos().into() };
+        let wait = first.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL);
+        let timeout = Timespec { tv_sec: 0, tv_nsec: wait.subsec_nanos().into() };
         let mut ready: Vec<PollFd<'_>> = devices.iter().map(|d| PollFd::new(d, PollFlags::IN)).collect();
         // An interruption is harmless: devices without a packet return an error below.
         let _ = poll(&mut ready, Some(&timeout));
@@ -197,17 +197,17 @@ fn run(devices: &[tun_rs::SyncDevice], wires: &Mutex<Wires>, ends: &AtomicBool) 
 
         for (from, device) in devices.iter().enumerate().filter(|(from, _)| readable[*from]) {
             while let Ok(len) = device.recv(&mut packet) {
-                let routed = wires.lock().unwrap().route(from, &packet[..len], Instant::now());
+                let routed = topology.lock().unwrap().route(from, &packet[..len], Instant::now());
                 if let Some((to, due)) = routed {
                     number += 1;
                     let due = Reverse((due, number));
-                    waiting.push(UnderWay { due, from, to, packet: packet[..len].to_vec() });
+                    waiting.push(InFlight { due, from, to, packet: packet[..len].to_vec() });
                 }
             }
         }
         while waiting.peek().is_some_and(|next| next.due.0.0 <= Instant::now()) {
             let Some(arrived) = waiting.pop() else { break };
-            wires.lock().unwrap().lane(arrived.from, arrived.to).under_way -= 1;
+            topology.lock().unwrap().link_state(arrived.from, arrived.to).in_flight -= 1;
             deliver(&devices[arrived.to], &arrived.packet);
         }
     }
@@ -224,7 +224,7 @@ fn deliver(device: &tun_rs::SyncDevice, packet: &[u8]) {
 
 /// Tests of the routing decisions, without devices.
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::*;
 
     fn packet(to: u8, protocol: u8) -> Vec<u8> {
@@ -237,35 +237,35 @@ mod checked {
 
     #[test]
     fn a_cut_is_one_way() {
-        let mut wires = Wires::new(3, 1);
-        wires.lane(0, 1).link.cut = true;
+        let mut topology = Topology::new(3, 1);
+        topology.link_state(0, 1).link.cut = true;
         let now = Instant::now();
-        assert_eq!(wires.route(0, &packet(2, TCP), now), None);
-        assert_eq!(wires.route(1, &packet(1, UDP), now), Some((0, now)));
-        assert_eq!(wires.route(0, &packet(3, UDP), now), Some((2, now)));
-        assert_eq!(wires.seen, Seen { tcp: 1, udp: 2, cut: 1, ..Seen::default() });
+        assert_eq!(topology.route(0, &packet(2, TCP), now), None);
+        assert_eq!(topology.route(1, &packet(1, UDP), now), Some((0, now)));
+        assert_eq!(topology.route(0, &packet(3, UDP), now), Some((2, now)));
+        assert_eq!(topology.stats, Stats { tcp: 1, udp: 2, cut: 1, ..Stats::default() });
     }
 
     #[test]
-    fn what_is_for_nobody_goes_nowhere() {
-        let mut wires = Wires::new(3, 1);
+    fn packets_without_a_valid_destination_are_dropped() {
+        let mut topology = Topology::new(3, 1);
         let now = Instant::now();
         let ipv6 = [&[0x60][..], &[0; 39]].concat();
         for stray in [&packet(0, TCP)[..], &packet(4, TCP), &packet(1, TCP), &ipv6, &[0x45], &[]] {
-            assert_eq!(wires.route(0, stray, now), None, "{stray:?}");
+            assert_eq!(topology.route(0, stray, now), None, "{stray:?}");
         }
-        assert_eq!(wires.seen, Seen::default());
+        assert_eq!(topology.stats, Stats::default());
     }
 
     #[test]
-    fn loss_is_as_asked_for_and_the_same_for_the_same_seed() {
+    fn loss_matches_the_configured_rate_and_is_deterministic() {
         let lost = |seed| {
-            let mut wires = Wires::new(2, seed);
-            wires.lane(0, 1).link.loss_permille = 50;
+            let mut topology = Topology::new(2, seed);
+            topology.link_state(0, 1).link.loss_permille = 50;
             let now = Instant::now();
             let lost = |_: &i32| {
-                let lost = wires.route(0, &packet(2, UDP), now).is_none();
-                wires.lane(0, 1).under_way = 0;
+                let lost = topology.route(0, &packet(2, UDP), now).is_none();
+                topology.link_state(0, 1).in_flight = 0;
                 lost
             };
             (0..10_000).filter(lost).collect::<Vec<_>>()
@@ -279,18 +279,18 @@ mod checked {
     }
 
     #[test]
-    fn a_link_keeps_its_order_and_has_a_bound() {
-        let mut wires = Wires::new(2, 1);
+    fn link_preserves_order_and_bounds_its_queue() {
+        let mut topology = Topology::new(2, 1);
         let now = Instant::now();
-        wires.lane(0, 1).link.delay = Duration::from_millis(500);
+        topology.link_state(0, 1).link.delay = Duration::from_millis(500);
         let slow = now + Duration::from_millis(500);
-        assert_eq!(wires.route(0, &packet(2, TCP), now), Some((1, slow)));
-        wires.lane(0, 1).link.delay = Duration::from_millis(20);
-        assert_eq!(wires.route(0, &packet(2, TCP), now), Some((1, slow)), "behind the slow one");
-        for _ in 0..2 * UNDER_WAY_MAX {
-            wires.route(0, &packet(2, TCP), now);
+        assert_eq!(topology.route(0, &packet(2, TCP), now), Some((1, slow)));
+        topology.link_state(0, 1).link.delay = Duration::from_millis(20);
+        assert_eq!(topology.route(0, &packet(2, TCP), now), Some((1, slow)), "behind the slow one");
+        for _ in 0..2 * IN_FLIGHT_MAX {
+            topology.route(0, &packet(2, TCP), now);
         }
-        assert_eq!(wires.lane(0, 1).under_way, UNDER_WAY_MAX);
-        assert_eq!(wires.seen.overflowed as usize, UNDER_WAY_MAX + 2);
+        assert_eq!(topology.link_state(0, 1).in_flight, IN_FLIGHT_MAX);
+        assert_eq!(topology.stats.overflowed as usize, IN_FLIGHT_MAX + 2);
     }
 }

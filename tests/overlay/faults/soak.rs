@@ -4,7 +4,7 @@
 //! Only the log may grow, up to its limit, which is low here. Once it is full, nothing may grow any more.
 
 use crate::support::settings::is_long;
-use crate::support::{Daemon, Ground, agree, del, set};
+use crate::support::{Daemon, TestEnv, del, set, wait_converged};
 use chinwag_api::{Client, WriteRequest};
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ const KEYS: usize = 64;
 const GROWTH_MAX: u64 = 5;
 const SAMPLES: usize = 80;
 
-fn lasts() -> Duration {
+fn duration() -> Duration {
     Duration::from_secs(if is_long() { 600 } else { 20 })
 }
 
@@ -49,13 +49,13 @@ async fn churn(client: &Client, from: usize) -> usize {
 
 /// The measured sizes of a daemon, in order.
 #[derive(Default)]
-struct Course(Vec<Size>);
+struct SizeSeries(Vec<Size>);
 
-impl Course {
+impl SizeSeries {
     /// Compares the maximum of the latest samples' last quarter with that of their third quarter, when the log is full.
     /// The limit is relative to the very first samples, so that growth isn't measured against itself.
     ///
-    fn is_flat(&self, name: &str) -> Result<(), String> {
+    fn check_flat(&self, name: &str) -> Result<(), String> {
         let samples = &self.0[self.0.len().saturating_sub(SAMPLES)..];
         let quarter = samples.len() / 4;
         let begin = &self.0[..self.0.len().min(SAMPLES)];
@@ -79,95 +79,95 @@ impl Course {
 
 /// Daemons with constantly changing keys.
 struct Soak<'a> {
-    daemons: Vec<(&'a Daemon, Course)>,
+    daemons: Vec<(&'a Daemon, SizeSeries)>,
     keys: usize,
 }
 
 impl<'a> Soak<'a> {
     fn new(daemons: impl IntoIterator<Item = &'a Daemon>, keys: usize) -> Self {
-        Soak { daemons: daemons.into_iter().map(|daemon| (daemon, Course::default())).collect(), keys }
+        Soak { daemons: daemons.into_iter().map(|daemon| (daemon, SizeSeries::default())).collect(), keys }
     }
 
     /// Takes this many samples. The daemons create and delete keys in turn.
-    async fn go_on(&mut self, samples: usize) {
+    async fn take_samples(&mut self, samples: usize) {
         for _ in 0..samples {
-            let begun = Instant::now();
-            while begun.elapsed() < lasts() / SAMPLES as u32 {
+            let started = Instant::now();
+            while started.elapsed() < duration() / SAMPLES as u32 {
                 let turn = self.keys / KEYS % self.daemons.len();
                 self.keys = churn(&self.daemons[turn].0.client, self.keys).await;
             }
-            for (daemon, course) in &mut self.daemons {
-                course.0.push(size(daemon));
+            for (daemon, series) in &mut self.daemons {
+                series.0.push(size(daemon));
             }
         }
     }
 
     /// One-time allocations may come late on a busy machine. If the size has grown, the test continues, at most twice:
     /// a one-time step is over then, a leak isn't.
-    async fn is_flat(&mut self) {
+    async fn check_flat(&mut self) {
         for is_last in [false, false, true] {
-            let courses = self.daemons.iter().map(|(daemon, course)| course.is_flat(&daemon.name));
-            match courses.collect::<Result<Vec<_>, _>>() {
+            let results = self.daemons.iter().map(|(daemon, series)| series.check_flat(&daemon.name));
+            match results.collect::<Result<Vec<_>, _>>() {
                 Ok(_) => break,
                 Err(growth) if is_last => panic!("{growth}"),
                 Err(growth) => eprintln!("{growth}; does it go on?"),
             }
-            self.go_on(SAMPLES).await;
+            self.take_samples(SAMPLES).await;
         }
         eprintln!("{} keys made and deleted", self.keys);
     }
 }
 
-async fn is_sound(daemon: &Daemon) {
+async fn assert_empty_and_healthy(daemon: &Daemon) {
     let check = daemon.client.check(&Default::default()).await.unwrap();
     assert!(check.healthy, "{}: {check:#?}", daemon.name);
     assert_eq!(daemon.status().await.keys, 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_daemon_keeps_nothing_of_what_was_deleted() {
-    let ground = Ground::new();
-    let alpha = ground.start_with("alpha", &FLAGS, &[]).await;
+async fn key_churn_does_not_grow_a_standalone_daemon() {
+    let env = TestEnv::new();
+    let alpha = env.start_with("alpha", &FLAGS, &[]).await;
     let mut soak = Soak::new([&alpha], 0);
-    soak.go_on(SAMPLES).await;
-    soak.is_flat().await;
-    is_sound(&alpha).await;
+    soak.take_samples(SAMPLES).await;
+    soak.check_flat().await;
+    assert_empty_and_healthy(&alpha).await;
 }
 
 /// Two members continue while the third is down for the first half; it receives whole cells when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_overlay_with_a_member_down_keeps_nothing_of_what_was_deleted() {
-    let ground = Ground::new();
-    let [alpha, beta, mut gamma] = ground.overlay_with(["alpha", "beta", "gamma"], &FLAGS).await;
+async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {
+    let env = TestEnv::new();
+    let [alpha, beta, mut gamma] = env.overlay_with(["alpha", "beta", "gamma"], &FLAGS).await;
     gamma.kill_9();
     let mut two = Soak::new([&alpha, &beta], 0);
-    two.go_on(SAMPLES / 2).await;
-    gamma.start_again().await;
+    two.take_samples(SAMPLES / 2).await;
+    gamma.restart().await;
     let mut all = Soak::new([&alpha, &beta, &gamma], two.keys);
-    for ((_, course), (_, before)) in all.daemons.iter_mut().zip(two.daemons) {
-        *course = before;
+    for ((_, series), (_, before)) in all.daemons.iter_mut().zip(two.daemons) {
+        *series = before;
     }
-    all.go_on(SAMPLES / 2).await;
-    agree(&[&alpha, &beta, &gamma]).await;
-    all.is_flat().await;
-    agree(&[&alpha, &beta, &gamma]).await;
+    all.take_samples(SAMPLES / 2).await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
+    all.check_flat().await;
+    wait_converged(&[&alpha, &beta, &gamma]).await;
     for daemon in [&alpha, &beta, &gamma] {
-        is_sound(daemon).await;
+        assert_empty_and_healthy(daemon).await;
     }
 }
 
 #[test]
-fn growth_is_seen() {
-    let course = |growth: u64| {
-        Course(
+fn growth_above_the_limit_is_detected() {
+    let series = |growth: u64| {
+        SizeSeries(
             (0..80).map(|n| Size { memory: 1_000, disk: 1_000 + if n < 60 { 0 } else { growth } }).collect(),
         )
     };
-    assert!(course(50).is_flat("a test").is_ok());
-    assert!(course(51).is_flat("a test").unwrap_err().contains("disk grows"));
+    assert!(series(50).check_flat("a test").is_ok());
+    assert!(series(51).check_flat("a test").unwrap_err().contains("disk grows"));
     // A leak grows in each further stretch too: by 6 % of the initial size per quarter.
-    let leak = |stretches: u64| {
-        Course((0..80 * stretches).map(|n| Size { memory: 1_000 + 3 * n, disk: 1_000 }).collect())
+    let leak = |periods: u64| {
+        SizeSeries((0..80 * periods).map(|n| Size { memory: 1_000 + 3 * n, disk: 1_000 }).collect())
     };
-    assert!((1..=3).all(|stretches| leak(stretches).is_flat("a test").is_err()));
+    assert!((1..=3).all(|periods| leak(periods).check_flat("a test").is_err()));
 }

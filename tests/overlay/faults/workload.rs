@@ -1,10 +1,10 @@
 //! Starts writers on all daemons for a while, and checks the result.
 
-use super::recorder::Witness;
-use super::rng::Luck;
+use super::recorder::Recorder;
+use super::rng::Rng;
 use crate::support::history::History;
 use crate::support::writer::{Writer, state};
-use crate::support::{Daemon, agree, eventually, so};
+use crate::support::{Daemon, ensure, eventually, wait_converged};
 use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,20 +13,20 @@ use tokio::task::JoinHandle;
 
 /// Writes of a daemon between its start and a kill. Counted instead of timed, because on a busy machine a short time
 /// has none.
-const LIFE_WRITES_MAX: u64 = 100;
+const UPTIME_WRITES_MAX: u64 = 100;
 /// Additional time until the kill, so that kills fall into all stages of a start and a write.
 const TAIL_MAX: Duration = Duration::from_millis(20);
 
 /// How long a daemon runs under load before it is killed.
-pub(crate) struct Life {
+pub(crate) struct Uptime {
     writes: usize,
     tail: Duration,
 }
 
-impl Life {
-    pub(crate) fn draw(luck: &mut Luck) -> Self {
-        let tail = Duration::from_micros(luck.below(TAIL_MAX.as_micros() as u64));
-        Life { writes: luck.below(LIFE_WRITES_MAX) as usize, tail }
+impl Uptime {
+    pub(crate) fn random(rng: &mut Rng) -> Self {
+        let tail = Duration::from_micros(rng.below(TAIL_MAX.as_micros() as u64));
+        Uptime { writes: rng.below(UPTIME_WRITES_MAX) as usize, tail }
     }
 }
 
@@ -39,17 +39,18 @@ pub(crate) struct Load {
 
 impl Load {
     /// Starts one writer per daemon for one phase of a test; other phases use other keys.
-    pub(crate) fn begin(phase: &str, daemons: &[Daemon], witness: &Witness) -> Self {
+    pub(crate) fn begin(phase: &str, daemons: &[Daemon], recorder: &Recorder) -> Self {
         let done = Arc::default();
         let writer = |(host, daemon): (usize, &Daemon)| {
             let name = format!("{}-{phase}", daemon.name);
-            Writer::new(name, daemon.client.clone(), Arc::clone(&done)).watched(Host(host as u32), witness)
+            Writer::new(name, daemon.client.clone(), Arc::clone(&done))
+                .with_recorder(Host(host as u32), recorder)
         };
-        Load::of(daemons.iter().enumerate().map(writer).collect())
+        Load::spawn(daemons.iter().enumerate().map(writer).collect())
     }
 
     /// Starts writers that count their writes together.
-    fn of(writers: Vec<Writer>) -> Self {
+    fn spawn(writers: Vec<Writer>) -> Self {
         let done = writers[0].done();
         let stops = writers.iter().map(Writer::stop).collect();
         let tasks = writers.into_iter().map(|writer| tokio::spawn(writer.run_until_stopped())).collect();
@@ -59,7 +60,7 @@ impl Load {
     /// Continues with the writers of a daemon that was restarted.
     pub(crate) fn resume(mut writers: Vec<Writer>, daemon: &Daemon) -> Self {
         writers.iter_mut().for_each(|writer| writer.resume(daemon.client.clone()));
-        Load::of(writers)
+        Load::spawn(writers)
     }
 
     /// Number of completed writes.
@@ -68,13 +69,13 @@ impl Load {
     }
 
     /// Waits until the daemon's life is over.
-    pub(crate) async fn last(&self, life: &Life) {
-        let enough = self.done() + life.writes;
+    pub(crate) async fn run_for(&self, uptime: &Uptime) {
+        let enough = self.done() + uptime.writes;
         eventually("the writes are done", async || {
-            so(self.done() >= enough, || format!("{} of {enough}", self.done()))
+            ensure(self.done() >= enough, || format!("{} of {enough}", self.done()))
         })
         .await;
-        tokio::time::sleep(life.tail).await;
+        tokio::time::sleep(uptime.tail).await;
     }
 
     /// Stops the writers.
@@ -96,15 +97,15 @@ impl Load {
 /// The operations of all writers.
 pub(crate) fn history_of<'a>(writers: impl IntoIterator<Item = &'a Writer>) -> History {
     let mut history = History::default();
-    writers.into_iter().for_each(|writer| history.follow(writer.history().clone()));
+    writers.into_iter().for_each(|writer| history.append(writer.history().clone()));
     history
 }
 
 /// Waits until all daemons have converged to a state that matches the history.
-pub(crate) async fn agree_on(history: &History, daemons: &[Daemon]) -> Duration {
-    let begun = Instant::now();
-    agree(&daemons.iter().collect::<Vec<_>>()).await;
-    let took = begun.elapsed();
+pub(crate) async fn check_converged(history: &History, daemons: &[Daemon]) -> Duration {
+    let started = Instant::now();
+    wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
+    let took = started.elapsed();
     for daemon in daemons {
         let violations = history.violations(&state(daemon).await);
         assert!(violations.is_empty(), "{}: {violations:#?}", daemon.name);
@@ -113,9 +114,9 @@ pub(crate) async fn agree_on(history: &History, daemons: &[Daemon]) -> Duration 
 }
 
 /// The death verdicts of each daemon, as pairs of observer and member.
-pub(crate) fn declared_dead(daemons: &[Daemon]) -> Vec<(String, String)> {
+pub(crate) fn declared_down(daemons: &[Daemon]) -> Vec<(String, String)> {
     let by = |daemon: &Daemon| {
-        let rows = daemon.told("member.down").into_iter();
+        let rows = daemon.events("member.down").into_iter();
         rows.map(|row| (daemon.name.clone(), row.field("name").to_owned())).collect::<Vec<_>>()
     };
     daemons.iter().flat_map(by).collect()

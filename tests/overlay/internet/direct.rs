@@ -1,43 +1,43 @@
 //! Direct connections through NATs.
 
 use super::testbed::Internet;
-use super::testbed::Site::{Easy, Hotel, Server};
-use super::{DIRECT, all_agree, connected, figure, reach_says, under_load};
-use crate::support::{eventually, so};
+use super::testbed::Site::{EasyNat, Server, UdpBlocked};
+use super::{DIRECT, report_time, under_load, wait_all_converged, wait_connected, wait_for_reach_status};
+use crate::support::{ensure, eventually};
 use std::time::{Duration, Instant};
 
 #[tokio::test]
-async fn laptops_behind_two_home_routers_connect_directly_ten_times_of_ten() {
+async fn members_behind_easy_nats_always_connect_directly() {
     let mut slowest = Duration::ZERO;
     for _ in 0..10 {
-        let Some(net) = Internet::new(&[Server, Easy, Easy]) else { return };
-        let ada = net.found("ada", 0, &[]).await;
+        let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };
+        let ada = net.init("ada", 0, &[]).await;
         let bob = net.join("bob", 1, &ada, &[]).await;
         let joins = async {
-            let begun = Instant::now();
+            let started = Instant::now();
             let cyn = net.join("cyn", 2, &ada, &[]).await;
-            connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
-            begun.elapsed()
+            wait_connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
+            started.elapsed()
         };
         slowest = slowest.max(under_load(&[&ada, &bob], 1, joins).await);
     }
-    figure("easy NATs, from the start to a direct connection, slowest of 10", slowest, 5);
+    report_time("easy NATs, from the start to a direct connection, slowest of 10", slowest, 5);
 }
 
 #[tokio::test]
-async fn laptops_that_have_met_reconnect_without_a_public_member() {
-    let Some(net) = Internet::new(&[Server, Easy, Easy]) else { return };
-    let mut ada = net.found("ada", 0, &[]).await;
+async fn members_behind_nats_reconnect_without_a_public_member() {
+    let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };
+    let mut ada = net.init("ada", 0, &[]).await;
     let (mut bob, mut cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
-    connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
-    reach_says(&ada, "open: others connect to 203.0.113.1:7171").await;
-    reach_says(&bob, "behind a NAT that opens when both sides dial").await;
-    ada.type_in("grant bob --role admin").await.exits(0);
+    wait_connected(&[&ada, &bob, &cyn], &[DIRECT]).await;
+    wait_for_reach_status(&ada, "open: others connect to 203.0.113.1:7171").await;
+    wait_for_reach_status(&bob, "behind a NAT that opens when both sides dial").await;
+    ada.run("grant bob --role admin").await.exits(0);
     let invite = eventually("bob may invite", async || {
-        let told = bob.type_in("invite").await;
-        so(told.code == 0, || told.err.clone()).map(|()| told)
+        let output = bob.run("invite").await;
+        ensure(output.code == 0, || output.err.clone()).map(|()| output)
     });
-    invite.await.says("Works on this network only. For elsewhere, run `chinwag invite` on ada.");
+    invite.await.assert_stderr("Works on this network only. For elsewhere, run `chinwag invite` on ada.");
     ada.kill_9();
     for later in [0, 7] {
         // The members file is written at most once a second.
@@ -45,22 +45,22 @@ async fn laptops_that_have_met_reconnect_without_a_public_member() {
         bob.kill_9();
         cyn.kill_9();
         (1..=2).for_each(|site| net.reset_nat(site));
-        bob.start_again().await;
+        bob.restart().await;
         tokio::time::sleep(Duration::from_secs(later)).await;
-        let begun = Instant::now();
-        cyn.start_again().await;
-        connected(&[&bob, &cyn], &[DIRECT]).await;
-        figure(&format!("both restart {later} s apart, without a public member"), begun.elapsed(), 5);
+        let started = Instant::now();
+        cyn.restart().await;
+        wait_connected(&[&bob, &cyn], &[DIRECT]).await;
+        report_time(&format!("both restart {later} s apart, without a public member"), started.elapsed(), 5);
     }
 }
 
 #[tokio::test]
-async fn a_laptop_that_moves_is_never_down() {
-    let Some(net) = Internet::new(&[Server, Easy, Easy, Hotel]) else { return };
-    let ada = net.found("ada", 0, &[]).await;
+async fn member_that_changes_networks_is_never_declared_down() {
+    let Some(net) = Internet::new(&[Server, EasyNat, EasyNat, UdpBlocked]) else { return };
+    let ada = net.init("ada", 0, &[]).await;
     let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
     let all = [&ada, &bob, &cyn];
-    connected(&all, &[DIRECT]).await;
+    wait_connected(&all, &[DIRECT]).await;
     let moves = async {
         for (site, place, route) in [
             (2, "the other home", DIRECT),
@@ -68,17 +68,19 @@ async fn a_laptop_that_moves_is_never_down() {
             (3, "a hotel", "ada"),
             (1, "its home", DIRECT),
         ] {
-            let (begun, before) = (Instant::now(), bob.told("network.changed").len());
-            net.carry(&bob, site);
-            eventually("bob notices", async || so(bob.told("network.changed").len() > before, String::new))
-                .await;
-            connected(&[&bob, &ada], &[DIRECT]).await;
-            connected(&[&bob, &cyn], &[route]).await;
-            figure(&format!("all connections after a move to {place}"), begun.elapsed(), 3);
+            let (started, before) = (Instant::now(), bob.events("network.changed").len());
+            net.move_to(&bob, site);
+            eventually("bob notices", async || {
+                ensure(bob.events("network.changed").len() > before, String::new)
+            })
+            .await;
+            wait_connected(&[&bob, &ada], &[DIRECT]).await;
+            wait_connected(&[&bob, &cyn], &[route]).await;
+            report_time(&format!("all connections after a move to {place}"), started.elapsed(), 3);
             tokio::time::sleep(Duration::from_secs(4)).await;
         }
     };
     under_load(&all, 1, moves).await;
-    all_agree(&all).await;
-    all.iter().for_each(|host| assert_eq!(host.told("member.down").len(), 0, "{}", host.name));
+    wait_all_converged(&all).await;
+    all.iter().for_each(|host| assert_eq!(host.events("member.down").len(), 0, "{}", host.name));
 }

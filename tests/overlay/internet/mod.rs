@@ -14,7 +14,7 @@ mod relayed;
 mod rendezvous;
 mod testbed;
 
-use crate::support::{agree, eventually, incr, so};
+use crate::support::{ensure, eventually, incr, wait_converged};
 use chinwag_api::Via;
 use std::cell::Cell;
 use std::time::Duration;
@@ -24,17 +24,17 @@ const DIRECT: &str = "direct";
 
 /// What `members` shows under VIA.
 async fn via(host: &Host, peer: &Host) -> Option<String> {
-    let member = host.sees(&peer.name).await?;
+    let member = host.member(&peer.name).await?;
     if member.via? == Via::Direct { Some(DIRECT.into()) } else { member.relay }
 }
 
 /// Waits until all pairs of these hosts are connected by one of these routes.
-async fn connected(hosts: &[&Host], routes: &[&str]) {
+async fn wait_connected(hosts: &[&Host], routes: &[&str]) {
     for host in hosts {
         for peer in hosts.iter().filter(|peer| peer.name != host.name) {
             eventually(&format!("{} reaches {} by {routes:?}", host.name, peer.name), async || {
                 let via = via(host, peer).await;
-                so(via.as_deref().is_some_and(|via| routes.contains(&via)), || format!("{via:?}"))
+                ensure(via.as_deref().is_some_and(|via| routes.contains(&via)), || format!("{via:?}"))
             })
             .await;
         }
@@ -42,10 +42,10 @@ async fn connected(hosts: &[&Host], routes: &[&str]) {
 }
 
 /// Waits until the line of `status` about this machine's reach contains `words`.
-async fn reach_says(host: &Host, words: &str) {
+async fn wait_for_reach_status(host: &Host, words: &str) {
     eventually(&format!("{} says {words:?}", host.name), async || {
-        let out = host.type_in("status").await.out;
-        so(out.lines().any(|line| line.starts_with("reach ") && line.contains(words)), || out)
+        let out = host.run("status").await.out;
+        ensure(out.lines().any(|line| line.starts_with("reach ") && line.contains(words)), || out)
     })
     .await;
 }
@@ -66,19 +66,19 @@ async fn under_load<T>(hosts: &[&Host], writes_min: u64, scenario: impl Future<O
     let (result, writes) = tokio::join!(scenario, write);
     for host in hosts {
         eventually(&format!("{} has {writes} writes", host.name), async || {
-            let out = host.type_in("get load").await.out;
-            so(out.trim() == writes.to_string(), || out)
+            let out = host.run("get load").await.out;
+            ensure(out.trim() == writes.to_string(), || out)
         })
         .await;
     }
     result
 }
 
-async fn all_agree(hosts: &[&Host]) {
-    agree(&hosts.iter().map(|host| &***host).collect::<Vec<_>>()).await;
+async fn wait_all_converged(hosts: &[&Host]) {
+    wait_converged(&hosts.iter().map(|host| &***host).collect::<Vec<_>>()).await;
 }
 
-fn figure(what: &str, took: Duration, goal_s: u64) {
+fn report_time(what: &str, took: Duration, goal_s: u64) {
     let verdict = if took <= Duration::from_secs(goal_s) { "met" } else { "MISSED" };
     eprintln!("reach: {what}: {:.2} s (goal {goal_s} s, {verdict})", took.as_secs_f64());
 }

@@ -3,12 +3,12 @@
 //! Site `n` has the address 203.0.113.`n + 1` (RFC 5737). A round trip takes 60 ms between two routers, and 30 ms to a server. All
 //! routers use 192.168.1.0/24, as many homes do. No namespace has a link to this machine's network.
 
-use crate::faults::net::plug_in;
+use crate::faults::net::attach_tun;
 use crate::faults::router::Router;
 use crate::support::machine::MachineLock;
 use crate::support::namespace::Namespace;
 use crate::support::settings::{is_strict, skip};
-use crate::support::{Daemon, Ground, Told};
+use crate::support::{CmdOutput, Daemon, TestEnv};
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -24,11 +24,11 @@ pub(super) enum Site {
     /// A host without a NAT.
     Server,
     /// A router that keeps ports.
-    Easy,
+    EasyNat,
     /// A router that takes a random port for each destination.
-    Hard,
+    HardNat,
     /// A router that blocks UDP.
-    Hotel,
+    UdpBlocked,
 }
 
 pub(super) struct Internet {
@@ -43,7 +43,7 @@ pub(super) struct Internet {
 /// A machine with its daemon. Each has a ground of its own, so that daemons can't meet through the runtime directory.
 pub(super) struct Host {
     daemon: Daemon,
-    ground: Ground,
+    env: TestEnv,
     machine: Arc<Namespace>,
     /// The last byte of its private address.
     number: u8,
@@ -60,7 +60,7 @@ impl Internet {
         let (mut sites, mut devices) = (Vec::new(), Vec::new());
         for (n, &kind) in kinds.iter().enumerate() {
             let site = Namespace::new("site")?;
-            devices.push(plug_in(&site, Self::address(n))?);
+            devices.push(attach_tun(&site, Self::address(n))?);
             site.run("ip route add default dev wan")?;
             if kind != Site::Server {
                 make_router(&site, kind)?;
@@ -98,7 +98,7 @@ impl Internet {
     }
 
     /// Starts the first member of an overlay, on a server or behind a router.
-    pub(super) async fn found(&self, name: &str, site: usize, flags: &[&str]) -> Host {
+    pub(super) async fn init(&self, name: &str, site: usize, flags: &[&str]) -> Host {
         self.start(name, site, flags, &["--init", "home"]).await
     }
 
@@ -106,7 +106,7 @@ impl Internet {
         self.start(name, site, flags, &["--join", &inviter.invite().await]).await
     }
 
-    async fn start(&self, name: &str, site: usize, flags: &[&str], once: &[&str]) -> Host {
+    async fn start(&self, name: &str, site: usize, flags: &[&str], first_start_flags: &[&str]) -> Host {
         let number = self.last_laptop.fetch_add(1, Ordering::Relaxed);
         let machine = match &self.sites[site] {
             (Site::Server, server) => server.clone(),
@@ -116,14 +116,15 @@ impl Internet {
                 Arc::new(laptop)
             }
         };
-        let ground = Ground::with_lock(self.lock.clone());
-        let daemon =
-            ground.start_under(&machine.program(), name, &[flags, &["--mdns=off"]].concat(), once).await;
-        Host { daemon, ground, machine, number }
+        let env = TestEnv::with_lock(self.lock.clone());
+        let daemon = env
+            .start_under(&machine.program(), name, &[flags, &["--mdns=off"]].concat(), first_start_flags)
+            .await;
+        Host { daemon, env, machine, number }
     }
 
     /// Connects a laptop to another router, where it gets the same private address.
-    pub(super) fn carry(&self, laptop: &Host, to: usize) {
+    pub(super) fn move_to(&self, laptop: &Host, to: usize) {
         laptop.machine.run("ip link del eth0").unwrap();
         connect(&laptop.machine, laptop.number, self.site(to)).unwrap();
     }
@@ -133,8 +134,8 @@ fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
     router.run("ip link add lan up type bridge forward_delay 0 mcast_snooping 0")?;
     router.run("ip address add 192.168.1.1/24 dev lan")?;
     router.within(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
-    let ports = if kind == Site::Hard { "fully-random" } else { "" };
-    let udp = if kind == Site::Hotel { "oifname wan meta l4proto udp drop;" } else { "" };
+    let ports = if kind == Site::HardNat { "fully-random" } else { "" };
+    let udp = if kind == Site::UdpBlocked { "oifname wan meta l4proto udp drop;" } else { "" };
     // Unasked packets are dropped without an error. With one, the router would remember their flow, and give the laptop's own
     // dial another port.
     router.run(&format!(
@@ -159,8 +160,8 @@ fn connect(laptop: &Namespace, number: u8, router: &Namespace) -> Result<(), Str
 
 impl Host {
     /// Runs `chinwag` on this machine.
-    pub(super) async fn type_in(&self, line: &str) -> Told {
-        self.ground.type_in(line).await
+    pub(super) async fn run(&self, line: &str) -> CmdOutput {
+        self.env.run(line).await
     }
 }
 

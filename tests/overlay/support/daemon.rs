@@ -1,6 +1,6 @@
 //! A daemon as a process, with functions to query, pause and kill it, and to read its log.
 
-use crate::support::{Ground, PATIENCE, eventually, so};
+use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{
     Cell, CellQuery, Client, Content, Failure, Member, MemberState, Status, Wait, WriteOp, WriteReply,
@@ -14,17 +14,17 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// Rows of a daemon's log in the output of a failed test.
-const LOG_ROWS_SHOWN: usize = 40;
+const LOG_LINES_SHOWN: usize = 40;
 
 /// One row of a daemon's log.
 #[derive(Debug, Clone, serde::Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct LogEvent {
     pub(crate) at_unix_ms: u64,
     pub(crate) event: String,
     pub(crate) fields: Map<String, Value>,
 }
 
-impl Row {
+impl LogEvent {
     pub(crate) fn field(&self, name: &str) -> &str {
         self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
     }
@@ -44,14 +44,14 @@ pub(crate) struct Daemon {
 
 impl Daemon {
     /// Starts a daemon with this command, and additional arguments for this start only, without waiting for it.
-    pub(crate) fn spawn(ground: &Ground, name: &str, command: Command, once: &[&str]) -> Self {
-        let log = ground.path().join(format!("{name}.log"));
-        let child = spawn(&command, &log, once);
+    pub(crate) fn spawn(env: &TestEnv, name: &str, command: Command, first_start_flags: &[&str]) -> Self {
+        let log = env.path().join(format!("{name}.log"));
+        let child = spawn(&command, &log, first_start_flags);
         Daemon {
             name: name.to_owned(),
-            data: ground.data(name),
-            client: Client::new(ground.runtime().join("nobody.sock")),
-            runtime: ground.runtime().to_owned(),
+            data: env.data_dir(name),
+            client: Client::new(env.runtime().join("nobody.sock")),
+            runtime: env.runtime().to_owned(),
             command,
             log,
             child,
@@ -62,16 +62,16 @@ impl Daemon {
         self.child.id()
     }
 
-    pub(crate) async fn must_answer(&mut self) {
-        if let Err(status) = self.answers().await {
+    pub(crate) async fn expect_ready(&mut self) {
+        if let Err(status) = self.wait_ready().await {
             panic!("{} did not start: {status}", self.name);
         }
     }
 
     /// Waits until it has announced itself and answers requests, or has ended.
-    pub(crate) async fn answers(&mut self) -> Result<(), ExitStatus> {
+    pub(crate) async fn wait_ready(&mut self) -> Result<(), ExitStatus> {
         let runtime = Runtime::at(&self.runtime);
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let entry = runtime.entry_of(self.pid()).unwrap();
             if let Some(entry) = entry {
@@ -83,25 +83,25 @@ impl Daemon {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return Err(status);
             }
-            assert!(begun.elapsed() < PATIENCE, "{} does not answer", self.name);
+            assert!(started.elapsed() < TIMEOUT, "{} does not answer", self.name);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
     /// Restarts it with the same home directory, after it has ended.
-    pub(crate) async fn start_again(&mut self) {
-        self.spawn_again();
-        self.must_answer().await;
+    pub(crate) async fn restart(&mut self) {
+        self.respawn();
+        self.expect_ready().await;
     }
 
     /// The same, if the start may fail.
-    pub(crate) async fn try_start_again(&mut self) -> Result<(), ExitStatus> {
-        self.spawn_again();
-        self.answers().await
+    pub(crate) async fn try_restart(&mut self) -> Result<(), ExitStatus> {
+        self.respawn();
+        self.wait_ready().await
     }
 
     /// Restarts it after it has ended, without waiting for it.
-    pub(crate) fn spawn_again(&mut self) {
+    pub(crate) fn respawn(&mut self) {
         self.child.wait().unwrap();
         self.child = spawn(&self.command, &self.log, &[]);
     }
@@ -135,12 +135,12 @@ impl Daemon {
     }
 
     /// Its exit status, if it has ended.
-    pub(crate) fn has_ended(&mut self) -> Option<ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
     /// Waits until it ends.
-    pub(crate) async fn ended(&mut self) -> ExitStatus {
+    pub(crate) async fn wait_exit(&mut self) -> ExitStatus {
         let name = self.name.clone();
         let child = &mut self.child;
         let ended = async || child.try_wait().unwrap().ok_or_else(|| "it still runs".to_owned());
@@ -157,16 +157,16 @@ impl Daemon {
     }
 
     /// Its view of the member `name`.
-    pub(crate) async fn sees(&self, name: &str) -> Option<Member> {
+    pub(crate) async fn member(&self, name: &str) -> Option<Member> {
         let members = self.client.members().await.unwrap().members;
         members.into_iter().find(|member| member.name == name)
     }
 
     /// Waits until it sees the member `name` in this state.
-    pub(crate) async fn comes_to_see(&self, name: &str, state: MemberState) {
+    pub(crate) async fn wait_for_state(&self, name: &str, state: MemberState) {
         eventually(&format!("{} sees {name} as {state}", self.name), async || {
-            let seen = self.sees(name).await.map(|member| member.state);
-            so(seen == Some(state), || format!("it sees {seen:?}"))
+            let seen = self.member(name).await.map(|member| member.state);
+            ensure(seen == Some(state), || format!("it sees {seen:?}"))
         })
         .await;
     }
@@ -178,7 +178,7 @@ impl Daemon {
 
     /// Writes, and waits until all online members have stored the write.
     pub(crate) async fn write_everywhere(&self, ops: Vec<WriteOp>) -> WriteReply {
-        let timeout_ms = Some(PATIENCE.as_millis() as u64);
+        let timeout_ms = Some(TIMEOUT.as_millis() as u64);
         let ops = ops.into_iter().map(Into::into).collect();
         let reply = self.client.write(&WriteRequest { ops, wait: Some(Wait::Online), timeout_ms }).await;
         let reply = reply.unwrap_or_else(|e| panic!("{} refuses to write: {e}", self.name));
@@ -197,21 +197,21 @@ impl Daemon {
     }
 
     /// The rows of its log, over all starts, without other output.
-    pub(crate) fn rows(&self) -> Vec<Row> {
+    pub(crate) fn all_events(&self) -> Vec<LogEvent> {
         self.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
     /// The log rows with this event, over all starts.
-    pub(crate) fn told(&self, event: &str) -> Vec<Row> {
-        self.rows().into_iter().filter(|row| row.event == event).collect()
+    pub(crate) fn events(&self, event: &str) -> Vec<LogEvent> {
+        self.all_events().into_iter().filter(|entry| entry.event == event).collect()
     }
 
     /// The names of all members that it ever suspected or declared down.
-    pub(crate) fn accused(&self) -> Vec<String> {
+    pub(crate) fn suspected(&self) -> Vec<String> {
         let mut accused: Vec<String> = ["member.suspect", "member.down"]
             .iter()
-            .flat_map(|event| self.told(event))
-            .map(|row| row.field("name").to_owned())
+            .flat_map(|event| self.events(event))
+            .map(|entry| entry.field("name").to_owned())
             .collect();
         accused.sort();
         accused.dedup();
@@ -225,18 +225,18 @@ impl Drop for Daemon {
         let _ = self.child.wait();
         if std::thread::panicking() {
             let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-            let rows: Vec<&str> = log.lines().filter(|row| !row.contains(r#""api.call""#)).collect();
-            let shown = &rows[rows.len().saturating_sub(LOG_ROWS_SHOWN)..];
+            let lines: Vec<&str> = log.lines().filter(|line| !line.contains(r#""api.call""#)).collect();
+            let shown = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
             eprintln!("--- the end of the log of {} ({}):\n{}", self.name, self.pid(), shown.join("\n"));
         }
     }
 }
 
-fn spawn(command: &Command, log: &Path, once: &[&str]) -> Child {
+fn spawn(command: &Command, log: &Path, first_start_flags: &[&str]) -> Child {
     let log = File::options().create(true).append(true).open(log).unwrap();
     // Arguments can't be removed from a command, so additional ones need a separate command.
     let mut this = Command::new(command.get_program());
-    this.args(command.get_args()).args(once).env_clear();
+    this.args(command.get_args()).args(first_start_flags).env_clear();
     this.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
     this.current_dir(command.get_current_dir().unwrap());
     this.stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()

@@ -23,7 +23,7 @@ pub(crate) enum Answer {
 
 /// A writer's operation on a set element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Touch {
+pub(crate) enum SetOp {
     Add,
     Remove,
 }
@@ -34,32 +34,32 @@ pub(crate) struct History {
     /// For each key, the values in the order of writing; `None` for a delete.
     registers: BTreeMap<String, Vec<(Option<String>, Answer)>>,
     /// For each key and element, the operations in order.
-    elements: BTreeMap<(String, String), Vec<(Touch, Answer)>>,
+    elements: BTreeMap<(String, String), Vec<(SetOp, Answer)>>,
     /// For each key, in any order.
     increments: BTreeMap<String, Vec<(i64, Answer)>>,
 }
 
 impl History {
-    pub(crate) fn wrote(&mut self, key: &str, value: Option<&str>, answer: Answer) {
+    pub(crate) fn record_write(&mut self, key: &str, value: Option<&str>, answer: Answer) {
         self.registers.entry(key.into()).or_default().push((value.map(Into::into), answer));
     }
 
-    pub(crate) fn touched(&mut self, key: &str, element: &str, touch: Touch, answer: Answer) {
-        self.elements.entry((key.into(), element.into())).or_default().push((touch, answer));
+    pub(crate) fn record_set_op(&mut self, key: &str, element: &str, set_op: SetOp, answer: Answer) {
+        self.elements.entry((key.into(), element.into())).or_default().push((set_op, answer));
     }
 
-    pub(crate) fn incremented(&mut self, key: &str, by: i64, answer: Answer) {
+    pub(crate) fn record_increment(&mut self, key: &str, by: i64, answer: Answer) {
         self.increments.entry(key.into()).or_default().push((by, answer));
     }
 
     /// Appends later operations of the same writer, or those of another one, whose registers and elements are
     /// different.
-    pub(crate) fn follow(&mut self, later: History) {
+    pub(crate) fn append(&mut self, later: History) {
         for (key, writes) in later.registers {
             self.registers.entry(key).or_default().extend(writes);
         }
-        for (at, touches) in later.elements {
-            self.elements.entry(at).or_default().extend(touches);
+        for (at, set_ops) in later.elements {
+            self.elements.entry(at).or_default().extend(set_ops);
         }
         for (key, increments) in later.increments {
             self.increments.entry(key).or_default().extend(increments);
@@ -67,7 +67,7 @@ impl History {
     }
 
     /// The part with keys that satisfy `wanted`.
-    pub(crate) fn under(&self, wanted: impl Fn(&str) -> bool) -> History {
+    pub(crate) fn filter(&self, wanted: impl Fn(&str) -> bool) -> History {
         let mut part = self.clone();
         part.registers.retain(|key, _| wanted(key));
         part.elements.retain(|(key, _), _| wanted(key));
@@ -85,29 +85,30 @@ impl History {
 
     /// The violations in a final state.
     pub(crate) fn violations(&self, state: &BTreeMap<String, Content>) -> Vec<String> {
-        let mut wrong = Vec::new();
-        wrong.extend(self.registers.iter().filter_map(|(key, writes)| wrong_register(key, writes, state)));
+        let mut violations = Vec::new();
+        violations
+            .extend(self.registers.iter().filter_map(|(key, writes)| check_register(key, writes, state)));
         let mut read = BTreeMap::new();
-        for (at, touches) in &self.elements {
-            wrong.extend(wrong_element(
+        for (at, set_ops) in &self.elements {
+            violations.extend(check_element(
                 at,
-                touches,
+                set_ops,
                 read.entry(&at.0).or_insert_with(|| members(&at.0, state)),
             ));
         }
-        wrong.extend(self.increments.iter().filter_map(|(key, by)| wrong_counter(key, by, state)));
+        violations.extend(self.increments.iter().filter_map(|(key, by)| check_counter(key, by, state)));
         let sets = self.elements.keys().map(|(key, _)| key);
         let known: BTreeSet<&String> =
             self.registers.keys().chain(sets).chain(self.increments.keys()).collect();
-        wrong.extend(
+        violations.extend(
             state.keys().filter(|key| !known.contains(key)).map(|key| format!("{key}: from nowhere")),
         );
-        wrong.extend(invented(&self.elements, state));
-        wrong
+        violations.extend(unexpected_elements(&self.elements, state));
+        violations
     }
 }
 
-fn wrong_register(
+fn check_register(
     key: &str,
     writes: &[(Option<String>, Answer)],
     state: &BTreeMap<String, Content>,
@@ -136,44 +137,44 @@ fn members<'a>(key: &str, state: &'a BTreeMap<String, Content>) -> Result<BTreeS
     }
 }
 
-fn wrong_element(
+fn check_element(
     (key, element): &(String, String),
-    touches: &[(Touch, Answer)],
+    set_ops: &[(SetOp, Answer)],
     members: &Result<BTreeSet<&str>, String>,
 ) -> Option<String> {
-    let there = match members {
+    let is_present = match members {
         Ok(members) => members.contains(element.as_str()),
         Err(why) => return Some(why.clone()),
     };
-    let last = touches.iter().rposition(|(_, answer)| *answer == Answer::Acknowledged);
-    let settled = last.is_some_and(|last| touches[last].0 == Touch::Add);
-    let later = &touches[last.map_or(0, |last| last + 1)..];
-    let unanswered = |touch| later.iter().any(|(t, answer)| *t == touch && *answer == Answer::None);
-    match there {
-        true if !settled && !unanswered(Touch::Add) => Some(format!("{key}: {element} should not be there")),
-        false if settled && !unanswered(Touch::Remove) => Some(format!("{key}: {element} has vanished")),
+    let last = set_ops.iter().rposition(|(_, answer)| *answer == Answer::Acknowledged);
+    let settled = last.is_some_and(|last| set_ops[last].0 == SetOp::Add);
+    let later = &set_ops[last.map_or(0, |last| last + 1)..];
+    let unanswered = |set_op| later.iter().any(|(t, answer)| *t == set_op && *answer == Answer::None);
+    match is_present {
+        true if !settled && !unanswered(SetOp::Add) => Some(format!("{key}: {element} should not be there")),
+        false if settled && !unanswered(SetOp::Remove) => Some(format!("{key}: {element} has vanished")),
         _ => None,
     }
 }
 
 /// Elements that no client added.
-fn invented(
-    elements: &BTreeMap<(String, String), Vec<(Touch, Answer)>>,
+fn unexpected_elements(
+    elements: &BTreeMap<(String, String), Vec<(SetOp, Answer)>>,
     state: &BTreeMap<String, Content>,
 ) -> Vec<String> {
     let sets: BTreeSet<&String> = elements.keys().map(|(key, _)| key).collect();
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     for key in sets {
         for element in members(key, state).unwrap_or_default() {
             if !elements.contains_key(&(key.clone(), element.to_owned())) {
-                wrong.push(format!("{key}: nobody added {element}"));
+                violations.push(format!("{key}: nobody added {element}"));
             }
         }
     }
-    wrong
+    violations
 }
 
-fn wrong_counter(key: &str, by: &[(i64, Answer)], state: &BTreeMap<String, Content>) -> Option<String> {
+fn check_counter(key: &str, by: &[(i64, Answer)], state: &BTreeMap<String, Content>) -> Option<String> {
     let read = match state.get(key) {
         None => 0,
         Some(Content::Counter { count }) => count.0,
@@ -205,11 +206,11 @@ fn is_subset_sum(sum: i128, numbers: &[i128]) -> bool {
 
 /// Tests that the checkers reject invalid histories.
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::*;
 
     #[test]
-    fn exactly_the_sums_of_subsets_are_possible() {
+    fn subset_sum_accepts_exactly_the_reachable_sums() {
         let sums: Vec<i128> = (-999..999).filter(|sum| is_subset_sum(*sum, &[63, -130, 0, 64])).collect();
         assert_eq!(sums, [-130, -67, -66, -3, 0, 63, 64, 127]);
     }
@@ -231,8 +232,8 @@ mod checked {
     #[test]
     fn a_lost_write_is_flagged() {
         let mut history = History::default();
-        history.wrote("a", Some("1"), Answer::Acknowledged);
-        history.wrote("a", Some("2"), Answer::Acknowledged);
+        history.record_write("a", Some("1"), Answer::Acknowledged);
+        history.record_write("a", Some("2"), Answer::Acknowledged);
         assert_eq!(history.violations(&state(&[("a", register("2"))])), [""; 0]);
         assert_eq!(history.violations(&state(&[("a", register("1"))])).len(), 1, "the older one");
         assert_eq!(history.violations(&state(&[])).len(), 1, "none");
@@ -242,32 +243,32 @@ mod checked {
     #[test]
     fn an_unanswered_write_may_be_read_and_a_refused_one_may_not() {
         let mut history = History::default();
-        history.wrote("a", Some("0"), Answer::None);
-        history.wrote("a", Some("1"), Answer::Acknowledged);
-        history.wrote("a", Some("2"), Answer::None);
-        history.wrote("a", Some("3"), Answer::Refused);
+        history.record_write("a", Some("0"), Answer::None);
+        history.record_write("a", Some("1"), Answer::Acknowledged);
+        history.record_write("a", Some("2"), Answer::None);
+        history.record_write("a", Some("3"), Answer::Refused);
         for (read, wrong) in [("0", 1), ("1", 0), ("2", 0), ("3", 1)] {
             assert_eq!(history.violations(&state(&[("a", register(read))])).len(), wrong, "{read}");
         }
-        history.wrote("a", None, Answer::Acknowledged);
+        history.record_write("a", None, Answer::Acknowledged);
         assert_eq!(history.violations(&state(&[])), [""; 0], "deleted");
         assert_eq!(history.violations(&state(&[("a", register("1"))])).len(), 1, "a deleted one is back");
     }
 
     #[test]
-    fn a_vanished_a_returned_and_an_invented_element_are_flagged() {
+    fn lost_resurrected_and_unknown_elements_are_flagged() {
         let mut history = History::default();
-        history.touched("s", "kept", Touch::Add, Answer::Acknowledged);
-        history.touched("s", "maybe", Touch::Add, Answer::None);
-        history.touched("s", "gone", Touch::Add, Answer::Acknowledged);
-        history.touched("s", "gone", Touch::Remove, Answer::Acknowledged);
+        history.record_set_op("s", "kept", SetOp::Add, Answer::Acknowledged);
+        history.record_set_op("s", "maybe", SetOp::Add, Answer::None);
+        history.record_set_op("s", "gone", SetOp::Add, Answer::Acknowledged);
+        history.record_set_op("s", "gone", SetOp::Remove, Answer::Acknowledged);
         assert_eq!(history.violations(&state(&[("s", elements(&["kept"]))])), [""; 0]);
         assert_eq!(history.violations(&state(&[("s", elements(&["kept", "maybe"]))])), [""; 0]);
         assert_eq!(history.violations(&state(&[("s", elements(&["maybe"]))])).len(), 1, "vanished");
         assert_eq!(history.violations(&state(&[])).len(), 1, "vanished with its set");
         assert_eq!(history.violations(&state(&[("s", elements(&["kept", "gone"]))])).len(), 1, "returned");
         assert_eq!(history.violations(&state(&[("s", elements(&["kept", "new"]))])).len(), 1, "invented");
-        history.touched("s", "kept", Touch::Remove, Answer::None);
+        history.record_set_op("s", "kept", SetOp::Remove, Answer::None);
         assert_eq!(history.violations(&state(&[])), [""; 0], "perhaps removed");
     }
 
@@ -275,10 +276,10 @@ mod checked {
     fn a_lost_and_a_double_increment_are_flagged() {
         let mut history = History::default();
         for (by, answer) in [(1, Answer::Acknowledged), (10, Answer::Acknowledged), (100, Answer::None)] {
-            history.incremented("n", by, answer);
+            history.record_increment("n", by, answer);
         }
-        history.incremented("n", 1_000, Answer::None);
-        history.incremented("n", 7, Answer::Refused);
+        history.record_increment("n", 1_000, Answer::None);
+        history.record_increment("n", 7, Answer::Refused);
         for right in [11, 111, 1_011, 1_111] {
             assert_eq!(history.violations(&state(&[("n", counter(right))])), [""; 0], "{right}");
         }
@@ -288,7 +289,7 @@ mod checked {
     }
 
     #[test]
-    fn a_key_from_nowhere_is_flagged() {
+    fn unwritten_key_is_flagged() {
         assert_eq!(History::default().violations(&state(&[("x", register("1"))])).len(), 1);
     }
 }

@@ -8,7 +8,7 @@ pub(crate) mod settings;
 pub(crate) mod transcript;
 pub(crate) mod writer;
 
-pub(crate) use crate::support::daemon::{Daemon, Row};
+pub(crate) use crate::support::daemon::{Daemon, LogEvent};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Bytes, Content, WriteOp};
 use chinwag_base::key::is_unprintable;
@@ -22,41 +22,41 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Time limit for conditions. Much longer than usual, because the machine may be busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The daemons' listen address, unless a test needs another one.
 const LOOPBACK: &str = "127.0.0.1:0";
 
 /// Waits until `look` returns `Ok`, and panics with its last error after the time limit.
-pub(crate) async fn eventually<T>(what: &str, look: impl AsyncFnMut() -> Result<T, String>) -> T {
-    eventually_within(PATIENCE, what, look).await
+pub(crate) async fn eventually<T>(what: &str, poll: impl AsyncFnMut() -> Result<T, String>) -> T {
+    eventually_with_timeout(TIMEOUT, what, poll).await
 }
 
 /// The same, with another time limit.
-pub(crate) async fn eventually_within<T>(
-    patience: Duration,
+pub(crate) async fn eventually_with_timeout<T>(
+    timeout: Duration,
     what: &str,
-    mut look: impl AsyncFnMut() -> Result<T, String>,
+    mut poll: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        match look().await {
-            Ok(yes) => return yes,
-            Err(no) if begun.elapsed() > patience => panic!("not within {patience:?}: {what}: {no}"),
-            Err(_) => tokio::time::sleep(LOOK_EVERY).await,
+        match poll().await {
+            Ok(value) => return value,
+            Err(reason) if started.elapsed() > timeout => panic!("not within {timeout:?}: {what}: {reason}"),
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
 
 /// `Ok` if the condition holds, otherwise the reason.
-pub(crate) fn so(yes: bool, why_not: impl FnOnce() -> String) -> Result<(), String> {
-    if yes { Ok(()) } else { Err(why_not()) }
+pub(crate) fn ensure(condition: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(reason()) }
 }
 
 /// The environment of one test: its directories and daemons.
 #[derive(Debug)]
-pub(crate) struct Ground {
+pub(crate) struct TestEnv {
     dir: TempDir,
     runtime: PathBuf,
     _lock: Arc<MachineLock>,
@@ -64,27 +64,30 @@ pub(crate) struct Ground {
 
 /// The output and exit status of a command.
 #[derive(Debug)]
-pub(crate) struct Told {
+pub(crate) struct CmdOutput {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
     pub(crate) took: Duration,
 }
 
-impl Told {
+impl CmdOutput {
     /// Checks the exit code, and that the output contains no terminal control sequences.
     #[track_caller]
     pub(crate) fn exits(self, code: i32) -> Self {
         assert_eq!(self.code, code, "the exit code of {self:#?}");
-        let steers = |c: char| c != '\n' && c != '\t' && is_unprintable(c);
-        assert!(!self.out.contains(steers) && !self.err.contains(steers), "raw control characters: {self:?}");
+        let is_control = |c: char| c != '\n' && c != '\t' && is_unprintable(c);
+        assert!(
+            !self.out.contains(is_control) && !self.err.contains(is_control),
+            "raw control characters: {self:?}"
+        );
         assert!(!self.err.contains("panicked") && !self.err.contains("backtrace"), "{self:#?}");
         self
     }
 
     /// Checks that standard error contains this text.
     #[track_caller]
-    pub(crate) fn says(self, text: &str) -> Self {
+    pub(crate) fn assert_stderr(self, text: &str) -> Self {
         assert!(self.err.contains(text), "{text:?} is missing from {self:#?}");
         self
     }
@@ -96,7 +99,7 @@ impl Told {
     }
 }
 
-impl Ground {
+impl TestEnv {
     pub(crate) fn new() -> Self {
         Self::with_lock(Arc::new(MachineLock::shared()))
     }
@@ -107,7 +110,7 @@ impl Ground {
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();
         let runtime = dir.path().join("run");
         Runtime::at(&runtime).create().unwrap();
-        Ground { dir, runtime, _lock: lock }
+        TestEnv { dir, runtime, _lock: lock }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -119,7 +122,7 @@ impl Ground {
     }
 
     /// The data directory of the daemon of this name.
-    pub(crate) fn data(&self, name: &str) -> PathBuf {
+    pub(crate) fn data_dir(&self, name: &str) -> PathBuf {
         self.path().join(name)
     }
 
@@ -140,7 +143,7 @@ impl Ground {
 
     fn chinwagd(&self, name: &str) -> Command {
         let mut command = self.command(env!("CARGO_BIN_EXE_chinwagd"));
-        command.env("CHINWAG_DATA", self.data(name)).args(["--name", name, "--stop-on-stdin-close"]);
+        command.env("CHINWAG_DATA", self.data_dir(name)).args(["--name", name, "--stop-on-stdin-close"]);
         command
     }
 
@@ -153,39 +156,39 @@ impl Ground {
     }
 
     /// Runs `chinwag` with these arguments.
-    pub(crate) async fn cli<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Told {
+    pub(crate) async fn cli<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> CmdOutput {
         let mut command = self.chinwag();
         command.args(args);
-        finish(command).await
+        run_to_exit(command).await
     }
 
     /// Runs `chinwag` with the words of `line`.
-    pub(crate) async fn type_in(&self, line: &str) -> Told {
+    pub(crate) async fn run(&self, line: &str) -> CmdOutput {
         self.cli(line.split_whitespace()).await
     }
 
     /// Runs a daemon that is expected to end.
-    pub(crate) async fn chinwagd_ends(&self, name: &str, flags: &[&str]) -> Told {
+    pub(crate) async fn run_daemon(&self, name: &str, flags: &[&str]) -> CmdOutput {
         let mut command = self.chinwagd(name);
         command.args(flags);
-        finish(command).await
+        run_to_exit(command).await
     }
 
     /// Runs a daemon that is expected to end, through another program.
-    pub(crate) async fn chinwagd_ends_under(&self, program: &[&str], name: &str) -> Told {
-        finish(self.chinwagd_under(program, name)).await
+    pub(crate) async fn run_daemon_under(&self, program: &[&str], name: &str) -> CmdOutput {
+        run_to_exit(self.chinwagd_under(program, name)).await
     }
 
     /// The same without a name, which must come from elsewhere.
-    pub(crate) async fn chinwagd_ends_unnamed(&self, home: &str) -> Told {
+    pub(crate) async fn run_daemon_unnamed(&self, dir: &str) -> CmdOutput {
         let mut command = self.command(env!("CARGO_BIN_EXE_chinwagd"));
-        command.arg("--data").arg(self.data(home)).arg("--stop-on-stdin-close");
-        finish(command).await
+        command.arg("--data").arg(self.data_dir(dir)).arg("--stop-on-stdin-close");
+        run_to_exit(command).await
     }
 
     /// Creates an overlay in the home directory of `name`, without starting its daemon.
-    pub(crate) async fn found(&self, name: &str, overlay: &str) {
-        let data = self.data(name);
+    pub(crate) async fn init(&self, name: &str, overlay: &str) {
+        let data = self.data_dir(name);
         self.cli([OsStr::new("init"), overlay.as_ref(), "--data".as_ref(), data.as_os_str()]).await.exits(0);
     }
 
@@ -195,19 +198,19 @@ impl Ground {
     }
 
     /// Starts a daemon that may refuse to start.
-    pub(crate) async fn try_start(&self, name: &str) -> Result<Daemon, Told> {
+    pub(crate) async fn try_start(&self, name: &str) -> Result<Daemon, CmdOutput> {
         // A refusal is quick and changes nothing, so a second start returns its message.
         let mut daemon = self.spawn(name, &["--listen", LOOPBACK], &[]);
-        match daemon.answers().await {
+        match daemon.wait_ready().await {
             Ok(()) => Ok(daemon),
-            Err(_) => Err(self.chinwagd_ends(name, &[]).await),
+            Err(_) => Err(self.run_daemon(name, &[]).await),
         }
     }
 
     /// Starts a daemon, with `flags` on every start, and `once` only on this one.
-    pub(crate) async fn start_with(&self, name: &str, flags: &[&str], once: &[&str]) -> Daemon {
-        let mut daemon = self.spawn(name, flags, once);
-        daemon.must_answer().await;
+    pub(crate) async fn start_with(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
+        let mut daemon = self.spawn(name, flags, first_start_flags);
+        daemon.expect_ready().await;
         daemon
     }
 
@@ -217,25 +220,32 @@ impl Ground {
         program: &[&str],
         name: &str,
         flags: &[&str],
-        once: &[&str],
+        first_start_flags: &[&str],
     ) -> Daemon {
-        let mut daemon = self.spawn_command(self.chinwagd_under(program, name), name, flags, once);
-        daemon.must_answer().await;
+        let mut daemon =
+            self.spawn_command(self.chinwagd_under(program, name), name, flags, first_start_flags);
+        daemon.expect_ready().await;
         daemon
     }
 
     /// Starts a daemon without waiting for it.
-    pub(crate) fn spawn(&self, name: &str, flags: &[&str], once: &[&str]) -> Daemon {
-        self.spawn_command(self.chinwagd(name), name, flags, once)
+    pub(crate) fn spawn(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
+        self.spawn_command(self.chinwagd(name), name, flags, first_start_flags)
     }
 
-    fn spawn_command(&self, mut command: Command, name: &str, flags: &[&str], once: &[&str]) -> Daemon {
+    fn spawn_command(
+        &self,
+        mut command: Command,
+        name: &str,
+        flags: &[&str],
+        first_start_flags: &[&str],
+    ) -> Daemon {
         // A test that chooses a format gets the log that users get.
         if !flags.contains(&"--log-format") {
             command.args(["--log-format", "json", "--log", "warn,chinwag=debug", "--log-private"]);
         }
         command.args(flags);
-        Daemon::spawn(self, name, command, once)
+        Daemon::spawn(self, name, command, first_start_flags)
     }
 
     /// Starts an overlay of daemons with these names, and waits until it has converged. The first one creates it.
@@ -245,49 +255,49 @@ impl Ground {
 
     /// The same, with these flags.
     pub(crate) async fn overlay_with<const N: usize>(&self, names: [&str; N], flags: &[&str]) -> [Daemon; N] {
-        self.found(names[0], "home").await;
+        self.init(names[0], "home").await;
         let mut daemons = vec![self.start_with(names[0], flags, &[]).await];
         for name in &names[1..] {
             let token = daemons[0].invite().await;
             daemons.push(self.start_with(name, flags, &["--join", &token]).await);
         }
-        agree(&daemons.iter().collect::<Vec<_>>()).await;
+        wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
         daemons.try_into().unwrap()
     }
 }
 
-async fn finish(mut command: Command) -> Told {
-    let begun = Instant::now();
+async fn run_to_exit(mut command: Command) -> CmdOutput {
+    let started = Instant::now();
     command.stdin(Stdio::piped());
     let mut command = tokio::process::Command::from(command);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().unwrap();
     // Kept open, because a daemon leaves when its standard input closes.
     let stdin = child.stdin.take();
-    let output = tokio::time::timeout(2 * PATIENCE, child.wait_with_output());
+    let output = tokio::time::timeout(2 * TIMEOUT, child.wait_with_output());
     let output = output.await.unwrap_or_else(|_| panic!("it does not end: {command:?}")).unwrap();
     drop(stdin);
-    Told {
+    CmdOutput {
         code: output.status.code().unwrap_or(-1),
         out: String::from_utf8_lossy(&output.stdout).into_owned(),
         err: String::from_utf8_lossy(&output.stderr).into_owned(),
-        took: begun.elapsed(),
+        took: started.elapsed(),
     }
 }
 
 /// Waits until all daemons see each other alive and have the same state. Returns its digest.
-pub(crate) async fn agree(daemons: &[&Daemon]) -> String {
+pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
     eventually("all agree", async || {
         let mut digests = Vec::new();
         for daemon in daemons {
             let status = daemon.client.status().await.map_err(|e| format!("{}: {e}", daemon.name))?;
             let alive = status.members.alive;
-            so(alive as usize == daemons.len() && status.members.suspect == 0, || {
+            ensure(alive as usize == daemons.len() && status.members.suspect == 0, || {
                 format!("{} sees {:?}", daemon.name, status.members)
             })?;
             digests.push(status.digest.to_string());
         }
-        so(digests.iter().all(|digest| *digest == digests[0]), || format!("{digests:?}"))?;
+        ensure(digests.iter().all(|digest| *digest == digests[0]), || format!("{digests:?}"))?;
         Ok(digests.swap_remove(0))
     })
     .await

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 /// Whether `CHINWAG_LONG=1` selects the long versions.
 pub(crate) fn is_long() -> bool {
-    is_one("CHINWAG_LONG", "1")
+    env_equals("CHINWAG_LONG", "1")
 }
 
 /// Whether this is continuous integration, where tests may install packages and must not be skipped.
 pub(crate) fn is_ci() -> bool {
-    is_one("CI", "true")
+    env_equals("CI", "true")
 }
 
 /// Whether tests that need root must run: in CI, as root.
@@ -23,8 +23,8 @@ pub(crate) fn is_strict() -> bool {
 ///
 /// If it must not be skipped.
 #[track_caller]
-pub(crate) fn skip(why: &str, must_not: bool) {
-    assert!(!must_not, "this may not be skipped here: {why}");
+pub(crate) fn skip(why: &str, is_required: bool) {
+    assert!(!is_required, "this may not be skipped here: {why}");
     eprintln!("SKIPPED: {why}");
 }
 
@@ -46,6 +46,6 @@ pub(crate) fn has_ipv6() -> bool {
     bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_strict())).is_ok()
 }
 
-fn is_one(variable: &str, value: &str) -> bool {
+fn env_equals(variable: &str, value: &str) -> bool {
     std::env::var_os(variable).is_some_and(|v| v == value)
 }

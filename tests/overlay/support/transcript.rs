@@ -9,28 +9,28 @@
 //!
 //! Runs of spaces count as one, because the width of a table's columns depends on times and ports.
 
-use crate::support::{Ground, Told};
+use crate::support::{CmdOutput, TestEnv};
 
 /// Runs all commands of `session` and compares their output.
-pub(crate) async fn plays(ground: &Ground, session: &str) {
+pub(crate) async fn assert_transcript(env: &TestEnv, session: &str) {
     let (mut expected, mut actual) = (Vec::new(), Vec::new());
     for line in session.lines().map(str::trim).filter(|line| !line.is_empty()) {
         expected.push(line.to_owned());
-        if let Some(typed) = line.strip_prefix("$ chinwag ") {
+        if let Some(args) = line.strip_prefix("$ chinwag ") {
             actual.push(line.to_owned());
-            actual.extend(shown(&ground.cli(words(typed)).await));
+            actual.extend(render(&env.cli(words(args)).await));
         }
     }
-    let fits = expected.len() == actual.len() && expected.iter().zip(&actual).all(|(e, a)| matches(e, a));
+    let is_match = expected.len() == actual.len() && expected.iter().zip(&actual).all(|(e, a)| matches(e, a));
     let first = expected.iter().zip(&actual).find(|(e, a)| !matches(e, a));
-    assert!(fits, "first difference: {first:#?}\n--- it went:\n{}", actual.join("\n"));
+    assert!(is_match, "first difference: {first:#?}\n--- it went:\n{}", actual.join("\n"));
 }
 
 /// The output in the format of a session.
-fn shown(told: &Told) -> Vec<String> {
-    let out = told.out.lines().map(str::to_owned);
-    let err = told.err.lines().map(|line| format!("! {line}"));
-    let code = (told.code != 0).then(|| format!("? {}", told.code));
+fn render(output: &CmdOutput) -> Vec<String> {
+    let out = output.out.lines().map(str::to_owned);
+    let err = output.err.lines().map(|line| format!("! {line}"));
+    let code = (output.code != 0).then(|| format!("? {}", output.code));
     out.chain(err).chain(code).collect()
 }
 
@@ -65,11 +65,11 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 #[cfg(test)]
-mod checked {
+mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_is_exact_but_for_its_wildcards() {
+    fn pattern_matches_exactly_except_for_wildcards() {
         for (pattern, text) in [
             ("a", "a"),
             ("a [..] ms", "a 12.5 ms"),
@@ -95,9 +95,9 @@ mod checked {
     }
 
     #[tokio::test]
-    async fn a_session_that_went_otherwise_is_noticed() {
-        let ground = Ground::new();
-        plays(&ground, "$ chinwag version\nchinwag [..], protocol 4").await;
+    async fn mismatched_transcript_panics() {
+        let env = TestEnv::new();
+        assert_transcript(&env, "$ chinwag version\nchinwag [..], protocol 4").await;
         for wrong in [
             "$ chinwag version\nchinwag [..], protocol 1",
             "$ chinwag version",
@@ -105,8 +105,8 @@ mod checked {
             "$ chinwag version\nchinwag [..], protocol 4\nand more",
             "$ chinwag version --json\nchinwag [..], protocol 4",
         ] {
-            let ground = Ground::new();
-            let played = tokio::spawn(async move { plays(&ground, wrong).await });
+            let env = TestEnv::new();
+            let played = tokio::spawn(async move { assert_transcript(&env, wrong).await });
             assert!(played.await.is_err(), "{wrong}");
         }
     }

@@ -1,8 +1,8 @@
 //! A client that writes and records the answers, and functions to read a daemon's state for comparison.
 
-use crate::faults::recorder::Witness;
-use crate::support::history::{Answer, History, Touch};
-use crate::support::{Daemon, PATIENCE, add, del, incr, rm, set};
+use crate::faults::recorder::Recorder;
+use crate::support::history::{Answer, History, SetOp};
+use crate::support::{Daemon, TIMEOUT, add, del, incr, rm, set};
 use chinwag_api::{Client, Content, Failure, KeysQuery, Kind, WriteOp, WriteRequest};
 use chinwag_sim::observation::Host;
 use std::collections::BTreeMap;
@@ -17,10 +17,10 @@ pub(crate) struct Writer {
     client: Client,
     history: History,
     /// Number of writes started so far, over its whole life, so that values are never repeated.
-    begun: usize,
+    started: usize,
     done: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
-    watched: Option<(Host, Witness)>,
+    recorder: Option<(Host, Recorder)>,
 }
 
 impl Writer {
@@ -30,16 +30,16 @@ impl Writer {
             name,
             client,
             history: History::default(),
-            begun: 0,
+            started: 0,
             done,
             stop: Arc::default(),
-            watched: None,
+            recorder: None,
         }
     }
 
     /// Reports its requests and answers to a witness.
-    pub(crate) fn watched(mut self, host: Host, by: &Witness) -> Self {
-        self.watched = Some((host, by.clone()));
+    pub(crate) fn with_recorder(mut self, host: Host, by: &Recorder) -> Self {
+        self.recorder = Some((host, by.clone()));
         self
     }
 
@@ -87,8 +87,8 @@ impl Writer {
     }
 
     async fn step(&mut self) {
-        let n = self.begun;
-        self.begun += 1;
+        let n = self.started;
+        self.started += 1;
         let (name, element) = (self.name.clone(), format!("{}-{n}", self.name));
         // Each writer has few keys, so most writes replace a value. Increments are small and different, so a sum shows
         // which of them it includes. The simulator's checkers know the rules for a key from its namespace: values in
@@ -97,19 +97,19 @@ impl Writer {
             0..=2 => {
                 let key = format!("reg/{name}/{}", n % 5);
                 let answer = self.write(set(&key, &element)).await;
-                self.history.wrote(&key, Some(&element), answer);
+                self.history.record_write(&key, Some(&element), answer);
             }
             3 => {
                 let key = format!("reg/{name}/{}", n % 3);
                 let answer = self.write(del(&key)).await;
-                self.history.wrote(&key, None, answer);
+                self.history.record_write(&key, None, answer);
             }
-            4 => self.touch("set/all", &element, Touch::Add).await,
+            4 => self.set_op("set/all", &element, SetOp::Add).await,
             5 => {
                 let key = format!("set/{name}");
-                self.touch(&key, &element, Touch::Add).await;
+                self.set_op(&key, &element, SetOp::Add).await;
                 if n % 16 == 5 {
-                    self.touch(&key, &element, Touch::Remove).await;
+                    self.set_op(&key, &element, SetOp::Remove).await;
                 }
             }
             6 => self.increment("count/all", n as i64 + 1).await,
@@ -118,36 +118,36 @@ impl Writer {
         self.done.fetch_add(1, Ordering::Relaxed);
     }
 
-    async fn touch(&mut self, key: &str, element: &str, touch: Touch) {
-        let op = match touch {
-            Touch::Add => add(key, &[element]),
-            Touch::Remove => rm(key, &[element]),
+    async fn set_op(&mut self, key: &str, element: &str, set_op: SetOp) {
+        let op = match set_op {
+            SetOp::Add => add(key, &[element]),
+            SetOp::Remove => rm(key, &[element]),
         };
         let answer = self.write(op).await;
-        self.history.touched(key, element, touch, answer);
+        self.history.record_set_op(key, element, set_op, answer);
     }
 
     async fn increment(&mut self, key: &str, by: i64) {
         let answer = self.write(incr(key, by)).await;
-        self.history.incremented(key, by, answer);
+        self.history.record_increment(key, by, answer);
     }
 
     async fn write(&self, op: WriteOp) -> Answer {
-        let Some((host, witness)) = &self.watched else { return self.ask(op).await.0 };
-        let request = witness.asks(*host, &op);
-        let (answer, holders) = self.ask(op).await;
+        let Some((host, recorder)) = &self.recorder else { return self.send(op).await.0 };
+        let request = recorder.record_request(*host, &op);
+        let (answer, holders) = self.send(op).await;
         match answer {
-            Answer::Acknowledged => witness.is_told_written(request, holders),
-            Answer::Refused => witness.is_told_refused(request),
+            Answer::Acknowledged => recorder.record_ack(request, holders),
+            Answer::Refused => recorder.record_refusal(request),
             Answer::None => {}
         }
         answer
     }
 
     /// Retries until there is an answer, or until the result is unknown. Also returns the number of holders.
-    async fn ask(&self, op: WriteOp) -> (Answer, usize) {
+    async fn send(&self, op: WriteOp) -> (Answer, usize) {
         let request = WriteRequest { ops: vec![op.into()], ..WriteRequest::default() };
-        let begun = Instant::now();
+        let started = Instant::now();
         let refused = loop {
             match self.client.write(&request).await {
                 Ok(reply) => return (Answer::Acknowledged, reply.holders as usize),
@@ -157,7 +157,7 @@ impl Writer {
                 }
                 // The daemon is restarting.
                 Err(Failure { kind: Kind::Unreachable | Kind::Busy, .. }) => {
-                    assert!(begun.elapsed() < 2 * PATIENCE, "{}: nobody answers", self.name);
+                    assert!(started.elapsed() < 2 * TIMEOUT, "{}: nobody answers", self.name);
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
                 Err(Failure { kind: Kind::Gone | Kind::Timeout, .. }) => break Answer::None,
@@ -171,12 +171,15 @@ impl Writer {
 
 /// The whole state of a daemon.
 pub(crate) async fn state(daemon: &Daemon) -> BTreeMap<String, Content> {
-    state_under(daemon, |_| true).await
+    state_filtered(daemon, |_| true).await
 }
 
 /// The state of a daemon for keys that satisfy `wanted`.
 ///
-pub(crate) async fn state_under(daemon: &Daemon, wanted: impl Fn(&str) -> bool) -> BTreeMap<String, Content> {
+pub(crate) async fn state_filtered(
+    daemon: &Daemon,
+    wanted: impl Fn(&str) -> bool,
+) -> BTreeMap<String, Content> {
     let mut state = BTreeMap::new();
     let mut query = KeysQuery::default();
     loop {
