@@ -29,7 +29,7 @@ fn every_limit_has_a_doc_comment() {
     let limits = std::fs::read_to_string(root().join("base/src/limits.rs")).unwrap();
     let (missing, count) = undocumented_constants(&limits);
     assert!(missing.is_empty(), "limits without a reason: {missing:?}");
-    assert!(count > 50, "the limits are where they are looked for");
+    assert!(count > 50, "too few limits in base/src/limits.rs");
     let bad = "/// Why.\npub const A: u8 = 1;\npub const B: u8 = 2;\n///\npub const C: u8 = 3;\n";
     assert_eq!(undocumented_constants(bad), (vec!["B", "C"], 3));
 }

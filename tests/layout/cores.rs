@@ -6,9 +6,9 @@ use crate::{root, shown, tree};
 struct Core {
     file: &'static str,
     name: &'static str,
-    /// How many of its fields other files of the crate may access.
+    /// Maximum number of fields that are visible to other files of the crate.
     visible_fields_max: usize,
-    /// Whether only its own file has methods of it, and functions that take all of it.
+    /// Whether all its methods, and all functions that borrow it mutably, must be in its own file.
     has_one_impl_file: bool,
 }
 
@@ -28,7 +28,7 @@ const CORES: [Core; 4] = [
 fn visible_fields<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
     let head = format!("pub struct {name} {{");
     let mut body = source.lines().skip_while(|line| *line != head).skip(1).peekable();
-    assert!(body.peek().is_some(), "{name} is where it is looked for");
+    assert!(body.peek().is_some(), "struct {name} was not found");
     body.take_while(|line| *line != "}").map(str::trim).filter(|line| line.starts_with("pub")).collect()
 }
 

@@ -5,7 +5,7 @@ use crate::dependencies::PURE;
 use crate::scan::{Aliases, Source};
 use crate::{fixtures, root, shown, tree};
 
-/// What a rule looks for.
+/// A pattern that a rule forbids.
 #[derive(Debug, Clone, Copy)]
 enum Pattern {
     /// A path, or anything below it.

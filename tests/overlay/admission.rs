@@ -18,7 +18,7 @@ async fn invite_joins_daemons_without_a_shared_directory() {
     assert_eq!((output["uses"].as_u64(), output["role"].as_str()), (Some(1), Some("member")), "{output}");
     let token = output["token"].as_str().unwrap();
 
-    // No daemon runs there yet: `join` prepares a home and starts one.
+    // No daemon runs there yet: `join` creates a data directory and starts one.
     let output = there.cli(["join", token, "--data", "beta", "-n", "beta"]).await;
     let guard = KillOnDrop(&there);
     let output = output.exits(0);
@@ -37,7 +37,7 @@ async fn invite_joins_daemons_without_a_shared_directory() {
     drop(guard);
 }
 
-/// Ends the daemon that `join` has put into the background, if the test fails before it does.
+/// Kills the daemon that `join` started in the background, in case the test fails before stopping it.
 struct KillOnDrop<'a>(&'a TestEnv);
 
 impl Drop for KillOnDrop<'_> {
@@ -57,7 +57,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
     let gamma = env.start("gamma").await;
     let join = async |name: &str, token: &str| env.cli(["-n", name, "join", token]).await;
 
-    // Mistyped: one character, cut short, none at all.
+    // Malformed: one wrong character, truncated, not a token, another version.
     let token = alpha.invite().await;
     let last = if token.ends_with('Z') { "Y" } else { "Z" };
     let typo = format!("{}{last}", &token[..token.len() - 1]);
@@ -86,7 +86,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .assert_stderr("the invite has expired")
         .assert_stderr("try: make a new invite on the machine that made this one: chinwag invite");
 
-    // Unknown to the inviter: a secret that it never gave out.
+    // Unknown to the inviter: a secret that it never issued.
     let mut unknown: Invite = token.parse().unwrap();
     unknown.secret = chinwag_base::auth::invite::Secret::from_bytes([7; 10]);
     let output = join("beta", &unknown.to_string()).await.exits(4);
@@ -104,7 +104,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .assert_stderr("this daemon already belongs to overlay home")
         .assert_stderr("try: join with a second daemon and its own data directory");
 
-    // Nobody there.
+    // The inviter is unreachable.
     let invite_to_stopped = alpha.invite().await;
     drop(alpha);
     join("gamma", &invite_to_stopped)
@@ -112,7 +112,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .exits(4)
         .assert_stderr("the inviter could not be reached at 127.0.0.1:");
     let status = gamma.status().await;
-    assert_eq!((status.overlay, status.members.alive), (None, 1), "after all that gamma is as it was");
+    assert_eq!((status.overlay, status.members.alive), (None, 1), "failed joins leave gamma unchanged");
     drop(beta);
 }
 
@@ -124,7 +124,7 @@ async fn invite_for_another_overlay_is_refused() {
     let yankee = y.start("yankee").await;
     let solo = y.start("solo").await;
 
-    // X's token with Y's addresses: the node there does not know it.
+    // X's token with Y's addresses: the daemon there doesn't know the invite.
     let mut token: Invite = alpha.invite().await.parse().unwrap();
     token.addresses = yankee.status().await.addresses;
     let output = y.cli(["-n", "solo", "join", &token.to_string()]).await.exits(4);
@@ -164,7 +164,7 @@ async fn only_admins_invite_and_readers_cannot_write() {
     drop(solo);
 }
 
-/// One user's daemons of two overlays share a runtime directory, where they find each other, and still do not meet.
+/// Daemons that share a runtime directory discover each other, but connect only within one overlay.
 #[tokio::test]
 async fn local_daemons_of_different_overlays_do_not_connect() {
     let env = TestEnv::new();
@@ -173,7 +173,7 @@ async fn local_daemons_of_different_overlays_do_not_connect() {
     let alpha = env.start("alpha").await;
     let overlay = read_overlay_id(&env, "yankee");
 
-    // Somebody lies in the directory: alpha's addresses, under the name of yankee's overlay.
+    // A forged runtime entry: alpha's addresses with the id of yankee's overlay.
     let socket = env.runtime().join("liar.sock");
     let _listener = UnixListener::bind(&socket).unwrap();
     let forged = Entry {
@@ -190,10 +190,10 @@ async fn local_daemons_of_different_overlays_do_not_connect() {
     std::fs::write(env.runtime().join("liar.json"), json).unwrap();
     let yankee = env.start("yankee").await;
 
-    // It dials, and is refused; the honest entry beside the lie it has passed over.
-    eventually("alpha refuses a stranger", async || {
+    // Yankee dials the forged entry and is refused. It ignores alpha's real entry.
+    eventually("alpha refuses an unauthenticated peer", async || {
         let refused = alpha.events("grant.refused");
-        ensure(!refused.is_empty(), || "it has refused nobody".into())
+        ensure(!refused.is_empty(), || "no refusal is logged".into())
     })
     .await;
     for daemon in [&alpha, &yankee] {
@@ -210,7 +210,7 @@ fn read_overlay_id(env: &TestEnv, name: &str) -> String {
     credentials["id"].as_str().unwrap().to_owned()
 }
 
-/// A daemon that is to join by a file waits for it, as in a deployment where the invite comes later.
+/// With `--join @FILE` the daemon waits for the file, as in a deployment that delivers the invite later.
 #[tokio::test]
 async fn daemon_waits_for_its_invite_file() {
     let env = TestEnv::new();
@@ -219,7 +219,7 @@ async fn daemon_waits_for_its_invite_file() {
     let by_file = format!("@{}", file.display());
     let token = alpha.invite().await;
     let write = async {
-        // Half a line is no invite yet.
+        // An incomplete line is ignored.
         std::fs::write(&file, &token[..20]).unwrap();
         tokio::time::sleep(Duration::from_millis(400)).await;
         std::fs::write(&file, format!("{token}\n")).unwrap();
@@ -229,14 +229,14 @@ async fn daemon_waits_for_its_invite_file() {
     let (mut beta, ()) = tokio::join!(start, write);
     wait_converged(&[&alpha, &beta]).await;
 
-    // The same flag does no harm when it has joined already, file or none.
+    // A member ignores the flag, even if the file is missing.
     std::fs::remove_file(&file).unwrap();
     beta.kill_9();
     beta.restart().await;
     wait_converged(&[&alpha, &beta]).await;
 }
 
-/// A member that is started with another overlay's invite goes on as it is, and says so.
+/// A member that is started with another overlay's invite keeps running and logs a warning.
 #[tokio::test]
 async fn unusable_invite_file_is_reported_once_per_change() {
     let env = TestEnv::new();
@@ -264,7 +264,7 @@ async fn unusable_invite_file_is_reported_once_per_change() {
     assert_eq!((status.members.alive, status.healthy), (1, false), "{status:?}");
     assert!(status.problems[0].message.contains("the invite in /"), "{status:?}");
     write(&yankee.invite().await);
-    eventually("a good invite ends it", async || {
+    eventually("a valid invite clears the problem", async || {
         let status = yankee.status().await;
         ensure(status.healthy, || format!("{:?}", status.problems))
     })
@@ -287,7 +287,7 @@ async fn join_with_local_keys_requires_merge_or_leave_keys() {
         .assert_stderr("--leave-keys");
     assert_eq!(beta.status().await.overlay, None);
 
-    // The overlay's value of a key stays, and the other one is not lost.
+    // The overlay's value wins, and the local value is saved to a file.
     let output = join("--merge").await.exits(0);
     let output = output
         .assert_stderr("Left behind, because home has other values: lunch")

@@ -1,4 +1,4 @@
-//! Situations that only root can make: a container's first process, and `sudo`.
+//! Tests that need root: a container's first process, and `sudo`.
 
 use crate::support::settings::{is_strict, skip};
 use crate::support::{TestEnv, ensure, eventually};
@@ -8,10 +8,10 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
-/// A user that no machine has.
+/// A user id that is unused on any machine.
 const USER: u32 = 1_000_000_007;
 
-/// A process that is killed, with all that depends on it, when the test ends.
+/// Kills a process when the test ends.
 struct KillOnDrop(Child);
 
 impl Drop for KillOnDrop {
@@ -33,7 +33,7 @@ fn spawn_as_pid_1(env: &TestEnv, flags: &[&str]) -> KillOnDrop {
     KillOnDrop(command.spawn().unwrap())
 }
 
-/// The ids, in this namespace, and the states of a process's children.
+/// Returns the pid (in this namespace) and the state of each child of a process.
 fn children(pid: u32) -> Vec<(u32, char)> {
     let all = std::fs::read_dir("/proc")
         .unwrap()
@@ -53,7 +53,7 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
         return skip("a namespace for processes needs root", is_strict());
     }
     let env = TestEnv::new();
-    // Two members are two events for the third.
+    // Two existing members trigger the new member's hook twice.
     let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;
     let (invite, hook_log) = (env.path().join("invite"), env.path().join("told"));
     std::fs::File::create(&invite).unwrap().write_all((alpha.invite().await + "\n").as_bytes()).unwrap();
@@ -98,7 +98,7 @@ async fn sudo_reaches_the_calling_users_daemon() {
     std::fs::create_dir(&home).unwrap();
     chown(&home, Some(USER), Some(USER)).unwrap();
     std::fs::set_permissions(env.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    // A test binary may lie where another user cannot read.
+    // Another user may be unable to read the build directory.
     let program = env.path().join("chinwagd");
     std::fs::copy(env!("CARGO_BIN_EXE_chinwagd"), &program).unwrap();
     let mut command = Command::new(program);
@@ -118,7 +118,7 @@ async fn sudo_reaches_the_calling_users_daemon() {
     };
     let status = sudo("-n theirs status");
     assert!(status.status.success() && status.stdout.starts_with(b"theirs "), "{status:?}");
-    // The directory itself is refused as a place for root's own daemons.
+    // Root may query through this runtime directory, but may not start its own daemons in it.
     let mut command = env.chinwag();
     command.env("CHINWAG_RUNTIME_DIR", &runtime);
     let status = command.args(["-n", "theirs", "status"]).output().unwrap();

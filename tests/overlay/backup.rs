@@ -1,4 +1,4 @@
-//! The way back from a backup: `export` and `import`, snapshots and `restore`.
+//! Recovery from a backup: `export` and `import`, snapshots and `restore`.
 
 use crate::faults::rng::Rng;
 use crate::support::{Daemon, TestEnv, add, del, ensure, eventually, incr, register, rm, set};
@@ -120,7 +120,7 @@ async fn largest_set_and_map_survive_import_and_restore() {
     env.run("-n alpha restore latest *").await.exits(0);
     assert!(state(&alpha).await == saved);
 
-    // A full set has room for an element only once another is removed.
+    // A full set accepts an element only after another is removed.
     alpha.write(vec![rm("hosts", &["7"]), add("hosts", &["new"])]).await.unwrap();
     env.run("-n alpha restore latest hosts").await.exits(0);
     assert!(state(&alpha).await == saved);

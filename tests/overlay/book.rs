@@ -1,7 +1,7 @@
-//! The book keeps its word: every console block of docs/ and of the README is played with real daemons and compared.
+//! Runs every console block of docs/ and of the README with real daemons, and compares the output.
 //!
-//! `CHINWAG_BLESS=1 cargo test --test overlay book` writes what was said into the pages instead, and regenerates the
-//! reference of the commands. Read the difference before you commit it.
+//! `CHINWAG_BLESS=1 cargo test --test overlay book` writes the actual output into the pages instead, and regenerates
+//! the command reference. Review the diff before you commit it.
 
 mod matching;
 mod page;
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// The marks of blocks that are not run, and how many blocks have each. Whoever adds one counts it here.
+/// The marks of skipped blocks, and the number of blocks with each. Update it when you add such a block.
 const NOT_RUN: [(&str, usize); 12] = [
     ("not run: it builds the programs that all other transcripts run", 1),
     ("not run: it is what runs this", 1),
@@ -29,7 +29,7 @@ const NOT_RUN: [(&str, usize); 12] = [
     ("not run: the simulator is a program of its own", 3),
     ("not run: what it finds depends on the machine", 4),
 ];
-/// Commands that are played at least, so that a runner which finds none does not pass.
+/// Minimum number of commands, so that a parser that finds none fails the test.
 const COMMANDS_MIN: usize = 100;
 
 /// Whether pages are to be rewritten.
@@ -45,7 +45,7 @@ fn src() -> PathBuf {
     root().join("docs/src")
 }
 
-/// Plays all blocks of a page, in their order, on one stage.
+/// Runs all blocks of a page in order, with one runner.
 fn run_page(path: &Path) {
     let page = Page::read(path);
     let mut runner = Runner::new();
@@ -54,7 +54,7 @@ fn run_page(path: &Path) {
     for block in page.blocks.iter().filter(|block| !matches!(block.mode, Mode::NotRun(_))) {
         for mismatch in runner.play(block) {
             failed += &format!(
-                "{}:{}: $ {}\n--- shown:\n{}\n--- said:\n{}\n",
+                "{}:{}: $ {}\n--- expected:\n{}\n--- actual:\n{}\n",
                 path.display(),
                 mismatch.step.lines.0,
                 mismatch.step.input.as_deref().unwrap_or("^C"),
@@ -63,13 +63,13 @@ fn run_page(path: &Path) {
             );
             mismatches.push(mismatch);
             if !is_blessing() {
-                // What follows would only fail after it.
+                // Later steps depend on this one.
                 panic!("{failed}");
             }
         }
     }
     for watcher in runner.finish() {
-        failed += &format!("{}: a watcher has not said what is shown:\n{watcher}\n", path.display());
+        failed += &format!("{}: a watcher's output doesn't match:\n{watcher}\n", path.display());
     }
     if is_blessing() && !mismatches.is_empty() {
         let mut lines: Vec<String> = page.text.lines().map(str::to_owned).collect();
@@ -83,7 +83,7 @@ fn run_page(path: &Path) {
     assert!(failed.is_empty(), "{failed}");
 }
 
-/// A test for each page, so that they run beside each other and fail by name.
+/// Defines one test per page, so that pages run in parallel and fail by name.
 macro_rules! pages {
     ($($name:ident => $path:literal,)*) => {
         $(#[test] fn $name() { run_page(&root().join($path)); })*
@@ -113,7 +113,7 @@ fn pages() -> Vec<PathBuf> {
     files(&src(), "md")
 }
 
-/// Every file below `dir` whose name ends so.
+/// Every file below `dir` with this extension.
 fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_owned()];
@@ -174,7 +174,7 @@ fn every_transcript_is_run_or_counted_as_skipped() {
     }
     eprintln!("{commands_run} commands are played; blocks that are not: {not_run:#?}");
     let counted: Vec<(&str, usize)> = not_run.iter().map(|(why, n)| (why.as_str(), *n)).collect();
-    assert_eq!(counted, NOT_RUN, "a block that nobody runs must be counted here");
+    assert_eq!(counted, NOT_RUN, "every skipped block must be counted in NOT_RUN");
     assert!(commands_run >= COMMANDS_MIN, "only {commands_run} commands are played");
 }
 
@@ -219,7 +219,7 @@ fn dead_links_are_detected() {
     assert!(link_error(&page, "", "nowhere.md").is_some());
 }
 
-/// The book points into the code, and the code moves.
+/// Catches references that a move or a rename has made stale.
 #[test]
 fn every_file_and_every_limit_that_the_book_names_exists() {
     let file =
@@ -234,7 +234,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
             assert!(root().join(&found[1]).exists(), "{}: there is no {}", path.display(), &found[1]);
             files += 1;
         }
-        // Of the other words in capitals each is an environment variable.
+        // All other upper-case names are environment variables.
         for found in
             limit.captures_iter(&text).filter(|f| !f[1].starts_with("CHINWAG_") && !f[1].starts_with("XDG_"))
         {
@@ -246,7 +246,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
     assert!(files >= 20 && named >= 10, "{files} files, {named} limits");
 }
 
-/// The pages that list what the code has must list all of it.
+/// Reference pages must list everything that the code defines.
 #[test]
 fn book_lists_all_routes_events_settings_and_errors() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
@@ -259,7 +259,7 @@ fn book_lists_all_routes_events_settings_and_errors() {
         let missing: Vec<&String> = names.iter().filter(|name| !text.contains(&format!("`{name}"))).collect();
         assert!(missing.is_empty(), "{page} lacks these {what}: {missing:?}");
     };
-    // Paths may be followed by a query or stand behind a method, so that only their end is free.
+    // A path may have a method before it and a query after it, so any occurrence counts.
     let text = read("docs/src/reference/http.md");
     for path in all(&read("api/src/paths.rs"), r#"pub const \w+: &str = "([^"]+)""#) {
         assert!(text.contains(&path), "docs/src/reference/http.md lacks {path}");
@@ -267,7 +267,7 @@ fn book_lists_all_routes_events_settings_and_errors() {
     let mut events = BTreeSet::new();
     for file in files(&root().join("daemon/src"), "rs") {
         let text = std::fs::read_to_string(&file).unwrap();
-        // Tests have events of their own. Inside a file they come last.
+        // Test code emits its own events. It is at the end of a file.
         let text = text.split("#[cfg(test)]").next().unwrap();
         if !file.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs") {
             events.extend(all(text, r#"(?:Level::\w+|level),\s*"(\w+[.\w]*)""#));
@@ -322,7 +322,7 @@ fn reference() -> String {
     page
 }
 
-/// What a program says to `--help`.
+/// The output of a command's `--help`.
 fn help(words: &[String]) -> String {
     let program = match words[0].as_str() {
         "chinwagd" => env!("CARGO_BIN_EXE_chinwagd"),
@@ -336,7 +336,7 @@ fn help(words: &[String]) -> String {
     text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
-/// The commands that a help lists: the indented names under a heading that is not one of clap's own.
+/// The subcommands in a help text: the indented names under any heading but clap's own.
 fn commands(help: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut in_command_list = false;
@@ -346,7 +346,7 @@ fn commands(help: &str) -> Vec<String> {
         } else if let Some(name) =
             line.strip_prefix("  ").filter(|_| in_command_list).and_then(|l| l.split(' ').next())
         {
-            // Deeper lines go on with the description above them, and examples are no names.
+            // Skips continuation lines and examples.
             if name.starts_with(|c: char| c.is_ascii_lowercase()) && name != "help" {
                 found.push(name.to_owned());
             }

@@ -27,7 +27,7 @@ async fn a_start_with_the_clock_ahead_deletes_nothing() {
     let Some(mut ahead) = start_with_clock(&env, "alpha", "+365d").await else { return };
     env.run("get booking").await.exits(1);
     env.run("dht get ticket").await.exits(1);
-    // Its deletion shows that the daemon has looked for expired values.
+    // Its deletion shows that an expiry pass has run.
     env.run("set brief x --ttl 1s").await.exits(0);
     eventually("only the brief value is deleted", async || {
         let keys = ahead.status().await.keys;

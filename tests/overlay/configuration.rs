@@ -26,7 +26,7 @@ async fn second_daemon_on_a_data_directory_is_refused() {
     let alpha = env.start("alpha").await;
     let output = env.run_daemon("alpha", &[]).await.exits(4);
     output.expected(&format!("is in use by the process with pid {}", alpha.pid())).expected("try: ");
-    assert_eq!(alpha.status().await.name, "alpha", "the first goes on");
+    assert_eq!(alpha.status().await.name, "alpha", "the first daemon keeps running");
     // A taken name gets a suffix.
     let data = env.path().join("second");
     let second = env.start_with("alpha", &["--data", data.to_str().unwrap()], &[]).await;

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Instant;
 
 const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
-/// Requests under way at once.
+/// Maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
 
 async fn put(daemon: &Daemon, key: &str, value: &str) {
@@ -28,7 +28,7 @@ async fn get(daemon: &Daemon, key: &str) -> Result<Content, Kind> {
     cell.map(|cell| cell.content).map_err(|failure| failure.kind)
 }
 
-/// All that a daemon holds.
+/// All records that a daemon stores.
 async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
     let mut query = DhtRecordsQuery::default();
     let mut rows = Vec::new();
@@ -42,7 +42,7 @@ async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
     }
 }
 
-/// Bytes that do not repeat, the same for the same seed.
+/// Pseudo-random bytes for a seed.
 pub(crate) fn noise(len: usize, seed: u64) -> Vec<u8> {
     let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut bytes = Vec::with_capacity(len + 8);
@@ -56,7 +56,7 @@ pub(crate) fn noise(len: usize, seed: u64) -> Vec<u8> {
     bytes
 }
 
-/// What the process holds in memory at most, so far.
+/// The peak resident memory of a process.
 fn peak_memory_bytes(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -86,7 +86,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
     env.run("-n gamma dht del fruit --element apple").await.exits(0);
     assert_eq!(env.run("-n alpha dht get fruit").await.exits(0).out, "pear\n");
 
-    // Who holds it.
+    // The owners of a record.
     let output = env.run("-n beta dht find app/config").await.exits(0);
     assert!(output.out.starts_with("app/config is on 3 of 3 owners: "), "{output:?}");
     let output = env.run("-n beta dht find app/config --trace").await.exits(0);
@@ -101,7 +101,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
     let output = env.run("-n alpha status").await.exits(0);
     assert!(output.out.contains("dht      3 members can own records · 5 records here"), "{output:?}");
 
-    // And deleted.
+    // Deletion.
     env.run("-n gamma dht del app/config").await.exits(0);
     for daemon in &daemons {
         assert_eq!(get(daemon, "app/config").await, Err(Kind::NoSuchKey), "{}", daemon.name);
@@ -121,7 +121,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
 async fn concurrent_puts_are_both_kept() {
     let env = TestEnv::new();
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
-    // Neither has seen the key. If one answers before the other asks, they were not concurrent: another key then.
+    // If one put completes before the other starts, they aren't concurrent, so retry with another key.
     for n in 0..100 {
         let key = format!("k{n}");
         tokio::join!(put(&alpha, &key, "one"), put(&beta, &key, "two"));
@@ -135,7 +135,7 @@ async fn concurrent_puts_are_both_kept() {
         origins.sort_unstable();
         assert_eq!(origins, ["alpha", "beta"]);
         assert_eq!(siblings[0].value, value, "the winner first");
-        // Whoever puts after having seen both, replaces both.
+        // A put that has seen both siblings replaces both.
         put(&beta, &key, "three").await;
         let cell = beta.client.dht_cell(&key, &query).await.unwrap();
         let Content::Register { siblings, .. } = cell.content else { panic!("{cell:?}") };
@@ -146,7 +146,7 @@ async fn concurrent_puts_are_both_kept() {
     panic!("of 100 pairs of puts none was concurrent");
 }
 
-/// As many as a program that does not wait makes at once; the CLI never does.
+/// A program may send many requests without waiting for replies; the CLI never does.
 #[tokio::test]
 async fn every_request_of_a_burst_succeeds() {
     // Each request has the daemon's default timeout.
@@ -225,7 +225,7 @@ async fn file_is_readable_after_an_owner_is_killed() {
     }
 }
 
-/// Turns one bit of the first blob of this length. Returns how many were found.
+/// Flips one bit in each blob of this length. Returns the number of such blobs.
 fn flip_bit(records: &Path, len: usize) -> usize {
     let db = Database::open(records).unwrap();
     let txn = db.begin_write().unwrap();
@@ -262,11 +262,11 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
     assert_eq!(flip_bit(&gamma.data.join("records.redb"), bytes.len()), 1);
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
-    assert_eq!(gamma.client.dht_blob(hash, None).await.unwrap(), bytes, "never the wrong bytes");
-    eventually("gamma has told and repaired it", async || {
+    assert_eq!(gamma.client.dht_blob(hash, None).await.unwrap(), bytes, "a read never returns corrupt bytes");
+    eventually("gamma logs the damage and the repair", async || {
         let (damaged, repaired) =
             (gamma.events("record.damaged").len(), gamma.events("record.repaired").len());
-        // A read of it is enough to notice, and if another owner was quicker, the scrub comes to it.
+        // A read detects the damage. If another owner answers first, the scrub detects it.
         let _ = gamma.client.dht_blob(hash, None).await;
         ensure(damaged > 0 && repaired > 0, || format!("damaged {damaged}, repaired {repaired}"))
     })
@@ -274,7 +274,7 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
     drop((alpha, beta));
 }
 
-/// Calls `work` for each of `0..count`, [`AT_ONCE`] at a time.
+/// Calls `work` for each of `0..count`, [`CONCURRENCY`] at a time.
 async fn for_each_concurrently<F: Future<Output = ()> + Send + 'static>(
     count: usize,
     work: impl Fn(usize) -> F,
@@ -333,7 +333,7 @@ async fn records_survive_two_kills_and_reach_a_new_owner() {
         .await;
         eprintln!("all read through {} after {:?}", reader.name, started.elapsed());
     }
-    // Who is new becomes an owner and is handed what is its own: all of it, where there are no more than five.
+    // With at most five members, the new member owns every record and receives it by hand-off.
     eventually("zeta holds every record", async || {
         let rows = local_records(&zeta).await;
         let live = rows.iter().filter(|row| row.kind == DhtKind::Register).count();

@@ -57,9 +57,9 @@ async fn healthy_daemon_has_no_problems() {
         finding_for(&found, "udp")
     );
     assert!(finding_for(&found, "clock").message.contains("of beta"), "{:?}", finding_for(&found, "clock"));
-    assert_eq!(finding_for(&found, "multicast").status, CheckStatus::Unknown, "loopback is silent");
+    assert_eq!(finding_for(&found, "multicast").status, CheckStatus::Unknown, "mDNS is off on loopback");
 
-    // The same as text: a symbol, the check and the result, in columns.
+    // The text format: a symbol, the check and the result, in columns.
     let output = env.run("-n alpha doctor").await;
     let rows: Vec<&str> = output.out.lines().filter(|line| !line.trim_start().starts_with("try: ")).collect();
     assert!(rows.len() >= 15, "{output:#?}");
@@ -70,7 +70,7 @@ async fn healthy_daemon_has_no_problems() {
         assert_eq!(gap, "  ", "{row}");
     }
 
-    // A suspended daemon is reported, and its home directory is still examined.
+    // A suspended daemon is reported, and its data directory is still checked.
     beta.pause();
     let found = parse_report(env.run("-n beta doctor --json").await);
     beta.resume();
@@ -123,7 +123,7 @@ async fn world_writable_runtime_directory_is_reported_and_checks_continue() {
     let found = parse_report(env.cli(["doctor", "--json", "--data", data.to_str().unwrap()]).await);
     assert_eq!(finding_for(&found, "runtime").status, CheckStatus::Bad);
     assert_eq!(finding_for(&found, "runtime").tries, [format!("chmod 700 {}", env.runtime().display())]);
-    assert_eq!(finding_for(&found, "key").status, CheckStatus::Good, "it goes on");
+    assert_eq!(finding_for(&found, "key").status, CheckStatus::Good, "it keeps running");
 }
 
 #[tokio::test]

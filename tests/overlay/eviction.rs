@@ -1,4 +1,4 @@
-//! Putting members out: a stolen machine, and the machine of the only admin.
+//! Evicting members, including a stolen machine and the only admin.
 
 use crate::support::{TestEnv, del, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{EvictRequest, JoinRequest, Kind};
@@ -28,7 +28,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     eprintln!("{} of {} know it after {} ms", evicted.informed, evicted.connected, evicted.after_ms);
     assert_eq!((evicted.informed, evicted.connected), (2, 2));
 
-    // It says why, and gets nothing by a restart, by an old invite, or with its files on another machine.
+    // The evicted daemon reports why. A restart, an old invite or a copy of its files doesn't restore access.
     let assert_evicted = async |name: &str| {
         let output = env.run(&format!("-n {name} set stolen yes")).await.exits(4);
         output.assert_stderr("this node was evicted from home").assert_stderr("join again with a new key");
@@ -37,7 +37,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
             assert_eq!(daemon.get("stolen").await.unwrap_err().kind, Kind::NoSuchKey);
         }
     };
-    eventually("gamma knows it", async || {
+    eventually("gamma learns of the eviction", async || {
         let output = env.run("-n gamma status").await;
         ensure(output.out.contains("this node was evicted from home"), || output.out.clone())
     })
@@ -60,10 +60,10 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     assert_evicted("copy").await;
     drop(thief);
 
-    // A member that was away closes the door at its first contact.
+    // A member that was offline learns of the eviction at its first contact.
     delta.restart().await;
     wait_converged(&[&alpha, &beta, &delta, &epsilon]).await;
-    eventually("delta knows it", async || {
+    eventually("delta learns of the eviction", async || {
         let grants = delta.client.grants().await.unwrap().grants;
         ensure(grants.iter().any(|row| row.name == "gamma" && row.evicted_unix_ms.is_some()), || {
             format!("{grants:?}")
@@ -79,7 +79,7 @@ async fn an_evicted_machine_joins_again_with_a_new_key() {
     gamma.write_everywhere(vec![set("greeting", "hello")]).await;
     let before = gamma.status().await.id;
     alpha.client.evict(&evict_request("gamma")).await.unwrap();
-    eventually("gamma knows it", async || {
+    eventually("gamma learns of the eviction", async || {
         let refused = gamma.write(vec![set("late", "x")]).await;
         ensure(refused.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{refused:?}"))
     })
@@ -138,7 +138,7 @@ async fn root_code_evicts_the_only_admin() {
     );
     drop(delta);
 
-    // A new machine joins by the new admin, and is appointed.
+    // A new machine joins through the new admin, and becomes an admin too.
     let epsilon = env.start_with("epsilon", &[], &["--join", &beta.invite().await]).await;
     wait_converged(&[&beta, &gamma, &epsilon]).await;
     env.run("-n beta grant epsilon --role admin").await.exits(0);
@@ -193,7 +193,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         }
         run(&format!("up -d --data NAME --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
 
-        // Its end is no failure, so a service manager does not restart it.
+        // It exits with success, so that a service manager doesn't restart it.
         daemon.terminate();
         assert!(daemon.wait_exit().await.success());
         let doctor = run("doctor --data NAME").await.exits(1);
@@ -300,7 +300,7 @@ async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
     let readmit = vec![gamma.status().await.id];
     alpha.client.evict(&evict_request("gamma")).await.unwrap();
     alpha.client.evict(&evict_request("beta")).await.unwrap();
-    eventually("beta knows it", async || {
+    eventually("beta learns of the eviction", async || {
         let read = beta.get("k").await;
         ensure(read.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{read:?}"))
     })

@@ -7,7 +7,7 @@ use chinwag_api::{Content, Count, MemberState, WriteRequest};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Names of the members that `events` tells of, until `name` is told to be down.
+/// Collects the suspect and down events, with the members' names, until `name` is declared down.
 async fn accusations_until_down(events: &mut Events, name: &str) -> Vec<(String, String)> {
     let mut accusations = Vec::new();
     let collect = async {
@@ -25,7 +25,7 @@ async fn accusations_until_down(events: &mut Events, name: &str) -> Vec<(String,
         }
     };
     let collect = tokio::time::timeout(crate::support::TIMEOUT, collect).await;
-    assert!(collect.is_ok(), "nobody told that {name} is down: {accusations:?}");
+    assert!(collect.is_ok(), "no member.down event for {name}: {accusations:?}");
     accusations
 }
 
@@ -36,7 +36,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
     let generation = gamma.status().await.generation;
     let mut events = [alpha.client.events().await.unwrap(), beta.client.events().await.unwrap()];
 
-    // Acknowledged at the instant before the end, and perhaps nowhere else.
+    // Acknowledged just before the kill, and possibly not replicated.
     for n in 0..20 {
         gamma.write(vec![set(format!("last/{n}"), "v"), incr("n", 1)]).await.unwrap();
     }
@@ -75,7 +75,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
     }
     let output = env.run("-n alpha explain nobody").await.exits(1);
     assert!(output.err.contains("no member has the name or id nobody"), "{output:?}");
-    // The others go on.
+    // The other members still accept writes.
     alpha.write(vec![set("meanwhile", "yes")]).await.unwrap();
 
     gamma.restart().await;
@@ -120,14 +120,14 @@ async fn paused_member_is_suspected_catches_up_and_suspects_no_peer() {
 
     let Ok(Content::Set { elements }) = gamma.get("s").await else { panic!("a set") };
     assert_eq!((elements.len(), gamma.status().await.keys), (50, 51));
-    assert_eq!(gamma.suspected(), [""; 0], "by gamma, which slept");
+    assert_eq!(gamma.suspected(), [""; 0], "the paused member suspects no peer");
     assert_eq!((alpha.suspected(), beta.suspected()), (vec!["gamma".to_owned()], vec!["gamma".to_owned()]));
     let seen = alpha.member("gamma").await.unwrap();
     assert!(seen.incarnation > incarnation, "it has refuted: {seen:?}");
-    assert!(!gamma.events("self.stalled").is_empty(), "it knows that it slept");
+    assert!(!gamma.events("self.stalled").is_empty(), "gamma logs its own stall");
 }
 
-/// A lone daemon is ended at whatever instruction it is, again and again, also while it starts.
+/// Kills a standalone daemon repeatedly at arbitrary moments, including during startup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_at_any_moment_loses_no_acknowledged_write() {
     const KILLS: u64 = 12;
@@ -153,12 +153,12 @@ async fn kill_9_at_any_moment_loses_no_acknowledged_write() {
             }
             history
         });
-        // Lives of many lengths, none of which is special.
+        // Varies the time until the kill.
         tokio::time::sleep(Duration::from_millis(5 + round * round * 7 % 61)).await;
         solo.kill_9();
         history.append(writer.await.unwrap());
 
-        // One that is ended while it starts is nothing but late.
+        // A kill during startup must do no harm.
         let mut starting = env.spawn("solo", &[], &[]);
         tokio::time::sleep(Duration::from_millis(round * 3)).await;
         starting.kill_9();
@@ -170,14 +170,14 @@ async fn kill_9_at_any_moment_loses_no_acknowledged_write() {
             }
         }
         let violations = history.violations(&state);
-        assert!(violations.is_empty(), "after life {round}: {violations:?}");
+        assert!(violations.is_empty(), "after kill {round}: {violations:?}");
     }
     let [acknowledged, unanswered] = [Answer::Acknowledged, Answer::None].map(|answer| history.count(answer));
-    eprintln!("{acknowledged} acknowledged and {unanswered} unanswered in {KILLS} lives");
+    eprintln!("{acknowledged} acknowledged and {unanswered} unanswered in {KILLS} runs");
     assert!(acknowledged > 0);
 }
 
-/// The longest silence of all: the dead do not return to two members that restart as well.
+/// All members are killed at once, so each must recover from its own disk.
 #[tokio::test]
 async fn overlay_recovers_all_writes_after_all_members_are_killed() {
     let env = TestEnv::new();

@@ -71,7 +71,6 @@ async fn full_disk_refuses_writes_and_recovers_without_loss() {
     assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]));
 
     // With free space it continues, and receives the writes that it missed from alpha.
-    //
     std::fs::remove_file(&filler).unwrap();
     eventually("beta takes writes again", async || {
         let written = beta.write(vec![set("more", &value)]).await;

@@ -1,5 +1,4 @@
-//! Members that find each other on the local network by multicast alone: each has a network namespace, all of them one
-//! switch. Needs root; says that it is skipped otherwise.
+//! Discovery by mDNS. Each member has a network namespace, and all share one switch. Skipped without root.
 
 use crate::support::namespace::Namespace;
 use crate::support::settings;
@@ -8,7 +7,7 @@ use crate::support::{Daemon, TestEnv, ensure, eventually, register, set, wait_co
 use chinwag_api::CheckStatus;
 use std::time::{Duration, Instant};
 
-/// How long silence is listened to where nothing must be heard: several of the first questions fall into it.
+/// Time to wait when no discovery may happen. It covers several of the initial mDNS queries.
 const QUIET_PERIOD: Duration = Duration::from_secs(6);
 
 /// A switch, and machines plugged into it.
@@ -18,7 +17,7 @@ pub(crate) struct Lan {
 }
 
 impl Lan {
-    /// A switch with so many machines that have no address yet. `None`, with a printed reason, where that is not allowed.
+    /// A switch with this many machines, without addresses. `None`, with a printed reason, if it can't be created.
     pub(crate) fn new(machines: usize) -> Option<Self> {
         let made = Self::build(machines);
         if let Err(why) = &made {
@@ -59,7 +58,7 @@ impl Lan {
     fn drop_larger_than(&self, bytes: u32) {
         for (n, machine) in self.machines.iter().enumerate() {
             self.switch.ip(&["link", "set", &format!("port{n}"), "mtu", &bytes.to_string()]).unwrap();
-            // Packets as they would be on a wire: no segments that are joined for the way through the kernel.
+            // Disables segmentation offload, so that packets have their real size.
             machine.ip(&["link", "set", "eth0", "gso_max_segs", "1"]).unwrap();
         }
     }
@@ -69,18 +68,18 @@ impl Lan {
     }
 }
 
-/// Two members, each with a ground of its own so that they cannot meet through the runtime directory, that have met once.
+/// Starts two members without mDNS and joins them. Separate environments prevent discovery by runtime directory.
 async fn start_pair(lan: &Lan, envs: [&TestEnv; 2]) -> [Daemon; 2] {
     envs[0].init("alpha", "home").await;
     let alpha = envs[0].start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
     let token = alpha.invite().await;
     let beta = envs[1].start_under(&lan.program(1), "beta", &["--mdns=off"], &["--join", &token]).await;
     wait_converged(&[&alpha, &beta]).await;
-    assert!(alpha.events("lan.opened").is_empty(), "it was told not to look");
+    assert!(alpha.events("lan.opened").is_empty(), "mDNS is off");
     [alpha, beta]
 }
 
-/// Whom a daemon has found by multicast.
+/// The peers that a daemon has discovered by mDNS.
 fn discovered_peers(daemon: &Daemon) -> Vec<String> {
     let mut peers: Vec<String> =
         daemon.events("lan.found").iter().map(|event| event.field("peer").to_owned()).collect();
@@ -105,7 +104,7 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     let gamma = elsewhere.start_under(&lan.program(2), "gamma", &[], &[]).await;
     let foreign_id = gamma.status().await.id.to_string();
 
-    // Both have moved, and what each remembers of the other leads nowhere. Without multicast it stays so.
+    // Both have moved, so their stored addresses are stale. Without mDNS they can't reconnect.
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
     let mut alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
@@ -115,7 +114,7 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.kill_9();
     beta.kill_9();
 
-    // With it they meet, although one of them is on the network only after it has started.
+    // With mDNS they reconnect, even if one gets its address only after it has started.
     lan.machines[1].ip(&["addr", "flush", "dev", "eth0"]).unwrap();
     let alpha = here.start_under(&lan.program(0), "alpha", &[], &[]).await;
     let beta = there.start_under(&lan.program(1), "beta", &[], &[]).await;
@@ -127,8 +126,8 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.write_everywhere(vec![set("from", "alpha")]).await;
     assert_eq!(beta.get("from").await, Ok(register("alpha")));
 
-    // Both say so when they are examined. The one that heard the other first has dialled it perhaps before that one had
-    // heard anything: the next question, some seconds later, is for that.
+    // `doctor` reports working multicast on both. One may have been dialled before it received any mDNS packet, so
+    // it needs the next query, some seconds later.
     for daemon in [&alpha, &beta] {
         eventually("multicast is seen to work", async || {
             let report = daemon.client.doctor().await.unwrap();
@@ -149,12 +148,12 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
             "{:?}",
             discovered_peers(daemon)
         );
-        assert!(!daemon.log().contains(&foreign_id), "{} has to do with the stranger", daemon.name);
+        assert!(!daemon.log().contains(&foreign_id), "{} logs the peer of another overlay", daemon.name);
         assert!(daemon.events("lan.found").len() <= 6, "{:?}", daemon.events("lan.found"));
     }
     assert!(
         !discovered_peers(&alpha).is_empty() || !discovered_peers(&beta).is_empty(),
-        "they met, and not by multicast"
+        "they connected, but not by mDNS"
     );
     assert!(gamma.events("grant.refused").is_empty() && alpha.events("grant.refused").is_empty());
 }
@@ -173,7 +172,7 @@ async fn new_invite_reconnects_moved_members_without_mdns() {
     let alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
     let beta = there.start_under(&lan.program(1), "beta", &["--mdns=off"], &[]).await;
 
-    // The addresses that were tried, and what to do.
+    // `doctor` lists the addresses that were tried, and suggests a new invite.
     let report = beta.client.doctor().await.unwrap();
     let finding = report.findings.iter().find(|finding| finding.check == "members").unwrap();
     assert!(finding.message.contains("alpha at 10.73.0.1:"), "{finding:?}");
@@ -214,7 +213,7 @@ async fn find_each_other_after_moving(before: [&str; 2], after: [&str; 2]) {
     eprintln!("found each other after {:?}", started.elapsed());
     eventually("one of them was found by multicast", async || {
         ensure(!discovered_peers(&alpha).is_empty() || !discovered_peers(&beta).is_empty(), || {
-            "nobody was".into()
+            "no peer was discovered".into()
         })
     })
     .await;
@@ -228,7 +227,7 @@ async fn daemon_on_loopback_does_not_use_mdns() {
     assert!(alpha.events("lan.opened").is_empty() && alpha.events("lan.unusable").is_empty());
     let lone = TestEnv::new();
     let beta = lone.start_with("beta", &[], &[]).await;
-    assert!(beta.events("lan.opened").is_empty(), "without an overlay there is nobody to look for");
+    assert!(beta.events("lan.opened").is_empty(), "a standalone daemon doesn't use mDNS");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! What a live view reads: the history of the members, the latest writes, and a lab that is cut in two.
+//! The data of the live view: the members' history, the latest writes, and a partitioned lab.
 
 use crate::support::{Daemon, TestEnv, ensure, eventually, incr, set, wait_converged};
 use chinwag_api::{History, Kind, MemberState, WholeHistory};
@@ -13,7 +13,7 @@ async fn history(daemon: &Daemon) -> WholeHistory {
     }
 }
 
-/// The kinds of a member's marks without repetitions, from the first that is recorded.
+/// A member's recorded health states, without consecutive repetitions.
 fn health_sequence(history: &WholeHistory, name: &str) -> Vec<HealthKind> {
     let row = history.members.iter().position(|member| member.name == name).unwrap();
     let marks = history.seconds.rows[row].0.iter().map(|byte| MemberHealth::from_byte(*byte).kind());

@@ -1,15 +1,13 @@
-//! Real daemons as processes of their own, on this machine's loopback: what no unit test and no simulation shows.
+//! End-to-end tests: real daemons as separate processes on this machine.
 //!
-//! Each test has a directory, a runtime directory and ports of its own, so that tests run beside each other and
-//! beside a developer's own daemons. Daemons get a pipe as standard input and leave when it closes, and each is
-//! killed by its own process id when its test ends, however it ends. Tests wait for conditions, never for time; how
-//! long things took is printed, not asserted, because a busy machine is slow and not wrong.
+//! Each test has its own directory, runtime directory and ports, so tests run in parallel and beside a developer's own
+//! daemons. A daemon exits when its stdin pipe closes, and is killed by pid when its test ends. Tests wait for
+//! conditions where they can, and print durations instead of asserting them, because the machine may be busy.
 //!
-//! `CHINWAG_LONG=1` makes the mixed load the long one: 20,000 writes, and a pause of 20 seconds in their middle. It
-//! also makes the DHT's file 100 MB long and its records a thousand, and the faults many: more than 300 kill -9 during
-//! writes, a thousand of one daemon whose store is checked after each (a quarter of an hour), keys made and deleted for ten
-//! minutes, and cuts that last. The faults alone, which must pass twenty times in a row (as root, so that the networks are
-//! among them):
+//! `CHINWAG_LONG=1` selects the long versions: a mixed load of 20,000 writes with a pause of 20 seconds, a DHT file of
+//! 100 MB and a thousand records, more than 300 kill -9 during writes, a thousand kills of one daemon with a store check
+//! after each (15 minutes), ten minutes of key churn, and long cuts. The fault tests must pass twenty times in a row (as
+//! root, to include the network faults):
 //!
 //! ```text
 //! CHINWAG_LONG=1 cargo test --test overlay faults

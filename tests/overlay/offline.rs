@@ -1,4 +1,4 @@
-//! What people see of addresses, and of a machine whose network is gone. Needs root; says that it is skipped otherwise.
+//! Displayed addresses, and a machine that loses its network. Skipped without root.
 
 use crate::lan::Lan;
 use crate::support::{TestEnv, ensure, eventually, wait_converged};
@@ -9,7 +9,7 @@ async fn members_shows_lan_addresses_and_an_unplugged_machine_reports_offline() 
     let Some(lan) = Lan::new(3) else { return };
     let envs = [TestEnv::new(), TestEnv::new(), TestEnv::new()];
     let flags = ["--mdns=off", "--profile", "fast"];
-    // Docker's bridge is on both: it leads nowhere.
+    // Every machine has Docker's bridge, whose address other machines can't reach.
     for (n, machine) in lan.machines.iter().enumerate() {
         lan.address(n, &format!("192.168.50.{}/24", n + 1));
         machine.ip(&["link", "add", "docker0", "type", "bridge"]).unwrap();

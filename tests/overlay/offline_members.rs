@@ -1,4 +1,4 @@
-//! Members that are off still count: in waits, `status`, `top`, `trace`, the page's data and the metrics.
+//! Offline members still count: in waits, `status`, `top`, `trace`, the page's data and the metrics.
 
 use crate::requests::{get, post, send_request};
 use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
@@ -64,7 +64,7 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     assert!(bob.events("state.replaced").is_empty());
 }
 
-/// What ada shows while bob and cleo are stopped and lack two writes of `k`.
+/// Checks ada's output while bob and cleo are stopped and lack two writes of `k`.
 async fn check_counts(env: &TestEnv, ada: &Daemon) {
     let assert_shows = async |line: &str, code, texts: &[&str]| {
         let output = env.run(line).await.exits(code);

@@ -1,6 +1,5 @@
 //! Operators' tasks on the replicated state: checking the store, finding missing writes, tracing a write, and
-//! forgetting a lost machine.
-//!
+//! evicting a lost machine.
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, ensure, eventually, set, wait_converged};
@@ -129,7 +128,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
     .await;
 }
 
-/// A store that has gone bad under a running daemon, and then under none.
+/// `check` goes through the daemon if one runs, and reads the store directly otherwise.
 #[tokio::test]
 async fn check_finds_damage_with_and_without_a_daemon() {
     let env = TestEnv::new();
@@ -140,16 +139,16 @@ async fn check_finds_damage_with_and_without_a_daemon() {
     assert!(alpha.client.check(&Default::default()).await.unwrap().healthy);
     let data = alpha.data.display().to_string();
     let by_data = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
-    assert_eq!(by_data["name"], "alpha", "a directory says which daemon is meant");
+    assert_eq!(by_data["name"], "alpha", "--data selects the running daemon");
     alpha.kill_9();
 
     let sound = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!((&sound["name"], &sound["store"]["keys"]), (&serde_json::Value::Null, &50.into()));
     assert_eq!(sound["store"]["log_rows"], 50);
     let again = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
-    assert_eq!(again, sound, "a look changes nothing");
+    assert_eq!(again, sound, "check changes nothing");
 
-    // One bit of a value that only the log has.
+    // Flips one bit of a value that is only in the journal.
     let store = alpha.data.join("store.journal");
     let mut bytes = std::fs::read(&store).unwrap();
     let places: Vec<usize> =
@@ -165,7 +164,7 @@ async fn check_finds_damage_with_and_without_a_daemon() {
 
     alpha.restart().await;
     let after = alpha.client.check(&Default::default()).await.unwrap();
-    assert!(after.healthy, "the start has set it aside: {after:?}");
+    assert!(after.healthy, "the start quarantines the damaged row: {after:?}");
     let counts = after.store.unwrap();
     assert_eq!((counts.keys, counts.quarantined_rows, counts.damaged_rows), (49, 1, 0));
 
@@ -173,7 +172,7 @@ async fn check_finds_damage_with_and_without_a_daemon() {
     assert!(none.err.contains("there is no data directory /nowhere/at/all"), "{none:?}");
 }
 
-/// Under load the disk and the memory are compared at one commit, or they would never agree.
+/// `check` must compare disk and memory at the same commit, or they would differ under load.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_during_writes_sees_one_consistent_commit() {
     let env = TestEnv::new();
@@ -213,8 +212,8 @@ async fn compact_frees_the_space_of_deleted_keys() {
     for n in 0..100 {
         alpha.write(vec![crate::support::del(format!("k{n}"))]).await.unwrap();
     }
-    // Once it is known that beta has it all, nothing of that is needed any more.
-    let compacted = eventually("room is given back", async || {
+    // The log can be truncated once beta has acknowledged all writes.
+    let compacted = eventually("compaction frees the space", async || {
         let compacted = alpha.client.compact().await.unwrap();
         ensure(compacted.log_entries == 0 && compacted.after_bytes < 1 << 20, || format!("{compacted:?}"))?;
         Ok(compacted)
@@ -264,7 +263,7 @@ async fn trace_follows_a_write_and_diff_lists_missing_keys() {
     })
     .await;
     env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(0);
-    // It stands still, and is connected for some seconds yet.
+    // A paused member stays connected for some seconds.
     gamma.pause();
     alpha.write(vec![set("a", "1"), set("b", "1")]).await.unwrap();
     alpha.write(vec![set("a", "2")]).await.unwrap();
@@ -292,13 +291,13 @@ async fn down_member_is_evicted_by_name() {
     alpha.write(vec![set("while", "it is away")]).await.unwrap();
     env.run("-n alpha evict gamma --yes").await.exits(0);
     for daemon in [&alpha, &beta] {
-        eventually("it is shown no more", async || {
+        eventually("gamma is no longer listed", async || {
             ensure(daemon.member("gamma").await.is_none(), || format!("{} sees it", daemon.name))
         })
         .await;
         assert_eq!(daemon.events("member.evicted")[0].field("by"), "alpha");
-        // Nothing waits for it: the log is cut once the two of them agree.
-        eventually("its history goes", async || {
+        // The log is truncated once the two remaining members agree.
+        eventually("the log is truncated", async || {
             let compacted = daemon.client.compact().await.unwrap();
             ensure(compacted.log_entries == 0 && compacted.log_for.is_empty(), || format!("{compacted:?}"))
         })
@@ -317,7 +316,7 @@ async fn top_exit_code_shows_convergence() {
         let output = env.run("-n alpha top --once").await;
         ensure(output.code == code, || format!("{output:#?}")).map(|()| output.exits(code).out)
     };
-    let frame = eventually("all agree", async || top(0).await).await;
+    let frame = eventually("all members converge", async || top(0).await).await;
     assert!(frame.contains("\nAll 3 members agree.\n"), "{frame}");
     gamma.kill_9();
     let down = eventually("gamma is missed", async || {

@@ -1,4 +1,4 @@
-//! A daemon outlives the shell that started it: its open files, directory, environment, session and program.
+//! A daemon is independent of the shell that started it: its open files, directory, environment, session and program.
 
 use crate::support::settings::{is_strict, skip};
 use crate::support::{TestEnv, ensure, eventually};

@@ -1,4 +1,4 @@
-//! Three daemons that agree.
+//! Replication of writes between members.
 
 use crate::support::{
     TIMEOUT, TestEnv, add, del, ensure, eventually, incr, register, rm, set, wait_converged,
@@ -61,7 +61,7 @@ async fn concurrent_register_writes_are_siblings_until_overwritten() {
                 seen.push(daemon.client.cell(&key, &query).await.unwrap().content);
             }
         }
-        // What was read after both tokens is the same everywhere, siblings and winner.
+        // After both tokens, all members return the same siblings and the same winner.
         assert!(seen[1] == seen[3] && seen[3] == seen[5], "{seen:#?}");
         let Content::Register { value, siblings } = &seen[1] else { panic!("{seen:?}") };
         ensure(siblings.len() == 2, || format!("{siblings:?}"))?;
@@ -94,7 +94,7 @@ async fn write_waits_for_the_requested_number_of_members() {
     assert_eq!((output["met"].as_bool(), output["of"].as_u64()), (Some(true), Some(3)), "{output}");
     assert!(output["holders"].as_u64() >= Some(2), "{output}");
 
-    // More than there are can only end in a timeout, so it is refused.
+    // Waiting for more members than exist could only time out, so it is refused.
     let output = env.run("-n alpha set k w --wait 5").await.exits(2);
     output
         .assert_stderr("cannot wait for 5 members: the overlay has 3 members")
@@ -126,7 +126,7 @@ async fn new_member_receives_the_full_state() {
         let ops = (0..1_000).map(|n| set(format!("{batch}/{n}"), &format!("value {n}"))).collect();
         alpha.write(ops).await.unwrap();
     }
-    // Values of the largest size there is, and a set as large as people make them.
+    // Values of the maximum size, and a large set.
     let large = "x".repeat(64 * 1024);
     alpha.write((0..40).map(|n| set(format!("large/{n}"), &large)).collect()).await.unwrap();
     let elements: Vec<String> = (0..1_000).map(|n| format!("element {n}")).collect();
@@ -156,7 +156,7 @@ async fn read_with_a_token_sees_another_members_write() {
         assert_eq!(output.out, value);
     }
 
-    // One that never arrives is waited for in vain, and nonsense is not waited for.
+    // A token of another overlay times out, and a malformed one is refused at once.
     let other_env = TestEnv::new();
     let lone = other_env.start("lone").await;
     let token = lone.write(vec![set("k", "v")]).await.unwrap().token.0;

@@ -1,4 +1,4 @@
-//! Impossible commands, and requests that our clients never send.
+//! Invalid commands, and requests that our clients never send.
 
 use crate::support::{TIMEOUT, TestEnv, add, ensure, eventually, incr, set};
 use chinwag_api::event::Position;
@@ -20,7 +20,7 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
         assert_eq!(output.out, "");
         let expected = "error: no chinwagd is running for this user\n".to_owned() + &searched;
         assert_eq!(output.err, expected + "  try: chinwag up    or: chinwag lab 3\n", "{line}");
-        eprintln!("`{line}` told that no daemon runs after {:?}", output.took);
+        eprintln!("`{line}` reported that no daemon runs after {:?}", output.took);
     }
     env.run("-n alpha members").await.exits(3).assert_stderr("try: chinwag -n alpha up");
     let output = env.run("status --json").await.exits(3);
@@ -34,7 +34,7 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
         .exits(3)
         .assert_stderr("no chinwagd answers on nowhere.sock");
 
-    // One that was killed has left its entry behind.
+    // A killed daemon leaves a stale runtime entry.
     let mut alpha = env.start("alpha").await;
     alpha.kill_9();
     let output = env.run("status").await.exits(3);
@@ -90,7 +90,7 @@ async fn invalid_writes_are_refused_with_a_reason() {
         .assert_stderr("no such key: nmae")
         .assert_stderr("try: chinwag get name");
 
-    // What could steer a terminal: in a key, in a value, in a name.
+    // Terminal control characters in a key, a value and a name.
     for key in ["a\u{1b}[2Jb", "a\nb", "a\u{202e}b", "\u{9b}31m", "\u{7}"] {
         env.cli(["set", key, "v"]).await.exits(2).assert_stderr("a key has no control characters");
         env.cli(["get", key]).await.exits(2).assert_stderr("a key has no control characters");
@@ -100,7 +100,7 @@ async fn invalid_writes_are_refused_with_a_reason() {
     for args in [[OsStr::new("set"), not_utf8, "v".as_ref()], [OsStr::new("set"), "k".as_ref(), not_utf8]] {
         env.cli(args).await.exits(2).assert_stderr("UTF-8");
     }
-    assert_eq!(alpha.status().await.digest, digest, "nothing of all that was done");
+    assert_eq!(alpha.status().await.digest, digest, "refused commands write nothing");
 
     // Values may contain them. Messages escape them, and a pipe gets the exact bytes.
     let output = env.cli(["set", "k", "a\u{1b}[2Jb"]).await.exits(0);
@@ -145,7 +145,11 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
     }
     let (mut changes, mut resets, mut last, mut count) = (0, 0, Count(0), Count(0));
     while count < Count(24_000) {
-        match tokio::time::timeout(TIMEOUT, watch.next()).await.expect("more is told").unwrap() {
+        match tokio::time::timeout(TIMEOUT, watch.next())
+            .await
+            .expect("the watch sends another item")
+            .unwrap()
+        {
             WatchItem::Ready(_) => {}
             WatchItem::Change(change) => {
                 changes += 1;
@@ -154,15 +158,15 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
                 (last, count) = (now, count.max(now));
             }
             WatchItem::Reset(_) => resets += 1,
-            // After a reset: what is there now. Changes may follow that are in it already, but none that are lost.
+            // A reset is followed by the current cells. Later changes may repeat their content, but none is lost.
             WatchItem::Cell(cell) => {
                 let Content::Counter { count: now } = cell.content else { panic!("{cell:?}") };
                 count = count.max(now);
             }
         }
     }
-    eprintln!("{changes} of 24,000 changes were told, with {resets} gaps");
-    assert!(changes == 24_000 || resets > 0, "{changes} changes and no word of the others");
+    eprintln!("{changes} of 24,000 changes were received, with {resets} gaps");
+    assert!(changes == 24_000 || resets > 0, "{changes} changes and no reset");
     assert_eq!(alpha.status().await.keys, 1);
 }
 
@@ -180,7 +184,11 @@ async fn watch_reset_completes_under_concurrent_writes() {
     let mut watch = alpha.client.watch_after(None, Some(&elsewhere)).await.unwrap();
     let (mut cells, mut resets, mut last) = (0, 0, Count(0));
     let position = loop {
-        match tokio::time::timeout(TIMEOUT, watch.next()).await.expect("more is told").unwrap() {
+        match tokio::time::timeout(TIMEOUT, watch.next())
+            .await
+            .expect("the watch sends another item")
+            .unwrap()
+        {
             WatchItem::Reset(_) => resets += 1,
             WatchItem::Cell(_) => {
                 cells += 1;
@@ -239,15 +247,15 @@ async fn clients_that_do_not_read_cost_little_memory() {
     drop(unread);
 }
 
-/// Sends a request to the API's socket and reads all that comes back.
+/// Sends a request to the API's socket and reads the whole reply.
 pub(crate) fn send_request(socket: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
-    // A daemon that has heard enough may hang up while we still speak.
+    // The daemon may close the connection during the write.
     let _ = stream.write_all(bytes);
     read_reply(stream)
 }
 
-/// The same with what is no whole request, so that we must hang up first.
+/// Sends an incomplete request, closes the write side, and reads the whole reply.
 fn send_partial(socket: &Path, bytes: &[u8]) -> String {
     let mut stream = UnixStream::connect(socket).unwrap();
     let _ = stream.write_all(bytes);
@@ -332,7 +340,7 @@ async fn api_answers_malformed_requests_with_structured_errors() {
         assert!(reply.contains(words), "{words} is missing from {reply}");
     }
 
-    // A body over its limit, announced and sent; one that is announced as endless; what is no HTTP at all.
+    // An oversized body, an enormous content length, and bytes that aren't HTTP.
     let huge = "x".repeat(9 * 1024 * 1024);
     let reply = send_request(socket, &post("/v1/write", &huge));
     assert!(reply.starts_with("HTTP/1.1 413 "), "{reply:.300}");
@@ -342,7 +350,7 @@ async fn api_answers_malformed_requests_with_structured_errors() {
         let reply = send_partial(socket, noise);
         assert!(reply.is_empty() || reply.starts_with("HTTP/1.1 400 "), "{reply}");
     }
-    // Many that say nothing and hold on.
+    // Many idle connections.
     let idle: Vec<UnixStream> = (0..200).map(|_| UnixStream::connect(socket).unwrap()).collect();
     let status = alpha.status().await;
     assert!(status.healthy && status.digest == digest, "{status:?}");

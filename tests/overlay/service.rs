@@ -89,7 +89,7 @@ impl NotifySocket {
     /// The lines of the next datagram.
     async fn recv(&self) -> Vec<String> {
         let mut bytes = [0; 4_096];
-        let len = timeout(TIMEOUT, self.0.recv(&mut bytes)).await.expect("it says nothing").unwrap();
+        let len = timeout(TIMEOUT, self.0.recv(&mut bytes)).await.expect("no notification arrives").unwrap();
         String::from_utf8(bytes[..len].to_vec()).unwrap().lines().map(str::to_owned).collect()
     }
 
@@ -117,9 +117,9 @@ async fn service_manager_receives_ready_status_watchdog_and_stopping() {
     let mut daemon = Service::start(&env, "alpha", &flags, &vars);
 
     let first = manager.recv().await;
-    assert!(first[0].starts_with("STATUS="), "it says what it begins with: {first:?}");
+    assert!(first[0].starts_with("STATUS="), "the first notification is a status: {first:?}");
     manager.recv_until("READY=1").await;
-    let status = daemon.status().await.expect("it answers, because it has said that it is ready");
+    let status = daemon.status().await.expect("the daemon answers after READY=1");
     assert!(!status.addresses.is_empty(), "and members can reach it");
     manager.recv_until("WATCHDOG=1").await;
     manager.recv_until("STATUS=overlay home: 1 alive, 0 suspect, 0 down, 0 stopped").await;
@@ -139,7 +139,7 @@ async fn daemon_waiting_for_an_invite_does_not_notify_ready() {
     let mut daemon = Service::start(&env, "alpha", &["--join", "@never"], &vars);
     assert_eq!(manager.recv().await, ["STATUS=waiting for an invite in never, or opening the store"]);
     let second = timeout(Duration::from_millis(300), manager.recv()).await;
-    assert!(second.is_err(), "it waits, and says {second:?}");
+    assert!(second.is_err(), "unexpected notification {second:?}");
     daemon.signal(Signal::TERM);
     assert_eq!(daemon.wait_exit().await.code(), Some(0));
 }
@@ -173,7 +173,7 @@ async fn sighup_reloads_the_log_filter_and_lists_settings_that_need_a_restart() 
     std::fs::write(&file, "log = \"chinwag=loud\"\n").unwrap();
     daemon.signal(Signal::HUP);
     daemon.wait_for_log("`chinwag=loud` is not a log filter").await;
-    daemon.status().await.expect("a wrong file ends nothing");
+    daemon.status().await.expect("an invalid config file doesn't stop the daemon");
     daemon.stop().await;
 }
 
@@ -223,7 +223,7 @@ async fn on_member_hook_runs_for_each_member_event() {
     let join_flags = [&any[..], &["--join", &from]].concat();
     let mut beta = Service::start(&env, "beta", &join_flags, &[]);
     let wait_for_hook_log = async |lines: &str| {
-        eventually(&format!("the command is told {lines:?}"), async || {
+        eventually(&format!("the hook has logged {lines:?}"), async || {
             let hook_log = std::fs::read_to_string(&hook_log).map_err(|e| e.to_string())?;
             ensure(hook_log.starts_with(lines), || hook_log.clone())
         })

@@ -1,4 +1,4 @@
-//! Daemons that are asked to end, and daemons in the background.
+//! Stopping and restarting daemons, and detached daemons.
 
 use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::{MemberState, StopRequest};
@@ -7,7 +7,7 @@ use std::time::Instant;
 async fn assert_seen_stopped(name: &str, others: &[&Daemon]) {
     for daemon in others {
         daemon.wait_for_state(name, MemberState::Stopped).await;
-        assert_eq!(daemon.suspected(), [""; 0], "a goodbye is no failure, but {} says so", daemon.name);
+        assert_eq!(daemon.suspected(), [""; 0], "{} suspects a member that stopped cleanly", daemon.name);
         assert_eq!(daemon.events("member.stopped")[0].field("name"), name);
     }
 }
@@ -43,7 +43,7 @@ async fn daemon_exits_when_its_stdin_closes() {
     assert_seen_stopped("beta", &[&alpha]).await;
 }
 
-/// The others expect it back: they keep what it misses, and it is still a member.
+/// The other members keep the writes that it misses.
 #[tokio::test]
 async fn a_stopped_daemon_stays_a_member() {
     let env = TestEnv::new();
@@ -65,7 +65,7 @@ async fn a_stopped_daemon_stays_a_member() {
     wait_converged(&[&alpha, &beta]).await;
 }
 
-/// It is the same process with another program, so that a service manager, a lab or a terminal notices nothing.
+/// The daemon re-executes in the same process, so a service manager, a lab or a terminal sees no exit.
 #[tokio::test]
 async fn a_restart_keeps_flags_log_and_process() {
     let env = TestEnv::new();
@@ -98,7 +98,7 @@ async fn stop_and_restart_are_refused_for_a_systemd_service() {
         );
     }
     assert!(alpha.client.stop(StopRequest::default()).await.is_err());
-    assert_eq!(alpha.status().await.name, "alpha", "it goes on");
+    assert_eq!(alpha.status().await.name, "alpha", "it keeps running");
 }
 
 /// `--name` is given once, as by `join`, and the suggested `chinwag up -d` repeats only the data directory.
@@ -111,7 +111,7 @@ async fn a_daemon_keeps_its_name_for_the_next_start() {
     let output = env.run("up -d --data solo").await.exits(0);
     assert!(output.out.starts_with("✓ cy is running "), "{output:?}");
     env.run("stop").await.exits(0);
-    // Founded under a name, before any daemon ran.
+    // The name is given to `init`, before any daemon ran.
     env.run("-n dan init home --data other").await.exits(0);
     let output = env.run("up -d --data other").await.exits(0);
     assert!(output.out.starts_with("✓ dan is running "), "{output:?}");
@@ -129,13 +129,13 @@ async fn detached_up_succeeds_if_the_daemon_already_runs() {
         let output = env.run(line).await.exits(0);
         assert!(output.out.starts_with(runs) && output.err.is_empty(), "{output:?}");
     }
-    // Two at once, of which one comes first.
+    // Two concurrent starts both succeed.
     env.run("stop").await.exits(0);
     let (one, two) =
         tokio::join!(env.run("up -d --data solo --name solo"), env.run("up -d --data solo --name solo"));
     assert!(one.exits(0).out.starts_with("✓ solo is ") && two.exits(0).out.starts_with("✓ "));
 
-    // Nothing that was asked for is passed over in silence.
+    // Flags that can't be applied are reported.
     let output = env.run("up -d --data solo --tags role=db --log debug").await.exits(0);
     assert!(output.out.contains(" is already running"), "{output:?}");
     output.assert_stderr(

@@ -17,7 +17,7 @@ async fn standalone_daemon_persists_keys_and_opens_no_port() {
         assert_eq!((status.overlay, status.addresses), (None, vec![]));
         assert_eq!(solo.get("k").await, Ok(register("v")));
     }
-    // All there are is one.
+    // `--wait all` needs only this daemon.
     let output = env.run("set k w --wait all").await.exits(0);
     assert!(output.out.starts_with("k = \"w\" · on 1 of 1 member after "), "{output:?}");
 }
@@ -50,7 +50,7 @@ async fn only_the_join_command_merges_local_keys() {
     assert_eq!(alpha.get("mine").await, Ok(register("v")));
 }
 
-/// As in a container, where the environment names the directory of the daemon that runs.
+/// A container selects its running daemon by data directory.
 #[tokio::test]
 async fn data_flag_selects_the_daemon_running_in_that_directory() {
     let env = TestEnv::new();
@@ -102,7 +102,7 @@ async fn a_deleted_data_directory_is_reported() {
     solo.kill_9();
 }
 
-/// `init` and `join` make a daemon of their own beside those of a lab.
+/// `init` and `join` create a new daemon beside those of a lab.
 #[tokio::test]
 async fn init_and_join_work_beside_daemons_of_another_overlay() {
     let env = TestEnv::new();

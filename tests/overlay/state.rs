@@ -1,4 +1,4 @@
-//! The replicated state as a client sees it: writes that belong together, conditions, tokens, export and import.
+//! The replicated state as a client sees it: batches, conditions, tokens, export and import.
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, del, incr, register, rm, set, wait_converged};
@@ -128,7 +128,7 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
     )
     .await;
 
-    // A version is what a read has shown, and every write changes it.
+    // A read returns the version, and every write changes it.
     let version = async |key: &str| {
         let read = env.cli(["get", key, "--json"]).await.exits(0).json();
         format!("version={}", read["version"].as_str().unwrap())
@@ -165,7 +165,7 @@ async fn exactly_one_concurrent_conditional_write_succeeds() {
     assert_eq!(taken, 1);
 }
 
-/// All that a daemon holds, as an export shows it, but for checksums and versions: other writes made it.
+/// The lines of an export, without checksums and versions, which differ between daemons.
 async fn exported(env: &TestEnv, line: &str) -> Vec<serde_json::Value> {
     let output = env.run(line).await.exits(0);
     let mut lines: Vec<serde_json::Value> =
@@ -241,7 +241,7 @@ async fn export_and_import_preserve_all_values() {
     assert_eq!(beta.get("below").await, alpha.get("below").await);
     assert_eq!(beta.get("large/set").await, alpha.get("large/set").await);
 
-    // Once more: it is there already.
+    // A second import fails, because the keys exist.
     let again = fresh.cli(["import", file]).await.exits(6);
     again
         .assert_stderr("line 1: ")
@@ -284,7 +284,7 @@ async fn importing_a_field_keeps_the_other_fields() {
     write_file(&env, "other", &map(r#""y":{"kind":"counter","count":3}"#));
     write_file(&env, "value", r#"{"key":"m","field":["a"],"kind":"register","value":"2"}"#);
     write_file(&env, "within", r#"{"key":"r","field":["a"],"kind":"register","value":"2"}"#);
-    // Maps of which two are more than one write can delete.
+    // Deleting two of these maps exceeds the limit of one write.
     for n in 0..3 {
         let fields: Vec<String> =
             (0..600).map(|f| format!(r#""f{f}":{{"kind":"counter","count":{f}}}"#)).collect();
@@ -441,7 +441,7 @@ async fn a_session_reads_its_own_writes_through_any_daemon() {
         assert_eq!(there.client.cell(&key, &query).await.unwrap().content, register(&value));
         tokens.push(token.0);
     }
-    // All of them at once, by the other reads.
+    // The other kinds of read, with several tokens at once.
     let after_write = Some(Token(tokens.join(",")));
     let query = KeysQuery { after_write: after_write.clone(), ..KeysQuery::default() };
     assert_eq!(daemons[1].client.keys(&query).await.unwrap().keys.len(), 60);
@@ -465,7 +465,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
         }
     }
     env.run("-n alpha get a --timeout 1").await.exits(2).assert_stderr("--after");
-    // A write that is made, but of another overlay.
+    // The token of a write in another overlay.
     let other_env = TestEnv::new();
     let gamma = other_env.start("gamma").await;
     let foreign = gamma.write(vec![set("a", "1")]).await.unwrap().token.0;
@@ -474,12 +474,12 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
         .assert_stderr("the token's write has not arrived within 300 ms")
         .assert_stderr("none of the writes that 12D3")
         .assert_stderr("try: chinwag -n beta members");
-    // Of several the one that is lacking is named; what is here already is no matter.
+    // With several tokens, the error names only the missing write.
     let output = env.run(&format!("-n beta keys --after {token},{foreign} --timeout 0")).await.exits(5);
     assert_eq!(output.err.matches("nothing is here").count(), 1, "{}", output.err);
-    // The next write of alpha, which is not made yet. Its counter is the last but one and the last byte of the token.
+    // The token of alpha's next write, which doesn't exist yet. The counter is in the token's last two bytes.
     let (head, number) = token.split_at(token.len() - 4);
-    assert_eq!(number, "0101", "the first write of this process life");
+    assert_eq!(number, "0101", "the first write of this generation");
     let next = format!("{head}0202");
     let output = env.run(&format!("-n beta get a --after {next} --timeout 0.1")).await.exits(5);
     output.assert_stderr("it is write 2 of alpha since it last started; writes up to 1 have arrived");
@@ -491,7 +491,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     drop(beta);
 }
 
-/// What a watcher shows within a moment of quiet.
+/// Collects a watch's items until none arrives for 300 ms.
 async fn drain(watch: &mut Watch) -> Vec<WatchItem> {
     let mut all = Vec::new();
     while let Ok(item) = tokio::time::timeout(Duration::from_millis(300), watch.next()).await {
@@ -500,7 +500,7 @@ async fn drain(watch: &mut Watch) -> Vec<WatchItem> {
     all
 }
 
-/// The values that changes of `told` have set, and its last position.
+/// The values that the changes in `items` have set, and the last position.
 fn changes(items: &[WatchItem]) -> (Vec<String>, Option<Position>) {
     let mut position = None;
     let mut values = Vec::new();
@@ -527,7 +527,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     let (values, position) = changes(&drain(&mut watch).await);
     assert_eq!(values, ["a", "b"]);
     drop(watch);
-    // Nobody watches meanwhile.
+    // Writes while no watch is open.
     for n in 0..50 {
         alpha.write(vec![set("w/1", &n.to_string()), set("other", "y")]).await.unwrap();
     }
@@ -536,7 +536,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     assert_eq!(values, (0..50).map(|n| n.to_string()).collect::<Vec<_>>());
     alpha.write(vec![set("w/1", "c")]).await.unwrap();
     assert_eq!(changes(&drain(&mut watch).await).0, ["c"]);
-    // A browser says it in a header.
+    // A browser sends the position in `Last-Event-ID`.
     let socket = alpha.client.socket().to_owned();
     let id = last.clone().unwrap().0;
     let request = format!("GET /v1/watch?pattern=w%2F* HTTP/1.1\r\nhost: x\r\nlast-event-id: {id}\r\n\r\n");
@@ -566,7 +566,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     output.assert_stderr("that is no position in a watch");
 }
 
-/// Over the daemon's end and start, the command itself goes on.
+/// The command keeps running while the daemon is killed and restarted.
 #[tokio::test]
 async fn watch_with_reconnect_survives_a_daemon_restart() {
     let env = TestEnv::new();
@@ -574,10 +574,10 @@ async fn watch_with_reconnect_survives_a_daemon_restart() {
     alpha.write(vec![set("before", "1")]).await.unwrap();
     let watch = env.cli(["watch", "--reconnect", "--count", "2"]);
     let (output, ()) = tokio::join!(watch, async {
-        // Until it is seen to listen, nothing tells that it does.
+        // The text output doesn't signal when the watch is ready.
         tokio::time::sleep(Duration::from_secs(1)).await;
         alpha.write(vec![set("first", "2")]).await.unwrap();
-        // Nor that it has received the change, which a killed daemon no longer sends.
+        // Lets the change reach the watch before the kill.
         tokio::time::sleep(Duration::from_secs(1)).await;
         alpha.kill_9();
         alpha.restart().await;
@@ -613,7 +613,7 @@ async fn concurrent_increments_return_distinct_counts() {
     assert_eq!(sums, (1..=100).collect::<Vec<i128>>());
 }
 
-/// A member was away for longer than the history of the others: what they deleted meanwhile goes, and is saved.
+/// A member was offline for longer than its peers' logs reach. The state transfer deletes keys, and saves them to a file.
 #[tokio::test]
 async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
     let env = TestEnv::new();

@@ -4,7 +4,7 @@ use crate::support::{CmdOutput, TestEnv, add, eventually, incr, register, rm, se
 use chinwag_api::{Content, Count};
 use std::path::Path;
 
-/// A home directory whose store contains some keys. Its daemon has ended.
+/// Creates a store with some keys, kills its daemon, and returns the store's path.
 async fn create_store(env: &TestEnv) -> std::path::PathBuf {
     let mut alpha = env.start("alpha").await;
     for n in 0..50 {

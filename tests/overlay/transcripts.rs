@@ -1,4 +1,4 @@
-//! What a person sees, command by command.
+//! The output of the CLI, command by command.
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, set, wait_converged};
@@ -211,7 +211,7 @@ async fn watch_output_matches_its_transcript() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;
     let writes = async {
-        // Whoever watches says in text not when it is ready, so it is written until it has seen enough.
+        // The text output doesn't signal when the watch is ready, so keep writing until it exits.
         for n in 0u64.. {
             alpha.write(vec![set(format!("w/{n}"), "v"), set("other", "v")]).await.unwrap();
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

@@ -1,4 +1,4 @@
-//! Strangers at the open ports.
+//! Unauthenticated peers at the open ports.
 
 use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_base::address::Transport;
@@ -6,13 +6,13 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-/// Where a daemon listens.
+/// A daemon's listen address for a transport.
 pub(crate) async fn port(daemon: &Daemon, transport: Transport) -> SocketAddr {
     let addresses = daemon.status().await.addresses;
     addresses.iter().find(|address| address.transport == transport).unwrap().socket
 }
 
-/// Bytes that repeat never and mean nothing.
+/// Pseudo-random bytes for a seed.
 pub(crate) fn noise(seed: u64, bytes: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = || {
@@ -24,14 +24,14 @@ pub(crate) fn noise(seed: u64, bytes: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(bytes).collect()
 }
 
-/// What a daemon has in memory.
+/// A daemon's resident memory.
 pub(crate) fn resident_kib(daemon: &Daemon) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.trim().strip_suffix(" kB")?.trim().parse().ok()
 }
 
-/// Checks that the overlay still works and no member is accused.
+/// Checks that the overlay still works and no member is suspected.
 async fn assert_healthy(alpha: &Daemon, beta: &Daemon, round: &str) {
     alpha.write_everywhere(vec![set(round, "v")]).await;
     assert_eq!(beta.get(round).await, Ok(register("v")));
@@ -49,7 +49,7 @@ async fn garbage_on_the_tcp_port_does_not_affect_members() {
 
     let multistream = b"\x13/multistream/1.0.0\n";
     let mut payloads: Vec<Vec<u8>> = vec![
-        // Length prefixes of 4 GiB, and of more than any number has.
+        // Length prefixes of 4 GiB, and ones that overflow a varint.
         vec![0xff; 64],
         b"\xff\xff\xff\xff\x0f".to_vec(),
         [&multistream[..], b"\xff\xff\xff\xff\x0f/noise\n"].concat(),
@@ -62,12 +62,12 @@ async fn garbage_on_the_tcp_port_does_not_affect_members() {
     payloads.extend((1..40).map(|seed| noise(seed, 64 << (seed % 8))));
     for bytes in &payloads {
         let mut stream = TcpStream::connect(at).unwrap();
-        // It may hang up on us while we speak.
+        // The daemon may close the connection during the write.
         let _ = stream.write_all(bytes);
     }
     assert_healthy(&alpha, &beta, "garbage").await;
 
-    // A stranger that opens politely and then waits is shown the door; so are more of them than there is room for.
+    // Connections that stall in the handshake are closed, as are those above the limit.
     let mut slow: Vec<TcpStream> = (0..100).filter_map(|_| TcpStream::connect(at).ok()).collect();
     for stream in &mut slow {
         let _ = stream.write_all(&multistream[..7]);
@@ -76,18 +76,18 @@ async fn garbage_on_the_tcp_port_does_not_affect_members() {
     let mut first = slow.remove(0);
     first.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let mut sink = [0; 1_024];
-    eventually("a silent stranger is shown the door", async || match first.read(&mut sink) {
+    eventually("a stalled handshake is closed", async || match first.read(&mut sink) {
         Ok(0) => Ok(()),
-        Ok(_) => Err("it still talks to us".into()),
+        Ok(_) => Err("the daemon still sends data".into()),
         Err(e) if matches!(e.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut) => {
-            Err("it still waits for us".into())
+            Err("the connection is still open".into())
         }
         Err(_) => Ok(()),
     })
     .await;
     assert_healthy(&alpha, &beta, "after").await;
 
-    // A newcomer finds its way in between.
+    // A new member can still join.
     let token = alpha.invite().await;
     let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
@@ -107,7 +107,7 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for seed in 0..2_000u64 {
         let mut bytes = noise(seed, 1 + (seed as usize * 37) % 1_400);
-        // Half of them pretend to begin a connection: a long header, with QUIC's version.
+        // Half of them look like a QUIC Initial packet: a long header and version 1.
         if seed % 2 == 0 && bytes.len() > 1_200 {
             bytes[..5].copy_from_slice(&[0xc3, 0, 0, 0, 1]);
         }
@@ -116,13 +116,13 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
     assert_healthy(&alpha, &beta, "garbage").await;
 }
 
-/// The handshake of one that has no grant, as far as it comes.
+/// The peer completes the transport handshake, but has no grant for this overlay.
 #[tokio::test]
 async fn peer_without_a_valid_grant_is_refused() {
     let (here, there) = (TestEnv::new(), TestEnv::new());
     let [alpha] = here.overlay(["alpha"]).await;
     there.init("mallory", "home").await;
-    // An overlay of the same name and another root; its own papers say that alpha is one of its members.
+    // Mallory's overlay has the same name but another root. A forged runtime entry lists alpha as its member.
     let mallory = there.start("mallory").await;
     let forged = chinwag_api::runtime::Entry {
         name: "liar".parse().unwrap(),

@@ -1,24 +1,24 @@
-//! Whether what came back is what the page shows, but for what differs from run to run.
+//! Compares actual output with a page's, ignoring values that differ from run to run.
 //!
-//! A page shows true times, ports and ids of one run. Before two lines are compared, each of these becomes its *shape*
-//! in both: any time is as good as another, but a port is not a time. Runs of spaces count as one, because the
-//! width of a table's columns depends on what is in them.
+//! A page shows the real times, ports and ids of one run. Before two lines are compared, each such value is replaced
+//! by a placeholder for its type: any time matches any other, but not a port. Runs of spaces count as one, because
+//! the width of a table's columns depends on their content.
 
 use regex_lite::Regex;
 use std::sync::LazyLock;
 
-/// What differs, in the order in which it is looked for; later rows see the shapes of earlier ones.
+/// Patterns and their placeholders, applied in order: later patterns see the placeholders of earlier ones.
 const PLACEHOLDERS: [(&str, &str); 37] = [
-    // The time of a line of the log.
+    // The timestamp of a log line.
     (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "<utc>"),
     // A snapshot, named by its time.
     (r"\b\d{4}-\d\d-\d\d-\d{6}\b", "<snapshot>"),
-    // A moment has its date unless it is today.
+    // A time of day, with a date unless it is today.
     (r"\b(\d{1,2} [A-Z][a-z]{2} (\d{4} )?)?\d\d:\d\d(:\d\d(\.\d{3})?)?\b", "<clock>"),
     (r"\bcw2([a-z0-9]+)-[0-9A-Z…-]+", "cw2$1-<secret>"),
     (r"\bcwroot-[0-9A-Z…-]+", "cwroot-<secret>"),
     (r"12D3(KooW|…)\w+", "<id>"),
-    // A dot: whose, in which process life, and which of its writes.
+    // A dot: node, generation and counter.
     (r"<id>\.[0-9a-f]+:\d+\b", "<dot>"),
     (r"/ip4/[0-9.]+/(udp/\d+/quic-v1|tcp/\d+)", "<multiaddr>"),
     (r"\b\d{1,3}(\.\d{1,3}){3}:\d+\b", "<address>"),
@@ -26,7 +26,7 @@ const PLACEHOLDERS: [(&str, &str); 37] = [
     // JSON, by the name of the field.
     (r#""(\w+_ms|\w+_us|\w+_per_s|pid|phi|incarnation|behind|rank)":(-?[0-9.e-]+|null)"#, r#""$1":<number>"#),
     (r#""(checksum|digest|id|generation|token|dot|position)":("[^"]*"|null)"#, r#""$1":<text>"#),
-    // Rows of the log, likewise.
+    // Log fields, by name.
     (
         r"\b(inc|generation|phi|age|delay|after|took|away|silent|digest|dot|pid|address|peer|from|rtt)=\S+",
         "$1=<value>",
@@ -36,9 +36,9 @@ const PLACEHOLDERS: [(&str, &str); 37] = [
     // A member that has just joined may not know all others yet.
     (r"^(✓ joined \w+ through \w+ \(<ip>\) in <time>): \d+ members, ", "$1: <members>, "),
     (r"\b[0-9a-f]{8}\b", "<digest>"),
-    // A write's name, and other long hexadecimal.
+    // A write token, and other long hexadecimal strings.
     (r"\b[0-9a-f]{32,}\b", "<hex>"),
-    // A row of `members` after the name. What is not measured yet is a dash.
+    // A row of `members` after the name. A value that isn't measured yet is a dash.
     (
         r"\b(alive|suspect|down|stopped)( \?)? (–|\d+\.\d) \d+ (–|<time>) (–|<time>) (–|\d+) (–|<digest>) (–|<address>)$",
         "$1$2 <measured>",
@@ -50,7 +50,7 @@ const PLACEHOLDERS: [(&str, &str); 37] = [
     (r"\bpid \d+", "pid <number>"),
     (r"\bkill -9 \d+", "kill -9 <number>"),
     (r"\b(suspected by) \w+(, \w+)*( and \w+)?", "$1 <names>"),
-    // Who owns a record depends on the ids: rows of `dht find --trace` and of `dht ls`.
+    // A record's owners depend on the ids: rows of `dht find --trace` and of `dht ls`.
     (r"^\d+ \w+ <time> ├─*● (\w+)$", "<owner> $1"),
     (r"\b(owners?): \w+(, \w+)*( and \w+)?", "$1: <names>"),
     // A cell's size depends on ids too, and so does that of all records.
@@ -59,7 +59,7 @@ const PLACEHOLDERS: [(&str, &str); 37] = [
     (r"\b(records? here) · [0-9.]+ \w+", "$1 · <size>"),
     (r"\b\d{4}-\d\d-\d\d \d\d:\d\d\b", "<day>"),
     (r" · [0-9,]+ to compare or hand on", ""),
-    // A member receives missing writes as entries or as whole cells, which take other rows.
+    // A member receives missing writes as log entries or by state transfer, so the row counts vary.
     (r"^(✓ rows) [0-9,]+ rows? ", "$1 <rows> "),
     (r"^(✓ log no rows are missing): [0-9,]+ up to position [0-9,]+", "$1: <rows>"),
     (r"; down in <time> unless it answers", ""),
@@ -70,7 +70,7 @@ static COMPILED: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     PLACEHOLDERS.iter().map(|(pattern, placeholder)| (Regex::new(pattern).unwrap(), *placeholder)).collect()
 });
 
-/// The line with shapes for what differs.
+/// Replaces run-specific values by placeholders.
 fn normalize(line: &str) -> String {
     let mut line = line.split_whitespace().collect::<Vec<_>>().join(" ");
     for (pattern, placeholder) in COMPILED.iter() {
@@ -79,9 +79,9 @@ fn normalize(line: &str) -> String {
     line
 }
 
-/// Whether a line is what is shown. `…` in `shown` is anything.
+/// Whether a line matches. `…` in `expected` matches any text.
 fn line_matches(expected: &str, actual: &str) -> bool {
-    // An id keeps its shape, so that its own ellipsis is none of ours.
+    // Normalizing comes first, so that the ellipsis in a shortened id isn't a wildcard.
     let (expected, actual) = (normalize(expected), normalize(actual));
     let mut pieces = expected.split('…');
     let Some(mut rest) = actual.strip_prefix(pieces.next().unwrap_or_default()) else { return false };
@@ -96,7 +96,7 @@ fn line_matches(expected: &str, actual: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Whether all that was said is what is shown. A line `…` alone is any number of lines.
+/// Whether the whole output matches. A line `…` matches any number of lines.
 pub(crate) fn matches(expected: &[String], actual: &[String]) -> bool {
     match expected.split_first() {
         None => actual.is_empty(),
@@ -109,7 +109,7 @@ pub(crate) fn matches(expected: &[String], actual: &[String]) -> bool {
     }
 }
 
-/// Whether what was said begins with what is shown.
+/// Whether the output starts with the expected lines.
 pub(crate) fn matches_prefix(expected: &[String], actual: &[String]) -> bool {
     (0..=actual.len()).any(|n| matches(expected, &actual[..n]))
 }

@@ -1,40 +1,40 @@
-//! A page of the book as text: its console blocks, and what is marked above them.
+//! Parses a page of the book into console blocks and the marks above them.
 //!
 //! ```text
-//! <!-- not run: docker -->     this block cannot run here, and why
-//! <!-- not run yet: dht -->    what it shows is on its way
-//! <!-- runs on -->             its last command goes on once it has said what the block shows
-//! <!-- watches -->             the same, but it says it only while the blocks below run
+//! <!-- not run: docker -->     the block is skipped, for this reason
+//! <!-- not run yet: dht -->    the block shows a planned feature
+//! <!-- runs on -->             the last command keeps running after it has printed the expected output
+//! <!-- watches -->             the last command keeps running, and prints its output during later blocks
 //! ```
 //!
-//! In a block `$` types on the reader's machine and `ada$` on that of ada; `^C` is Ctrl-C. All other lines are what
-//! comes back: a line `…` is any lines, and `…` within a line anything.
+//! In a block, `$` is the prompt of the reader's machine and `ada$` that of ada's; `^C` is Ctrl-C. All other lines are
+//! expected output: a line `…` matches any lines, and `…` within a line matches any text.
 
 use std::path::{Path, PathBuf};
 
-/// What becomes of a block.
+/// The way a block is run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Each of its commands runs to its end.
+    /// Each command runs until it exits.
     Foreground,
-    /// Its last command goes on after what it is shown to say.
+    /// The last command keeps running after it has printed the expected output.
     Background,
-    /// Its last command goes on, and says what is shown while later blocks run.
+    /// The last command keeps running, and prints the expected output during later blocks.
     Watcher,
-    /// It does not run here, for this reason.
+    /// The block is skipped, for this reason.
     NotRun(String),
 }
 
-/// One command and what comes back.
+/// One command and its expected output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// Whose machine; empty for the reader's own.
+    /// The machine's name; empty for the reader's own.
     pub(crate) machine: String,
-    /// What is typed; `None` for Ctrl-C.
+    /// The command line; `None` for Ctrl-C.
     pub(crate) input: Option<String>,
-    /// What comes back.
+    /// The expected output.
     pub(crate) output: Vec<String>,
-    /// The lines of the page that `said` fills: from and to, counted from zero.
+    /// The range of the page's lines that hold `output`, counted from zero.
     pub(crate) lines: (usize, usize),
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Block {
     pub(crate) line: usize,
 }
 
-/// A page.
+/// A Markdown file and its console blocks.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) path: PathBuf,
@@ -63,7 +63,7 @@ impl Page {
     }
 }
 
-/// The languages that a block may have. `console` is what runs; the others show no prompt.
+/// The allowed languages of code blocks. Only `console` blocks run, and only they may have a prompt.
 const LANGUAGES: [&str; 8] = ["console", "text", "toml", "json", "rust", "rust,ignore", "ini", "yaml"];
 
 /// The console blocks of a page.
@@ -82,12 +82,12 @@ pub(crate) fn blocks(text: &str) -> Result<Vec<Block>, String> {
                 let mode = mark.take().unwrap_or(Mode::Foreground);
                 blocks.push(Block { mode, steps: steps(&body).map_err(at)?, line: number + 1 });
             } else if body.iter().any(|(_, line)| line.starts_with("$ ")) {
-                return Err(at(format!("a command in a block in `{language}`, which nobody runs")));
+                return Err(at(format!("a command in a block in `{language}`, which is never run")));
             }
         } else if let Some(comment) = line.strip_prefix("<!-- ").and_then(|l| l.strip_suffix(" -->")) {
-            mark = Some(parse_mark(comment).ok_or_else(|| at(format!("what is the mark `{comment}`?")))?);
+            mark = Some(parse_mark(comment).ok_or_else(|| at(format!("unknown mark `{comment}`")))?);
         } else if mark.is_some() && !line.is_empty() {
-            return Err(at("a mark above no block".into()));
+            return Err(at("a mark without a block".into()));
         }
     }
     Ok(blocks)
@@ -114,14 +114,14 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
         } else if let Some((machine, input)) = prompt(line) {
             let (mut input, mut end) = (input.to_owned(), number + 1);
             while input.ends_with('\\') {
-                let (number, more) = body.next().ok_or("a command that goes on in no line")?;
+                let (number, more) = body.next().ok_or("a line continuation at the end of a block")?;
                 input = format!("{input}\n{more}");
                 end = number + 1;
             }
             let machine = machine.to_owned();
             steps.push(Step { machine, input: Some(input), output: Vec::new(), lines: (end, end) });
         } else {
-            let step = steps.last_mut().ok_or("output of no command")?;
+            let step = steps.last_mut().ok_or("output before the first command")?;
             step.output.push((*line).to_owned());
             step.lines.1 = number + 1;
         }
@@ -129,7 +129,7 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-/// The machine and what is typed there, if this is a line with a prompt.
+/// Splits a line with a prompt into the machine's name and the command line.
 fn prompt(line: &str) -> Option<(&str, &str)> {
     let (machine, input) = line.split_once("$ ")?;
     machine.chars().all(|c| c.is_ascii_lowercase()).then_some((machine, input))

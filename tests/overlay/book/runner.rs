@@ -1,12 +1,12 @@
-//! Where a page of the book is played: machines with a home each, on this one.
+//! Runs a page of the book on simulated machines.
 //!
-//! A machine has a home, a runtime directory and, if it is named, the name that its host would have. Its daemon in
-//! the usual data directory listens on loopback, so that a test opens nothing to the network; the line by which
-//! `chinwag invite` tells of that is the stage's and no reader's, so it is taken out.
+//! Each machine has a home directory, a runtime directory and an optional host name. Its daemon uses the default data
+//! directory and listens on loopback, so that a test opens no port to the network. `chinwag invite` prints a note about
+//! that, which a reader wouldn't see, so the runner removes it.
 //!
-//! A command runs in a shell, with both its streams in one pipe, as a terminal shows them. One that only looks is
-//! repeated until it fits, as a person would, since what others did arrives in its own time. Secrets that an earlier
-//! command printed stand in for those that the page shows.
+//! A command runs in a shell, with stdout and stderr in one pipe, as on a terminal. A read-only command is retried until
+//! its output matches, because writes of other members arrive asynchronously. Secrets on the page are replaced by those
+//! that an earlier command printed.
 
 use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
@@ -26,26 +26,26 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long a command may take. Far above what is usual, because the machine may be busy.
+/// Time limit for a command. Generous, because the machine may be busy.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a command that looks is repeated until it fits.
+/// Time limit for retrying a read-only command.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long between two looks.
+/// Delay between two retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// A watcher says nothing when it is ready, so it is given this long before the page goes on.
+/// A watcher prints nothing when it is ready, so the runner waits this long before the next block.
 const WATCHER_STARTUP: Duration = Duration::from_secs(2);
-/// What `invite` adds because the stage's daemons listen on loopback.
+/// The note that `invite` prints because the daemons listen on loopback.
 const LOOPBACK_NOTE: &str = "This daemon listens on loopback only, so only this machine can join by it.";
-/// Secrets in what is typed: an invite, and a write's token.
+/// Patterns of secrets in a command line: an invite, and a write token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     [r"\bcw2[a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())
 });
 
-/// A page's machines and what runs there.
+/// The machines of one page and their running commands.
 pub(crate) struct Runner {
     dir: TempDir,
     machines: BTreeMap<String, Machine>,
-    /// The last of each kind that was printed.
+    /// The last printed secret for each pattern in `SECRETS`.
     secrets: [Option<String>; 2],
     running: Vec<Process>,
     _lock: MachineLock,
@@ -67,7 +67,7 @@ struct Process {
     input: String,
 }
 
-/// What went otherwise than the page shows: the step, and what it said.
+/// A step whose actual output differs from the page.
 #[derive(Debug)]
 pub(crate) struct Mismatch {
     pub(crate) step: Step,
@@ -87,10 +87,10 @@ impl Runner {
         }
     }
 
-    /// Plays a block and tells what went otherwise.
+    /// Runs a block and returns its mismatches.
     pub(crate) fn play(&mut self, block: &Block) -> Vec<Mismatch> {
         let mut mismatches = Vec::new();
-        // What may follow it is Ctrl-C.
+        // Only Ctrl-C may follow the last command.
         let last = block.steps.iter().rposition(|step| step.input.is_some());
         for (number, step) in block.steps.iter().enumerate() {
             let is_background =
@@ -105,13 +105,13 @@ impl Runner {
         mismatches
     }
 
-    /// Ends what goes on; tells which watchers have not said what was shown.
+    /// Stops the background commands, and returns the watchers whose output doesn't match.
     pub(crate) fn finish(&mut self) -> Vec<String> {
         let running = std::mem::take(&mut self.running);
         let mut failures = Vec::new();
         for mut command in running {
-            // A filter behind a watcher may hold back what it has until its input ends, which is when the daemon has
-            // ended, a moment before: interrupted at once it would take that with it.
+            // A filter after a watcher may buffer its output until its input closes, shortly after the daemon exits.
+            // An immediate interrupt would lose that output.
             let started = Instant::now();
             while !command.has_expected_output() && started.elapsed() < RETRY_TIMEOUT / 3 {
                 if command.child.try_wait().unwrap().is_some() {
@@ -128,7 +128,7 @@ impl Runner {
         failures
     }
 
-    /// Runs a command to its end; `None` if it said what is shown.
+    /// Runs a command until it exits. Returns its output if that doesn't match.
     fn run(&mut self, step: &Step, input: &str) -> Option<Vec<String>> {
         let started = Instant::now();
         loop {
@@ -145,7 +145,7 @@ impl Runner {
         }
     }
 
-    /// Starts a command that goes on.
+    /// Starts a command in the background. Returns its output if that doesn't match.
     fn start_background(&mut self, step: &Step, input: &str, mode: &Mode) -> Option<Vec<String>> {
         let mut command = self.start(&step.machine, input, &step.output);
         let started = Instant::now();
@@ -171,10 +171,10 @@ impl Runner {
         mismatch
     }
 
-    /// Ctrl-C for what runs on this machine since last.
+    /// Sends Ctrl-C to the latest background command of this machine.
     fn interrupt(&mut self, step: &Step) -> Option<Vec<String>> {
         let at = self.running.iter().rposition(|command| command.machine == step.machine);
-        let mut command = self.running.remove(at.expect("something runs, because the page stops it"));
+        let mut command = self.running.remove(at.expect("^C needs a background command"));
         command.interrupt();
         let output = command.wait();
         let output = self.normalize_output(&step.machine, output);
@@ -184,7 +184,7 @@ impl Runner {
     }
 
     fn start(&mut self, machine: &str, input: &str, expected: &[String]) -> Process {
-        // Who reads the README builds first; here that is done.
+        // The README uses `cargo run`, but the programs are already built.
         let input = self
             .with_secrets(input)
             .replace("cargo run --release -- ", "chinwag ")
@@ -195,7 +195,7 @@ impl Runner {
         self.machine(machine).set_env(&mut command);
         command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer);
         let child = command.spawn().unwrap();
-        // The command holds the pipe's writing ends, and the reader must see when it has let go of them.
+        // Closes our copies of the pipe's write end, so that the reader gets EOF.
         drop(command);
         let output = Arc::new(Mutex::new(Vec::new()));
         let sink = output.clone();
@@ -213,7 +213,7 @@ impl Runner {
         self.machines.entry(name.to_owned()).or_insert_with(|| Machine::new(dir, name))
     }
 
-    /// What was said as a reader would see it; secrets in it are remembered.
+    /// Rewrites paths as the reader would see them, and remembers the secrets in the output.
     fn normalize_output(&mut self, machine: &str, output: Vec<String>) -> Vec<String> {
         let machine = &self.machines[machine];
         let (home, runtime) = (machine.home.display().to_string(), machine.runtime.display().to_string());
@@ -247,7 +247,7 @@ impl Drop for Runner {
         for command in &mut self.running {
             command.kill();
         }
-        // Daemons in the background, by the process ids that they have announced.
+        // Kills detached daemons by the pids in their runtime entries.
         for machine in self.machines.values() {
             let listing = Runtime::at(machine.runtime.join("chinwag")).list();
             for entry in listing.into_iter().flat_map(|listing| listing.live) {
@@ -268,7 +268,7 @@ impl Machine {
             DirBuilder::new().recursive(true).mode(0o700).create(dir).unwrap();
         }
         let host = if name.is_empty() { "alpha" } else { name };
-        // The same port at every start, as a machine of its own would have 7171.
+        // A fixed port across restarts, like 7171 on a real machine.
         let config = format!("name = \"{host}\"\nlisten = [\"127.0.0.1:{}\"]\n", free_port());
         fs::write(data.join("config.toml"), config).unwrap();
         Machine { home, runtime, name: name.to_owned() }
@@ -287,7 +287,7 @@ impl Machine {
             .env("TZ", "UTC")
             .env("LC_ALL", "C.UTF-8");
         if !self.name.is_empty() {
-            // What its host is called.
+            // Stands in for the host name.
             command.env("CHINWAG_NAME", &self.name);
         }
         command.current_dir(&self.home);
@@ -299,17 +299,21 @@ impl Process {
         matches_prefix(&self.expected, &self.output.lock().unwrap())
     }
 
-    /// Waits for its end and gives all that it said.
+    /// Waits until the command exits, and returns its output.
     fn wait(&mut self) -> Vec<String> {
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         while self.child.try_wait().unwrap().is_none() {
             if Instant::now() > deadline {
                 self.kill();
-                panic!("it does not end: {}\n{}", self.input, self.output.lock().unwrap().join("\n"));
+                panic!(
+                    "the command does not exit: {}\n{}",
+                    self.input,
+                    self.output.lock().unwrap().join("\n")
+                );
             }
             std::thread::sleep(Duration::from_millis(2));
         }
-        // Whatever the shell has left in the background may hold the pipe open.
+        // A background process of the shell may keep the pipe open.
         let deadline = Instant::now() + Duration::from_secs(1);
         while self.reader.as_ref().is_some_and(|reader| !reader.is_finished()) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
@@ -328,7 +332,7 @@ impl Process {
     }
 
     fn kill(&mut self) {
-        // The group has its first process's id for as long as that has not been waited for.
+        // The group's id is valid only until its leader has been reaped.
         if let (Ok(None), Some(group)) = (self.child.try_wait(), self.group()) {
             let _ = kill_process_group(group, Signal::KILL);
         }
@@ -365,7 +369,7 @@ fn is_read_only(input: &str) -> bool {
     }
 }
 
-/// Whether what was said ends with what is shown.
+/// Whether the output ends with the expected lines.
 fn matches_suffix(expected: &[String], output: &[String]) -> bool {
     (0..=output.len()).any(|n| matches(expected, &output[n..]))
 }
@@ -375,7 +379,7 @@ mod tests {
     use super::super::page::blocks;
     use super::*;
 
-    /// How many steps of a page go otherwise than it shows, and how many watchers say something else.
+    /// Returns the numbers of mismatched steps and of mismatched watchers.
     fn count_mismatches(page: &str) -> (usize, usize) {
         let mut runner = Runner::new();
         let steps = blocks(page).unwrap().iter().map(|block| runner.play(block).len()).sum();
@@ -392,7 +396,7 @@ mod tests {
         );
         let watched = "<!-- watches -->\n```console\n$ echo a; exec sleep 60\na\n```";
         assert_eq!(count_mismatches(watched), (0, 0));
-        // The secret that was printed, not the one that is shown.
+        // The printed secret replaces the one on the page.
         let secret = "```console\n$ echo cw2home-AAAA-BBBB\ncw2home-CCCC-DDDD\n$ echo cw2home-CCCC-DDDD | cut -c9-\nAAAA-BBBB\n```";
         assert_eq!(count_mismatches(secret), (0, 0));
     }

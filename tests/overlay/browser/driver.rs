@@ -10,9 +10,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// Its names on Debian, other distributions, and with Google's package.
+/// Chromium's program names on Debian, on other distributions, and in Google's package.
 const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-/// It asks for nothing but what a test opens.
+/// Headless, and without background network requests.
 const FLAGS: [&str; 9] = [
     "--headless",
     "--remote-debugging-pipe",
@@ -25,21 +25,21 @@ const FLAGS: [&str; 9] = [
     "about:blank",
 ];
 
-/// A browser with one page at a time in front.
+/// A browser with one active page.
 pub(super) struct Browser {
     process: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     calls: u64,
-    /// The page in front.
+    /// The session of the active page.
     session: Option<String>,
-    /// Errors of scripts and violations of the policy, of all pages.
+    /// Script errors and content security policy violations of all pages.
     errors: Vec<String>,
     _profile: TempDir,
 }
 
 impl Browser {
-    /// Starts it, or skips the test where there is none.
+    /// Starts the browser, or skips the test if none is installed.
     pub(super) async fn start() -> Option<Self> {
         let Some(program) = PROGRAMS.into_iter().find(|name| is_installed(name)) else {
             settings::skip("no Chromium is installed (Debian's package chromium)", settings::is_ci());
@@ -60,7 +60,7 @@ impl Browser {
         Some(Browser { process, stdin, stdout, calls: 0, session, errors, _profile: profile })
     }
 
-    /// Ends it, and returns what its pages complained of.
+    /// Closes the browser, and returns the errors of its pages.
     pub(super) async fn close(mut self) -> Vec<String> {
         self.session = None;
         self.call("Browser.close", json!({})).await;
@@ -68,7 +68,7 @@ impl Browser {
         self.errors
     }
 
-    /// Opens an address in a new page, and leaves the others.
+    /// Opens a URL in a new page, which becomes the active one.
     pub(super) async fn open(&mut self, url: &str) {
         self.session = None;
         let target = self.call("Target.createTarget", json!({"url": "about:blank"})).await;
@@ -81,7 +81,7 @@ impl Browser {
         self.call("Page.navigate", json!({"url": url})).await;
     }
 
-    /// The value of an expression in the page. A promise is waited for.
+    /// Evaluates an expression in the page, and awaits it if it is a promise.
     pub(super) async fn value(&mut self, expression: &str) -> Value {
         let request = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
         let reply = self.call("Runtime.evaluate", request).await;
@@ -94,7 +94,7 @@ impl Browser {
         self.until_with_timeout(3 * TIMEOUT, condition).await;
     }
 
-    /// The same, with another time limit.
+    /// Like `until`, with a custom timeout.
     pub(super) async fn until_with_timeout(&mut self, timeout: Duration, condition: &str) {
         let heading = "document.querySelector('main')?.innerText.slice(0, 600)";
         eventually_with_timeout(timeout, condition, async || {
@@ -188,7 +188,7 @@ impl Browser {
             }
             Some("Log.entryAdded") => {
                 let entry = &event["params"]["entry"];
-                // A failed request is what some tests are about.
+                // Some tests make requests fail on purpose.
                 if entry["source"] != "network" && entry["level"] == "error" {
                     self.errors.push(entry.to_string());
                 }

@@ -1,7 +1,6 @@
-//! The page in a real browser: it lives, works by keyboard, fits small screens, and never takes text for markup.
+//! The web page in a real browser: live updates, keyboard use, small screens and escaping.
 //!
-//! Each test starts one browser and opens its pages in it. Without Chromium the tests are skipped, but for continuous
-//! integration.
+//! Each test starts one browser. Without Chromium the tests are skipped, except in CI.
 
 mod driver;
 
@@ -21,13 +20,13 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-/// From the end of the daemon until the page says so.
+/// Time limit for the page to report that its daemon doesn't answer.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// `chinwag web` or `chinwag lab --web`.
 struct WebServer {
     process: Child,
-    /// Its line of JSON.
+    /// The JSON line that it prints at startup.
     info: Value,
 }
 
@@ -45,7 +44,7 @@ impl WebServer {
         self.info["url"].as_str().unwrap()
     }
 
-    /// Ctrl-C.
+    /// Sends Ctrl-C and waits for the exit.
     async fn interrupt(mut self) -> ExitStatus {
         let pid = Pid::from_raw(self.process.id().unwrap().try_into().unwrap()).unwrap();
         kill_process(pid, Signal::INT).unwrap();
@@ -53,7 +52,7 @@ impl WebServer {
     }
 }
 
-/// The buttons of a member in the lab.
+/// The selector of a member's n-th button in the lab.
 fn lab_button(member: &str, n: usize) -> String {
     format!("tr:has(a[href='#/member/{member}']) button:nth-of-type({n})")
 }
@@ -67,7 +66,7 @@ async fn lab_page_shows_writes_and_injects_faults() {
     browser.until_heading("^All 5 members agree").await;
     assert_eq!(browser.value("location.href.includes(sessionStorage.token)").await, false);
 
-    // It lives: a write appears by itself.
+    // A write appears without a reload.
     env.run("-n beta set greeting hello").await.exits(0);
     browser.until("/greeting = hello by beta/.test(document.querySelector('.writes').textContent)").await;
     check_keyboard(&mut browser).await;
@@ -86,7 +85,7 @@ async fn check_keyboard(browser: &mut Browser) {
     browser.press("End").await;
     browser.until_heading("^All 5").await;
 
-    // Typing goes on while the page is drawn anew.
+    // The input keeps its focus and text while the page is redrawn.
     browser.value("location.hash = '#/keys'").await;
     browser.until("document.querySelector('input[type=search]')").await;
     browser.value("document.querySelector('input[type=search]').focus()").await;
@@ -114,7 +113,7 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
 
     browser.click(".tools button", "Cut in half").await;
     browser.until_heading("delta and epsilon are down").await;
-    // A daemon that starts again is still on its side.
+    // A restarted daemon stays on its side of the partition.
     browser.click(&lab_button("delta", 3), "Kill").await;
     browser.click(&lab_button("delta", 3), "Start").await;
     browser
@@ -151,7 +150,7 @@ async fn check_small_screens(browser: &mut Browser) {
     }
 }
 
-/// Nothing of a lab stays, and a paused daemon is resumed, since it could not end.
+/// Stopping a lab removes its daemons and its directory. It must resume a paused daemon so that it can exit.
 async fn check_shutdown_with_paused_daemon(env: &TestEnv, lab: WebServer) {
     let running = || Runtime::at(env.runtime()).list().unwrap().live;
     let pids: Vec<Pid> = running().iter().map(|entry| Pid::from_raw(entry.pid as i32).unwrap()).collect();
@@ -164,7 +163,7 @@ async fn check_shutdown_with_paused_daemon(env: &TestEnv, lab: WebServer) {
     assert!(!dir.exists());
 }
 
-/// Markup, text from right to left, and as long as it may be.
+/// A string of this length with markup and right-to-left text.
 fn hostile_text(bytes: usize) -> String {
     let mark = "<img src=x onerror=window.ran=1>שלום";
     mark.to_owned() + &"x".repeat(bytes - mark.len())
@@ -176,7 +175,7 @@ async fn daemon_page_escapes_values_and_reports_disconnects() {
     let env = TestEnv::new();
     let [mut alpha, beta] = env.overlay(["alpha", "beta"]).await;
     beta.write_everywhere(vec![
-        // The value also turns the direction of what follows it.
+        // The value also contains right-to-left overrides.
         set(hostile_text(KEY_BYTES_MAX), &hostile_text(VALUE_BYTES_MAX).replace("שלום", "\u{202e}\u{202e} ")),
         set("greeting", "hello"),
     ])
@@ -218,7 +217,7 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     }
 }
 
-/// What a daemon replies to a `GET`.
+/// Forwards a `GET` to a daemon, and returns the status and the body.
 fn forward(socket: &Path, request: &FakeRequest) -> (u16, String) {
     let mut stream = UnixStream::connect(socket).unwrap();
     write!(stream, "{} {} HTTP/1.0\r\nhost: x\r\n\r\n", request.method, request.path).unwrap();
@@ -228,7 +227,7 @@ fn forward(socket: &Path, request: &FakeRequest) -> (u16, String) {
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
-/// The page has the sentences of `chinwag top`, whose tests read the same cases.
+/// The page's summaries equal those of `chinwag top`, whose tests read the same cases.
 async fn check_summaries(browser: &mut Browser) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/web/page/summaries.json");
     let cases: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();

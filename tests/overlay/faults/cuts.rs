@@ -114,7 +114,7 @@ async fn one_way_cut_causes_no_down_verdict() {
         eprintln!("all agree {converged_after:?} after the cut from {} to {}", NAMES[from], NAMES[to]);
     }
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
-    // The three other members hear both, and report that as verifiers.
+    // The three other members reach both, so indirect probes succeed.
     assert_eq!(declared_down(&daemons), []);
 }
 

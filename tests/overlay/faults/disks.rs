@@ -19,7 +19,7 @@ async fn fill(daemons: &[&Daemon], round: usize) {
     }
 }
 
-/// Whether each daemon has the values of this many `fill` writes.
+/// Checks that each daemon has the values of this many `fill` writes.
 async fn assert_filled(daemons: &[&Daemon], fills: usize) {
     wait_converged(daemons).await;
     for daemon in daemons {
@@ -40,7 +40,7 @@ async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     fill(&[&alpha, &beta, &gamma], 0).await;
     let id = gamma.status().await.id;
 
-    // While it runs, and so may create a file meanwhile.
+    // The running daemon may create a file during the deletion, so retry.
     let delete = async || std::fs::remove_dir_all(&gamma.data).map_err(|e| e.to_string());
     eventually("it is deleted", delete).await;
     alpha.write(vec![set("meanwhile", "v")]).await.unwrap();
@@ -51,7 +51,7 @@ async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     }
     drop(gamma);
 
-    // It finds no home directory, and starts as a new node.
+    // Without a data directory it starts as a new node.
     let token = alpha.invite().await;
     let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     assert_ne!(gamma.status().await.id, id);
@@ -93,7 +93,7 @@ impl Written {
         let unexpected = &(&elements - &self.durable) - &self.uncertain;
         assert!(unexpected.is_empty(), "{} has {unexpected:?}", daemon.name);
         let count = Content::Counter { count: Count(elements.len() as i128) };
-        assert_eq!(daemon.get("n").await, Ok(count), "what one write changes is there together");
+        assert_eq!(daemon.get("n").await, Ok(count), "the operations of a write are atomic");
         for name in elements {
             let key = format!("k/{}", String::from_utf8_lossy(name.as_bytes()));
             assert_eq!(daemon.get(&key).await, Ok(register("a value")), "{}", daemon.name);
@@ -140,7 +140,7 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
         }
         for n in 0..3 {
             if !written.write([&alpha, &beta, &gamma][n], n == 2, round).await {
-                // The damage is the reason for its end.
+                // A write fails only if gamma exits because of the damage.
                 gamma.wait_exit().await;
                 stopped += 1;
                 assert_logs_hint(&gamma);

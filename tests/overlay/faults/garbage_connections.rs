@@ -43,7 +43,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
     let (took, writes) = (started.elapsed(), load.done());
     // On a fast machine the connections end after a few writes, but the checkers need some of each kind.
     let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
-    eventually("the writers go on", more).await;
+    eventually("the writers make progress", more).await;
     let history = load.end().await;
     check_converged(&history, &daemons).await;
     drop(held);

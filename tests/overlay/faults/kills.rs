@@ -112,5 +112,8 @@ async fn random_kills_of_all_members_lose_no_acknowledged_write() {
         "{kills} kills in {rounds} rounds; {acknowledged} writes acknowledged, {refused} refused, {unanswered} unanswered; all agreed \
          within {slowest:?} of the last start of each round"
     );
-    assert!(kills >= 3 * rounds && acknowledged > rounds && unanswered > 0, "the kills fell into writes");
+    assert!(
+        kills >= 3 * rounds && acknowledged > rounds && unanswered > 0,
+        "some kills must interrupt writes"
+    );
 }

@@ -1,8 +1,8 @@
-//! Converts the rows of a daemon's log into observations for the simulator's checkers.
+//! Converts the entries of a daemon's log into observations for the simulator's checkers.
 //!
-//! The names of events and fields are those of `daemon/src/events/reporter/describe.rs`. The daemons run with `--log-private`, which adds
-//! values and generations. Rows that no checker needs are skipped. The last rows of a killed
-//! process may be missing.
+//! Event and field names are those of `daemon/src/events/reporter/describe.rs`. The daemons run with `--log-private`,
+//! which adds values and generations. Entries that no checker needs are skipped. The last entries of a killed process
+//! may be missing.
 
 use crate::support::LogEvent;
 use chinwag_base::{Generation, Incarnation, Moment, Value};
@@ -11,7 +11,7 @@ use chinwag_membership::State;
 use chinwag_sim::observation::{Answer, Fact, Host, Observation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An observation with a sequence number for equal times, since logs have a resolution of a millisecond.
+/// A fact with its time and a tiebreak for equal times, since logs have a resolution of a millisecond.
 #[derive(Debug, Clone)]
 pub(crate) struct TimedFact {
     at_unix_ms: u64,
@@ -46,11 +46,11 @@ pub(crate) fn sort_by_time(mut facts: Vec<TimedFact>) -> Vec<Observation> {
         .collect()
 }
 
-/// Removes the answers whose log rows may have been lost with the process, and returns their number.
+/// Removes the answers whose log entries may have been lost with the process, and returns their number.
 ///
-/// A daemon writes its log in a separate thread and without waiting, so kill -9 loses the last rows, including those of
-/// acknowledged writes. The checkers know what a write replaced only from its row, so such a write must look unanswered
-/// to them. `history.rs` checks without the log that it isn't lost.
+/// A daemon writes its log asynchronously, so kill -9 loses the last entries, including those of acknowledged writes.
+/// The checkers know what a write replaced only from its entry, so such a write must look unanswered to them.
+/// `history.rs` checks without the log that it isn't lost.
 pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> usize {
     let mut host_of = BTreeMap::new();
     let mut since_last_entry: BTreeMap<Host, Vec<usize>> = BTreeMap::new();
@@ -63,7 +63,7 @@ pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> us
             Fact::WriteAnswered { request, answer: Answer::Written { .. } } => {
                 since_last_entry.entry(host_of[request]).or_default().push(index);
             }
-            // Rows are written in order, so if this one was written, all earlier ones were too.
+            // Entries are written in order, so if this one was written, all earlier ones were too.
             Fact::Applied { host, local: true, .. } => {
                 since_last_entry.remove(host);
             }
@@ -84,12 +84,12 @@ pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> us
 pub(crate) struct Reader<'a> {
     /// The host of this log.
     pub(crate) host: Host,
-    /// The host of the member with a name.
+    /// Maps a member's name to its host.
     pub(crate) host_of: &'a dyn Fn(&str) -> Option<Host>,
 }
 
 impl Reader<'_> {
-    /// The observation in a row, if a checker needs it.
+    /// The fact in a log entry, if a checker needs it.
     pub(crate) fn read(&self, entry: &LogEvent) -> Option<TimedFact> {
         let fact = match entry.event.as_str() {
             "member.joined" | "member.alive" => self.member_fact(entry, State::Alive)?,
@@ -177,7 +177,7 @@ mod tests {
     use chinwag_sim::observation::{Request, Stop};
     use std::time::Duration;
 
-    /// The checkers that report an error if the second of two daemons has logged these rows.
+    /// The checkers that fail if the second of two daemons has logged these entries.
     fn failed_checkers(entries: &[&str]) -> Vec<&'static str> {
         let value = Value::new(&b"v"[..]).unwrap();
         let host_of = |name: &str| ["alpha", "beta"].iter().position(|n| *n == name).map(|n| Host(n as u32));
@@ -294,6 +294,6 @@ mod tests {
             _ => None,
         };
         let answered: Vec<u64> = observations.iter().filter_map(answered).collect();
-        assert_eq!(answered, [1, 4], "the last row may be that of 2 or of one that was never answered");
+        assert_eq!(answered, [1, 4], "the last entry may belong to request 2 or to an unanswered one");
     }
 }

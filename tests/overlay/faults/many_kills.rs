@@ -45,5 +45,5 @@ async fn store_passes_check_after_each_of_many_kills() {
     eprintln!(
         "{kills} kills; {acknowledged} writes acknowledged, {refused} refused, {unanswered} unanswered; every check was clean"
     );
-    assert!(acknowledged > kills && unanswered > 0, "the kills fell into writes");
+    assert!(acknowledged > kills && unanswered > 0, "some kills must interrupt writes");
 }

@@ -17,7 +17,7 @@ use tun_rs::{DeviceBuilder, SyncDevice};
 
 /// Number of machines.
 pub(crate) const MACHINES: usize = 5;
-/// All of them.
+/// The indices of all machines.
 pub(crate) const ALL: [usize; MACHINES] = [0, 1, 2, 3, 4];
 /// The daemons' names.
 pub(crate) const NAMES: [&str; MACHINES] = ["alpha", "beta", "gamma", "delta", "epsilon"];

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 const NAMES: [&str; 3] = ["ada", "bob", "cleo"];
 
-/// The log of a daemon from a byte on.
+/// The log of a daemon from a byte offset on.
 struct LogTail<'a> {
     daemon: &'a Daemon,
     from: usize,
@@ -19,7 +19,7 @@ impl LogTail<'_> {
         self.daemon.log()[self.from..].to_owned()
     }
 
-    /// Waits for a line that matches. Returns the first one's place in the log, and its groups.
+    /// Waits for a matching line. Returns the offset and the capture groups of the first match.
     async fn wait_for_line(&self, pattern: &str) -> (usize, Vec<String>) {
         let regex = Regex::new(&pattern.replace(' ', " +")).unwrap();
         eventually_with_timeout(3 * TIMEOUT, &format!("{} logs {pattern:?}", self.daemon.name), async || {
@@ -31,7 +31,7 @@ impl LogTail<'_> {
         .await
     }
 
-    /// Of all `sync.done` lines: the writes received, and the most that one peer was sent.
+    /// Over all `sync.done` lines: the total of writes received, and the most writes sent to one peer.
     fn sync_totals(&self) -> (u64, u64) {
         let (regex, text) = (Regex::new(r"sync\.done .* received=(\d+) sent=(\d+)").unwrap(), self.text());
         let numbers =
@@ -40,7 +40,7 @@ impl LogTail<'_> {
     }
 }
 
-/// A duration of the log below an hour: `140ms`, `6.1s`, `1m02s`.
+/// Parses a logged duration below an hour: `140ms`, `6.1s`, `1m02s`.
 fn seconds(text: &str) -> f64 {
     let number = |text: &str| text.parse::<f64>().unwrap();
     match (text.strip_suffix("ms"), text.trim_end_matches('s').split_once('m')) {
@@ -87,7 +87,7 @@ async fn each_default_log_alone_shows_a_partition_and_its_repair() {
     cleo.wait_for_line("WARN member.(unreachable|down) name=bob").await;
     for (tail, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
         tail.daemon.write(vec![set(key, &format!("secret of {}", tail.daemon.name))]).await.unwrap();
-        // So that the next write finds this one in all logs of its side.
+        // Waits until this write has reached its side of the partition, so that the next one follows it.
         for side in &tails {
             if (side.daemon.name == "cleo") == (tail.daemon.name == "cleo") {
                 side.wait_for_line(&format!("write.(local|received) key={key} op=set")).await;

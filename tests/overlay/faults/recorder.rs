@@ -39,12 +39,12 @@ impl Recorder {
         self.0.lock().unwrap()
     }
 
-    /// Records a fact that precedes all log rows of this millisecond.
+    /// Records a fact that precedes all log entries of this millisecond.
     fn record_before_logs(&self, fact: Fact) {
         self.recording().facts.push(TimedFact::before_logs(now_unix_ms(), fact));
     }
 
-    /// Records a fact that follows them.
+    /// Records a fact that follows all log entries of this millisecond.
     fn record(&self, fact: Fact) {
         self.recording().facts.push(TimedFact::after_logs(now_unix_ms(), fact));
     }
@@ -90,7 +90,7 @@ impl Recorder {
         self.record_before_logs(Fact::Paused { host });
     }
 
-    /// It is about to resume.
+    /// A daemon is about to be resumed.
     pub(crate) fn record_resume(&self, host: Host) {
         self.record_before_logs(Fact::Resumed { host });
     }
@@ -106,7 +106,7 @@ impl Recorder {
     }
 
     /// Ends the faults, waits until all daemons have converged, reads their states, and runs the simulator's checkers.
-    /// `daemons` are all daemons by host, including stopped ones, which are listed in `gone`.
+    /// `daemons` are all daemons by host, including those listed in `stopped`.
     pub(crate) async fn check(&self, daemons: &[&Daemon], stopped: &[usize], crash_known: Duration) {
         self.record(Fact::Healed);
         let runs = |host: &usize| !stopped.contains(host);
@@ -132,7 +132,10 @@ impl Recorder {
             .filter(|(_, count)| *count > 0)
             .map(|(what, count)| format!("{count} {what}"))
             .collect();
-        eprintln!("the simulator's checkers saw {}; {removed} answers had no row", looked_at.join(", "));
+        eprintln!(
+            "the simulator's checkers saw {}; {removed} answers had no log entry",
+            looked_at.join(", ")
+        );
         for required in
             ["register writes compared", "counters compared", "elements compared", "digests compared"]
         {
@@ -150,7 +153,7 @@ impl Recorder {
     async fn record_final_state(&self, daemons: &[&Daemon], host: usize) {
         let (daemon, at) = (daemons[host], Host(host as u32));
         let state = Digest::of("digest", &daemon.status().await.digest.to_bytes());
-        // The API doesn't provide the clock's digest. `behind` compares clocks, and `agree` waits for it to be zero.
+        // The API doesn't provide the clock's digest, so the state's digest stands in for it.
         self.record(Fact::Digests { host: at, state, clock: state });
         for (about, member) in daemons.iter().enumerate() {
             let state = daemon.member(&member.name).await.map(|member| match member.state {

@@ -64,7 +64,7 @@ impl LinkState {
         LinkState { link: Link::default(), rng: Rng::new(seed), in_flight: 0, last_due: None }
     }
 
-    /// When a packet sent now arrives, or `None` if it is lost.
+    /// Returns the arrival time of a packet sent now, or `None` if it is lost.
     fn schedule(&mut self, now: Instant, stats: &mut Stats) -> Option<Instant> {
         if self.link.cut {
             stats.cut += 1;
@@ -103,7 +103,7 @@ impl Topology {
         &mut self.link_states[from * self.machines + to]
     }
 
-    /// When and where a packet sent now by `from` arrives.
+    /// Returns the destination and the arrival time of a packet sent now by `from`.
     fn route(&mut self, from: usize, packet: &[u8], now: Instant) -> Option<(usize, Instant)> {
         let to = destination(packet).filter(|to| *to < self.machines && *to != from)?;
         match packet[9] {

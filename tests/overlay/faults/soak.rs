@@ -54,7 +54,6 @@ struct SizeSeries(Vec<Size>);
 impl SizeSeries {
     /// Compares the maximum of the latest samples' last quarter with that of their third quarter, when the log is full.
     /// The limit is relative to the very first samples, so that growth isn't measured against itself.
-    ///
     fn check_flat(&self, name: &str) -> Result<(), String> {
         let samples = &self.0[self.0.len().saturating_sub(SAMPLES)..];
         let quarter = samples.len() / 4;
@@ -110,7 +109,7 @@ impl<'a> Soak<'a> {
             match results.collect::<Result<Vec<_>, _>>() {
                 Ok(_) => break,
                 Err(growth) if is_last => panic!("{growth}"),
-                Err(growth) => eprintln!("{growth}; does it go on?"),
+                Err(growth) => eprintln!("{growth}; sampling again"),
             }
             self.take_samples(SAMPLES).await;
         }
@@ -134,7 +133,7 @@ async fn key_churn_does_not_grow_a_standalone_daemon() {
     assert_empty_and_healthy(&alpha).await;
 }
 
-/// Two members continue while the third is down for the first half; it receives whole cells when it returns.
+/// Two members continue while the third is down for the first half; it gets a state transfer when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {
     let env = TestEnv::new();
@@ -165,7 +164,7 @@ fn growth_above_the_limit_is_detected() {
     };
     assert!(series(50).check_flat("a test").is_ok());
     assert!(series(51).check_flat("a test").unwrap_err().contains("disk grows"));
-    // A leak grows in each further stretch too: by 6 % of the initial size per quarter.
+    // A leak also grows in each later period: by 6 % of the initial size per quarter.
     let leak = |periods: u64| {
         SizeSeries((0..80 * periods).map(|n| Size { memory: 1_000 + 3 * n, disk: 1_000 }).collect())
     };

@@ -17,7 +17,7 @@ const UPTIME_WRITES_MAX: u64 = 100;
 /// Additional time until the kill, so that kills fall into all stages of a start and a write.
 const TAIL_MAX: Duration = Duration::from_millis(20);
 
-/// How long a daemon runs under load before it is killed.
+/// The time that a daemon runs under load before it is killed.
 pub(crate) struct Uptime {
     writes: usize,
     tail: Duration,
@@ -30,7 +30,7 @@ impl Uptime {
     }
 }
 
-/// Writers at work.
+/// A group of running writers.
 pub(crate) struct Load {
     done: Arc<AtomicUsize>,
     stops: Vec<Arc<AtomicBool>>,
@@ -68,7 +68,7 @@ impl Load {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Waits until the daemon's life is over.
+    /// Waits until the uptime has passed.
     pub(crate) async fn run_for(&self, uptime: &Uptime) {
         let enough = self.done() + uptime.writes;
         eventually("the writes are done", async || {
@@ -113,7 +113,7 @@ pub(crate) async fn check_converged(history: &History, daemons: &[Daemon]) -> Du
     took
 }
 
-/// The death verdicts of each daemon, as pairs of observer and member.
+/// The down verdicts of each daemon, as pairs of observer and member.
 pub(crate) fn declared_down(daemons: &[Daemon]) -> Vec<(String, String)> {
     let by = |daemon: &Daemon| {
         let rows = daemon.events("member.down").into_iter();

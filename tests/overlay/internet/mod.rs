@@ -1,6 +1,6 @@
-//! Members behind routers, in an internet of network namespaces. Needs root and nftables; says that it is skipped otherwise.
+//! Members behind routers, in an internet of network namespaces. Skipped without root and nftables.
 //!
-//! The tests assert routes, data and accusations. They print each time beside its goal; `membership/src/tests/nat.rs` asserts
+//! The tests assert routes, data and suspicions. They print each time beside its goal; `membership/src/tests/nat.rs` asserts
 //! times, in virtual time.
 //!
 //! ```text
@@ -22,7 +22,7 @@ use testbed::Host;
 
 const DIRECT: &str = "direct";
 
-/// What `members` shows under VIA.
+/// The route to a peer, as in the VIA column of `members`.
 async fn via(host: &Host, peer: &Host) -> Option<String> {
     let member = host.member(&peer.name).await?;
     if member.via? == Via::Direct { Some(DIRECT.into()) } else { member.relay }

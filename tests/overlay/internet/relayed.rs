@@ -1,4 +1,4 @@
-//! Connections through a member. `daemon/src/net/transport/tests/relays.rs` has strangers, limits and the rate without delay.
+//! Relayed connections. `daemon/src/net/transport/tests/relays.rs` tests authorization, limits and throughput.
 
 use super::testbed::Site::{EasyNat, HardNat, Server, UdpBlocked};
 use super::testbed::{Host, Internet};
@@ -62,11 +62,11 @@ async fn a_relayed_connection_becomes_direct_under_load() {
     let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
     wait_connected(&[&bob, &cyn], &["ada"]).await;
     let upgrade = async {
-        // Until the first dials have ended, so that only a knock can connect them.
+        // Waits until the first dials have timed out, so that only hole punching can connect them.
         sleep(Duration::from_secs(13)).await;
         net.cut(1, 2, false);
         let is_direct = async || ensure(via(&bob, &cyn).await.as_deref() == Some(DIRECT), String::new);
-        eventually_with_timeout(Duration::from_secs(60), "a knock connects them", is_direct).await;
+        eventually_with_timeout(Duration::from_secs(60), "hole punching connects them", is_direct).await;
         sleep(Duration::from_secs(3)).await;
     };
     under_load(&[&bob, &cyn], 1_000, upgrade).await;
@@ -78,7 +78,11 @@ async fn a_relayed_connection_becomes_direct_under_load() {
         .find(|row| row.field("peer") == "cyn" && row.field("relay").is_empty());
     let direct = direct.unwrap().at_unix_ms;
     let punch_request = punch_requests.filter(|at| at + 10_000 > direct).min().unwrap();
-    report_time("from a knock to the direct connection", Duration::from_millis(direct - punch_request), 1);
+    report_time(
+        "from a hole-punch request to the direct connection",
+        Duration::from_millis(direct - punch_request),
+        1,
+    );
     for host in [&ada, &bob, &cyn] {
         assert_eq!((host.suspected(), host.events("connection.closed").len()), (vec![], 0), "{}", host.name);
     }
@@ -162,6 +166,6 @@ async fn doctor_reports_a_missing_relay() {
     wait_for_reach_status(&cyn, "the router maps no port · no connection to bob").await;
     let doctor = bob.run("doctor").await.out;
     assert!(doctor.contains("changes ports · no connection to cyn · no member relays"), "{doctor}");
-    // State still travels by way of ada.
+    // State still replicates through ada.
     under_load(&[&bob, &cyn], 10, async {}).await;
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// One way between a router and the backbone.
 const ACCESS_DELAY: Duration = Duration::from_millis(15);
 
-/// What has a public address.
+/// The kind of device that has a site's public address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Site {
     /// A host without a NAT.
@@ -40,7 +40,7 @@ pub(super) struct Internet {
     lock: Arc<MachineLock>,
 }
 
-/// A machine with its daemon. Each has a ground of its own, so that daemons can't meet through the runtime directory.
+/// A machine with its daemon. Each has its own `TestEnv`, so that daemons share no runtime directory.
 pub(super) struct Host {
     daemon: Daemon,
     env: TestEnv,
@@ -136,8 +136,8 @@ fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
     router.within(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
     let ports = if kind == Site::HardNat { "fully-random" } else { "" };
     let udp = if kind == Site::UdpBlocked { "oifname wan meta l4proto udp drop;" } else { "" };
-    // Unasked packets are dropped without an error. With one, the router would remember their flow, and give the laptop's own
-    // dial another port.
+    // Unsolicited packets are dropped silently. With an ICMP error, the router would track their flow, and map the
+    // laptop's own dial to another port.
     router.run(&format!(
         "nft table ip router {{
             chain mapped {{ type nat hook prerouting priority dstnat; }};

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// Rows of a daemon's log in the output of a failed test.
+/// Number of log lines that a failed test prints.
 const LOG_LINES_SHOWN: usize = 40;
 
-/// One row of a daemon's log.
+/// One JSON line of a daemon's log.
 #[derive(Debug, Clone, serde::Deserialize)]
 pub(crate) struct LogEvent {
     pub(crate) at_unix_ms: u64,
@@ -88,13 +88,13 @@ impl Daemon {
         }
     }
 
-    /// Restarts it with the same home directory, after it has ended.
+    /// Restarts the daemon with the same data directory, after it has exited.
     pub(crate) async fn restart(&mut self) {
         self.respawn();
         self.expect_ready().await;
     }
 
-    /// The same, if the start may fail.
+    /// Like `restart`, but returns the exit status if the start fails.
     pub(crate) async fn try_restart(&mut self) -> Result<(), ExitStatus> {
         self.respawn();
         self.wait_ready().await
@@ -196,12 +196,12 @@ impl Daemon {
         std::fs::read_to_string(&self.log).unwrap()
     }
 
-    /// The rows of its log, over all starts, without other output.
+    /// All events in its log, over all starts.
     pub(crate) fn all_events(&self) -> Vec<LogEvent> {
         self.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
-    /// The log rows with this event, over all starts.
+    /// The logged events with this name, over all starts.
     pub(crate) fn events(&self, event: &str) -> Vec<LogEvent> {
         self.all_events().into_iter().filter(|entry| entry.event == event).collect()
     }

@@ -101,7 +101,10 @@ impl History {
         let known: BTreeSet<&String> =
             self.registers.keys().chain(sets).chain(self.increments.keys()).collect();
         violations.extend(
-            state.keys().filter(|key| !known.contains(key)).map(|key| format!("{key}: from nowhere")),
+            state
+                .keys()
+                .filter(|key| !known.contains(key))
+                .map(|key| format!("{key}: no client wrote this key")),
         );
         violations.extend(unexpected_elements(&self.elements, state));
         violations
@@ -167,7 +170,7 @@ fn unexpected_elements(
     for key in sets {
         for element in members(key, state).unwrap_or_default() {
             if !elements.contains_key(&(key.clone(), element.to_owned())) {
-                violations.push(format!("{key}: nobody added {element}"));
+                violations.push(format!("{key}: no client added {element}"));
             }
         }
     }

@@ -28,12 +28,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The daemons' listen address, unless a test needs another one.
 const LOOPBACK: &str = "127.0.0.1:0";
 
-/// Waits until `look` returns `Ok`, and panics with its last error after the time limit.
+/// Waits until `poll` returns `Ok`, and panics with its last error after the timeout.
 pub(crate) async fn eventually<T>(what: &str, poll: impl AsyncFnMut() -> Result<T, String>) -> T {
     eventually_with_timeout(TIMEOUT, what, poll).await
 }
 
-/// The same, with another time limit.
+/// Like `eventually`, with a custom timeout.
 pub(crate) async fn eventually_with_timeout<T>(
     timeout: Duration,
     what: &str,
@@ -179,14 +179,14 @@ impl TestEnv {
         run_to_exit(self.chinwagd_under(program, name)).await
     }
 
-    /// The same without a name, which must come from elsewhere.
+    /// Like `run_daemon`, but without `--name`.
     pub(crate) async fn run_daemon_unnamed(&self, dir: &str) -> CmdOutput {
         let mut command = self.command(env!("CARGO_BIN_EXE_chinwagd"));
         command.arg("--data").arg(self.data_dir(dir)).arg("--stop-on-stdin-close");
         run_to_exit(command).await
     }
 
-    /// Creates an overlay in the home directory of `name`, without starting its daemon.
+    /// Creates an overlay in the data directory of `name`, without starting its daemon.
     pub(crate) async fn init(&self, name: &str, overlay: &str) {
         let data = self.data_dir(name);
         self.cli([OsStr::new("init"), overlay.as_ref(), "--data".as_ref(), data.as_os_str()]).await.exits(0);
@@ -207,7 +207,7 @@ impl TestEnv {
         }
     }
 
-    /// Starts a daemon, with `flags` on every start, and `once` only on this one.
+    /// Starts a daemon, with `flags` on every start, and `first_start_flags` only on this one.
     pub(crate) async fn start_with(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
         let mut daemon = self.spawn(name, flags, first_start_flags);
         daemon.expect_ready().await;
@@ -253,7 +253,7 @@ impl TestEnv {
         self.overlay_with(names, &["--listen", LOOPBACK]).await
     }
 
-    /// The same, with these flags.
+    /// Like `overlay`, with these flags for every daemon.
     pub(crate) async fn overlay_with<const N: usize>(&self, names: [&str; N], flags: &[&str]) -> [Daemon; N] {
         self.init(names[0], "home").await;
         let mut daemons = vec![self.start_with(names[0], flags, &[]).await];
@@ -272,10 +272,10 @@ async fn run_to_exit(mut command: Command) -> CmdOutput {
     let mut command = tokio::process::Command::from(command);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().unwrap();
-    // Kept open, because a daemon leaves when its standard input closes.
+    // Kept open, because a daemon exits when its standard input closes.
     let stdin = child.stdin.take();
     let output = tokio::time::timeout(2 * TIMEOUT, child.wait_with_output());
-    let output = output.await.unwrap_or_else(|_| panic!("it does not end: {command:?}")).unwrap();
+    let output = output.await.unwrap_or_else(|_| panic!("the command does not exit: {command:?}")).unwrap();
     drop(stdin);
     CmdOutput {
         code: output.status.code().unwrap_or(-1),
@@ -287,7 +287,7 @@ async fn run_to_exit(mut command: Command) -> CmdOutput {
 
 /// Waits until all daemons see each other alive and have the same state. Returns its digest.
 pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
-    eventually("all agree", async || {
+    eventually("all members converge", async || {
         let mut digests = Vec::new();
         for daemon in daemons {
             let status = daemon.client.status().await.map_err(|e| format!("{}: {e}", daemon.name))?;

@@ -1,4 +1,4 @@
-//! Environment variables that control the tests, and skips for what a machine lacks.
+//! Environment variables that control the tests, and skips for missing prerequisites.
 
 use std::path::PathBuf;
 

@@ -23,7 +23,7 @@ pub(crate) async fn assert_transcript(env: &TestEnv, session: &str) {
     }
     let is_match = expected.len() == actual.len() && expected.iter().zip(&actual).all(|(e, a)| matches(e, a));
     let first = expected.iter().zip(&actual).find(|(e, a)| !matches(e, a));
-    assert!(is_match, "first difference: {first:#?}\n--- it went:\n{}", actual.join("\n"));
+    assert!(is_match, "first difference: {first:#?}\n--- actual:\n{}", actual.join("\n"));
 }
 
 /// The output in the format of a session.

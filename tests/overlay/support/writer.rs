@@ -16,7 +16,7 @@ pub(crate) struct Writer {
     name: String,
     client: Client,
     history: History,
-    /// Number of writes started so far, over its whole life, so that values are never repeated.
+    /// Number of writes started so far, across daemon restarts, so that values are never repeated.
     started: usize,
     done: Arc<AtomicUsize>,
     stop: Arc<AtomicBool>,
@@ -37,7 +37,7 @@ impl Writer {
         }
     }
 
-    /// Reports its requests and answers to a witness.
+    /// Reports its requests and answers to a recorder.
     pub(crate) fn with_recorder(mut self, host: Host, by: &Recorder) -> Self {
         self.recorder = Some((host, by.clone()));
         self
@@ -157,7 +157,7 @@ impl Writer {
                 }
                 // The daemon is restarting.
                 Err(Failure { kind: Kind::Unreachable | Kind::Busy, .. }) => {
-                    assert!(started.elapsed() < 2 * TIMEOUT, "{}: nobody answers", self.name);
+                    assert!(started.elapsed() < 2 * TIMEOUT, "{}: the daemon does not answer", self.name);
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
                 Err(Failure { kind: Kind::Gone | Kind::Timeout, .. }) => break Answer::None,
@@ -175,7 +175,6 @@ pub(crate) async fn state(daemon: &Daemon) -> BTreeMap<String, Content> {
 }
 
 /// The state of a daemon for keys that satisfy `wanted`.
-///
 pub(crate) async fn state_filtered(
     daemon: &Daemon,
     wanted: impl Fn(&str) -> bool,
