@@ -7,6 +7,7 @@
 mod conventions;
 mod cores;
 mod dependencies;
+mod layers;
 mod purity;
 mod scan;
 mod tracked;

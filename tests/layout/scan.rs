@@ -10,6 +10,7 @@ enum Token {
     Word(String),
     /// `::`, or a single character.
     Mark(&'static str),
+    Literal(String),
     Other,
 }
 
@@ -21,6 +22,8 @@ pub(crate) struct Usage {
     pub(crate) is_macro: bool,
     /// Whether it is in an item under `#[cfg(test)]`.
     pub(crate) is_test: bool,
+    /// How many inline modules (`mod name { … }`) enclose it.
+    pub(crate) depth: usize,
 }
 
 /// One leaf of a `use`.
@@ -39,6 +42,8 @@ pub(crate) struct Import {
 pub(crate) struct Source {
     pub(crate) imports: Vec<Import>,
     pub(crate) usages: Vec<Usage>,
+    /// The literals outside tests and doc comments, with their lines.
+    pub(crate) literals: Vec<(String, usize)>,
     test_modules: Vec<String>,
 }
 
@@ -49,8 +54,10 @@ impl Source {
         let test_runs = test_runs(&tokens);
         let mut source = Source { test_modules: test_modules(&tokens, &test_runs), ..Source::default() };
         let is_test = |at: usize| test_runs.iter().any(|(from, to)| (*from..*to).contains(&at));
+        let modules = inline_modules(&tokens);
         let mut at = 0;
         while at < tokens.len() {
+            let depth = modules.iter().filter(|(from, to)| (*from..*to).contains(&at)).count();
             let is_generic = matches!(tokens.get(at + 1), Some((Token::Mark("<"), _)));
             match &tokens[at].0 {
                 Token::Word(word) if word == "use" && !is_generic => {
@@ -62,15 +69,34 @@ impl Source {
                     at = source.read_use(&tokens, at + 1, &[], is_public);
                     for import in &source.imports[first..] {
                         let (path, line) = (import.path.clone(), import.line);
-                        source.usages.push(Usage { path, line, is_macro: false, is_test: is_test(start) });
+                        source.usages.push(Usage {
+                            path,
+                            line,
+                            is_macro: false,
+                            is_test: is_test(start),
+                            depth,
+                        });
                     }
                 }
                 Token::Word(_) => {
                     let (path, end) = read_path(&tokens, at);
                     let is_macro = matches!(tokens.get(end), Some((Token::Mark("!"), _)))
                         && !matches!(tokens.get(end + 1), Some((Token::Mark("="), _)));
-                    source.usages.push(Usage { path, line: tokens[at].1, is_macro, is_test: is_test(at) });
+                    source.usages.push(Usage {
+                        path,
+                        line: tokens[at].1,
+                        is_macro,
+                        is_test: is_test(at),
+                        depth,
+                    });
                     at = end;
+                }
+                Token::Literal(text) => {
+                    let is_doc = at >= 2 && tokens[at - 2].0 == Token::Word("doc".into());
+                    if !is_doc && !is_test(at) {
+                        source.literals.push((text.clone(), tokens[at].1));
+                    }
+                    at += 1;
                 }
                 _ => at += 1,
             }
@@ -158,6 +184,7 @@ impl Aliases {
         let mut aliases = Aliases::default();
         for import in sources.into_iter().flat_map(|source| &source.imports) {
             if let Some(name) = &import.name
+                && name != "_"
                 && *import.path != [name.clone()]
             {
                 aliases.0.entry(name.clone()).or_default().insert(import.path.clone());
@@ -219,7 +246,7 @@ fn flatten(stream: TokenStream, tokens: &mut Vec<(Token, usize)>) {
                 '=' => tokens.push((Token::Mark("="), line)),
                 _ => tokens.push((Token::Other, line)),
             },
-            TokenTree::Literal(_) => tokens.push((Token::Other, line)),
+            TokenTree::Literal(text) => tokens.push((Token::Literal(text.to_string()), line)),
         }
     }
 }
@@ -254,6 +281,13 @@ fn test_runs(tokens: &[(Token, usize)]) -> Vec<(usize, usize)> {
     let starts =
         starts.filter(|(_, run)| run.iter().map(|(token, _)| token).eq(&attribute)).map(|(at, _)| at);
     starts.map(|start| (start, end_of_item(tokens, start + attribute.len()))).collect()
+}
+
+/// The modules with a body in this file, as token ranges.
+fn inline_modules(tokens: &[(Token, usize)]) -> Vec<(usize, usize)> {
+    let is_head = |run: &[(Token, usize)]| matches!(run, [(Token::Word(word), _), _, (Token::Mark("{"), _)] if word == "mod");
+    let starts = tokens.windows(3).enumerate().filter(|(_, run)| is_head(run));
+    starts.map(|(start, _)| (start, end_of_item(tokens, start))).collect()
 }
 
 /// The position after the item that starts at `at`: after its `;`, or after the `}` of its body.

@@ -1,0 +1,198 @@
+//! The modules of `daemon` and `cli` are layers: each imports only lower ones. HTTP and the operating system each have one place.
+
+use crate::scan::{Aliases, Source};
+use crate::{root, shown, tree};
+use std::path::Path;
+
+/// The top-level modules of a crate, lowest first.
+const LAYERS: [(&str, &[&str]); 2] = [
+    (
+        "daemon",
+        &[
+            "store", "config", "events", "net", "engine", "ops", "doctor", "tasks", "http", "handle",
+            "process", "fuzzing",
+        ],
+    ),
+    (
+        "cli",
+        &[
+            "fixtures",
+            "exit",
+            "duration",
+            "nearest",
+            "invocation",
+            "render",
+            "input",
+            "process",
+            "daemon",
+            "select",
+            "complete",
+            "context",
+            "progress",
+            "web",
+            "top",
+            "lab",
+            "commands",
+            "args",
+            "run",
+            "tests",
+        ],
+    ),
+];
+
+/// The folders that serve HTTP: the daemon's API, and the web page of the CLI.
+const HTTP_LAYERS: [&str; 2] = ["daemon/src/http/", "cli/src/web/"];
+
+/// The crates with I/O. Only `os`, below them, depends on the operating system.
+const PORTABLE: [&str; 3] = ["api", "daemon", "cli"];
+
+/// Paths that exist on some operating systems only.
+const OS_PATHS: [&str; 10] = [
+    "std::os",
+    "rustix",
+    "libc",
+    "close_fds",
+    "sd_notify",
+    "tokio::signal::unix",
+    "tokio::net::UnixListener",
+    "tokio::net::UnixStream",
+    "target_os",
+    "target_family",
+];
+
+/// The module of a file below `src/`: `["net", "kad"]` for `net/kad/mod.rs`, none for `lib.rs`.
+fn module_of(file: &Path) -> Vec<String> {
+    let file = file.with_extension("");
+    let segments = file.iter().map(|segment| segment.to_string_lossy().into_owned());
+    segments.filter(|segment| !["mod", "lib", "main"].contains(&segment.as_str())).collect()
+}
+
+/// The lines of `module` that name a higher layer, or an item of the crate's root, which could re-export one.
+fn upward_imports(layers: &[&str], module: &[String], source: &Source) -> Vec<usize> {
+    let Some(own) = module.first() else { return Vec::new() };
+    let rank = |name: &str| layers.iter().position(|layer| *layer == name);
+    let own = rank(own).unwrap_or_else(|| panic!("the module {own} needs a place in LAYERS"));
+    let upward = source.usages.iter().filter(|usage| {
+        let supers = usage.path.iter().take_while(|segment| *segment == "super").count();
+        let target = match usage.path[0].as_str() {
+            "crate" => usage.path.get(1),
+            "super" if supers == module.len() + usage.depth => usage.path.get(supers),
+            _ => None,
+        };
+        target.is_some_and(|target| rank(target).is_none_or(|target| target > own))
+    });
+    let root_globs = source.imports.iter().filter(|import| import.is_glob && import.path == ["crate"]);
+    upward.map(|usage| usage.line).chain(root_globs.map(|import| import.line)).collect()
+}
+
+/// The lines outside tests that depend on the operating system.
+fn os_dependencies(text: &str) -> Vec<usize> {
+    let source = Source::read(text).unwrap();
+    let aliases = Aliases::of([&source]);
+    let is_os = |path: &Vec<String>| {
+        OS_PATHS.iter().any(|os| format!("{}::", path.join("::")).starts_with(&format!("{os}::")))
+    };
+    let lines: Vec<&str> = text.lines().collect();
+    let is_cfg = |path: &[String], line: usize| {
+        (path == ["unix"] || path == ["windows"]) && lines[line - 1].contains("cfg")
+    };
+    let usages = source.usages.iter().filter(|usage| !usage.is_test);
+    let usages = usages
+        .filter(|usage| aliases.resolve(&usage.path).iter().any(is_os) || is_cfg(&usage.path, usage.line));
+    let literals = source.literals.iter().filter(|(text, _)| text.contains("/proc/"));
+    usages.map(|usage| usage.line).chain(literals.map(|(_, line)| *line)).collect()
+}
+
+fn uses_axum(source: &Source) -> bool {
+    source.usages.iter().any(|usage| usage.path[0] == "axum")
+}
+
+#[test]
+fn each_layer_imports_only_lower_ones() {
+    let mut found = Vec::new();
+    for (folder, layers) in LAYERS {
+        let src = root().join(folder).join("src");
+        for layer in layers {
+            assert!(
+                src.join(layer).is_dir() || src.join(format!("{layer}.rs")).is_file(),
+                "{folder} has no {layer}"
+            );
+        }
+        for (path, text) in tree::sources(&src) {
+            let module = module_of(path.strip_prefix(&src).unwrap());
+            let lines = upward_imports(layers, &module, &Source::read(&text).unwrap());
+            found.extend(lines.into_iter().map(|line| format!("{}:{line}", shown(&path))));
+        }
+    }
+    assert!(found.is_empty(), "imports from a higher layer: {found:#?}");
+}
+
+#[test]
+fn only_the_http_layers_use_axum() {
+    for member in tree::members() {
+        for (path, text) in tree::sources(&member.source()) {
+            let is_http = HTTP_LAYERS.iter().any(|folder| shown(&path).starts_with(folder));
+            assert!(is_http || !uses_axum(&Source::read(&text).unwrap()), "{} uses axum", shown(&path));
+        }
+    }
+}
+
+#[test]
+fn only_the_os_crate_depends_on_the_operating_system() {
+    let mut found = Vec::new();
+    for folder in PORTABLE {
+        let files = tree::sources(&root().join(folder).join("src"));
+        let test_files: Vec<_> = files
+            .iter()
+            .flat_map(|(path, text)| Source::read(text).unwrap().test_modules_beside(path))
+            .collect();
+        for (path, text) in &files {
+            if !test_files.iter().any(|stem| path.with_extension("").starts_with(stem)) {
+                found.extend(os_dependencies(text).into_iter().map(|line| format!("{}:{line}", shown(path))));
+            }
+        }
+    }
+    assert!(found.is_empty(), "these belong into chinwag-os: {found:#?}");
+}
+
+#[test]
+fn every_form_of_an_upward_import_is_detected() {
+    let is_upward = |file: &str, text: &str| {
+        !upward_imports(&["low", "middle", "high"], &module_of(Path::new(file)), &Source::read(text).unwrap())
+            .is_empty()
+    };
+    for text in [
+        "use crate::high::Item;",
+        "use crate::{low, high};",
+        "fn f() { g!(crate::high::f()) }",
+        "use crate::Reexported;",
+        "use crate::*;",
+        "use super::high;",
+        "mod tests { use super::super::high; }",
+    ] {
+        assert!(is_upward("middle/mod.rs", text), "{text}");
+    }
+    assert!(is_upward("middle/part.rs", "use super::super::high;"));
+    for text in ["use crate::{low, middle::part};", "pub(crate) fn f() {}", "mod tests { use super::high; }"]
+    {
+        assert!(!is_upward("middle.rs", text), "{text}");
+    }
+}
+
+#[test]
+fn every_form_of_an_os_dependency_is_detected() {
+    for text in [
+        "use std::os::unix::fs::PermissionsExt;",
+        "use std::{fs, os};",
+        "fn f() { rustix::process::getuid(); }",
+        "use tokio::net; fn f(_: net::UnixStream) {}",
+        r#"fn f() { read(format!("/proc/{pid}/stat")); }"#,
+        "#[cfg(windows)] fn f() {}",
+        r#"#[cfg(target_os = "linux")] fn f() {}"#,
+    ] {
+        assert!(!os_dependencies(text).is_empty(), "{text}");
+        assert!(os_dependencies(&format!("#[cfg(test)] mod tests {{ {text} }}")).is_empty(), "{text}");
+    }
+    assert!(os_dependencies("/// Not from /proc/net.\nfn f(unix: u64) { chinwag_os::f() }").is_empty());
+    assert!(uses_axum(&Source::read("fn f(_: axum::Json<u8>) {}").unwrap()));
+}
