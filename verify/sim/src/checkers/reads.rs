@@ -84,7 +84,7 @@ impl KeyReads {
 /// Lists hosts for people: the first few by name, the rest as a count.
 pub(super) fn names(hosts: &[Host]) -> String {
     const NAMED_MAX: usize = 5;
-    let named: Vec<String> = hosts.iter().record(NAMED_MAX).map(Host::to_string).collect();
+    let named: Vec<String> = hosts.iter().take(NAMED_MAX).map(Host::to_string).collect();
     match hosts.len().saturating_sub(NAMED_MAX) {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),
