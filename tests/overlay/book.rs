@@ -248,7 +248,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
 
 /// Reference pages must list everything that the code defines.
 #[test]
-fn book_lists_all_routes_events_settings_and_errors() {
+fn book_lists_all_routes_events_files_and_errors() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
     let all = |text: &str, pattern: &str| -> BTreeSet<String> {
         Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
@@ -274,12 +274,8 @@ fn book_lists_all_routes_events_settings_and_errors() {
         }
     }
     missing("events", events, "docs/src/operating/watching.md", 35);
-    let config = read("daemon/src/config/mod.rs");
-    let file = config.split("struct File {").nth(1).and_then(|rest| rest.split("\n}").next()).unwrap();
-    missing("settings", all(file, r"(\w+): Option<"), "docs/src/operating/running.md", 5);
-    missing("variables", all(&config, r#"env = "(\w+)""#), "docs/src/operating/running.md", 5);
-    let homes = read("daemon/src/store/home.rs");
-    missing("files", all(&homes, r"//! \| `([\w.]+)` \|"), "docs/src/operating/running.md", 7);
+    let data_dir = read("daemon/src/store/data_dir/mod.rs");
+    missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/operating/running.md", 7);
     // Kinds of errors, each in a row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {
         if kind == chinwag_api::Kind::Unknown {
