@@ -21,9 +21,12 @@ pub(crate) async fn assert_transcript(env: &TestEnv, session: &str) {
             actual.extend(render(&env.cli(words(args)).await));
         }
     }
-    let is_match = expected.len() == actual.len() && expected.iter().zip(&actual).all(|(e, a)| matches(e, a));
-    let first = expected.iter().zip(&actual).find(|(e, a)| !matches(e, a));
-    assert!(is_match, "first difference: {first:#?}\n--- actual:\n{}", actual.join("\n"));
+    snapbox::Assert::new().normalize_paths(false).eq(squeeze(&actual), squeeze(&expected));
+}
+
+/// The lines as one text, with each run of spaces reduced to one.
+fn squeeze(lines: &[String]) -> String {
+    lines.iter().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()
 }
 
 /// The output in the format of a session.
@@ -47,50 +50,12 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// Whether `text` matches `pattern`, in which `[..]` matches anything.
-fn matches(pattern: &str, text: &str) -> bool {
-    let squeeze = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    let (pattern, text) = (squeeze(pattern), squeeze(text));
-    let mut pieces = pattern.split("[..]");
-    let Some(mut rest) = text.strip_prefix(pieces.next().unwrap_or_default()) else { return false };
-    let pieces: Vec<&str> = pieces.collect();
-    let Some((last, middle)) = pieces.split_last() else { return rest.is_empty() };
-    for piece in middle {
-        match rest.split_once(piece) {
-            Some((_, after)) => rest = after,
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn pattern_matches_exactly_except_for_wildcards() {
-        for (pattern, text) in [
-            ("a", "a"),
-            ("a [..] ms", "a 12.5 ms"),
-            ("[..]", "anything"),
-            ("x[..]y[..]z", "x1y2y3z"),
-            ("NAME STATE", "NAME    STATE"),
-            ("  try: it", "try: it"),
-        ] {
-            assert!(matches(pattern, text), "{pattern} is {text}");
-        }
-        for (pattern, text) in [
-            ("a", "b"),
-            ("a", "ab"),
-            ("a", ""),
-            ("a [..] ms", "a 12.5 s"),
-            ("a [..] ms", "b 12.5 ms"),
-            ("x[..]y[..]z", "x1z2y"),
-            ("ab", "a b"),
-        ] {
-            assert!(!matches(pattern, text), "{pattern} is not {text}");
-        }
+    fn quotes_keep_spaces_in_a_word() {
         assert_eq!(words("set k 'a b' c"), ["set", "k", "a b", "c"]);
     }
 
