@@ -82,7 +82,7 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     let ended = eventually("it ends", async || first.0.try_wait().unwrap().ok_or("it runs".to_owned())).await;
     assert_eq!(ended.code(), Some(0));
     assert_eq!(
-        alpha.hook_log("member.stopped").iter().filter(|event| event.field("name") == "first").count(),
+        alpha.events("member.stopped").iter().filter(|event| event.field("name") == "first").count(),
         1
     );
 }

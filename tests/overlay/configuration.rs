@@ -10,14 +10,14 @@ async fn port_in_use_error_names_the_process() {
     let port = alpha.status().await.addresses[0].socket.port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
     output
-        .expected(&format!("error: port {port} is taken by chinwagd \"alpha\" (pid {})", alpha.pid()))
-        .expected("try: leave --listen out: the daemon then chooses a free port");
+        .assert_stderr(&format!("error: port {port} is taken by chinwagd \"alpha\" (pid {})", alpha.pid()))
+        .assert_stderr("try: leave --listen out: the daemon then chooses a free port");
 
     // If another program has the port, its name is unknown.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = other.local_addr().unwrap().port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
-    output.expected(&format!("error: port {port} is taken by another program")).expected("try: ");
+    output.assert_stderr(&format!("error: port {port} is taken by another program")).assert_stderr("try: ");
 }
 
 #[tokio::test]
@@ -25,7 +25,9 @@ async fn second_daemon_on_a_data_directory_is_refused() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;
     let output = env.run_daemon("alpha", &[]).await.exits(4);
-    output.expected(&format!("is in use by the process with pid {}", alpha.pid())).expected("try: ");
+    output
+        .assert_stderr(&format!("is in use by the process with pid {}", alpha.pid()))
+        .assert_stderr("try: ");
     assert_eq!(alpha.status().await.name, "alpha", "the first daemon keeps running");
     // A taken name gets a suffix.
     let data = env.path().join("second");
@@ -49,19 +51,19 @@ async fn invalid_setting_is_reported_with_line_and_column() {
     ] {
         std::fs::write(&file, text).unwrap();
         let output = env.run_daemon_unnamed("alpha").await.exits(2);
-        let output = output.expected(&error_prefix(at)).expected(expected);
+        let output = output.assert_stderr(&error_prefix(at)).assert_stderr(expected);
         if text.contains("nmae") {
-            output.expected("try: name = ");
+            output.assert_stderr("try: name = ");
         }
     }
     std::fs::write(&file, [0xff, 0xfe]).unwrap();
-    env.run_daemon_unnamed("alpha").await.exits(2).expected("config.toml");
+    env.run_daemon_unnamed("alpha").await.exits(2).assert_stderr("config.toml");
     std::fs::remove_file(&file).unwrap();
     let output = env.run_daemon("alpha", &["--config", "missing.toml"]).await.exits(2);
-    output.expected("there is no file missing.toml");
-    env.run_daemon("alpha", &["--listen", "nowhere"]).await.exits(2).expected("expected PORT, IP");
-    env.run_daemon("alpha", &["--log", "chinwag=loud"]).await.exits(2).expected("not a log filter");
-    env.run_daemon("alpha", &["--lisen", "127.0.0.1:0"]).await.exits(2).expected("--listen");
+    output.assert_stderr("there is no file missing.toml");
+    env.run_daemon("alpha", &["--listen", "nowhere"]).await.exits(2).assert_stderr("expected PORT, IP");
+    env.run_daemon("alpha", &["--log", "chinwag=loud"]).await.exits(2).assert_stderr("not a log filter");
+    env.run_daemon("alpha", &["--lisen", "127.0.0.1:0"]).await.exits(2).assert_stderr("--listen");
 }
 
 #[tokio::test]
@@ -85,7 +87,7 @@ async fn damaged_key_or_credentials_are_reported_and_unchanged() {
         env.init("alpha", "home").await;
         let path = env.data_dir("alpha").join(file);
         std::fs::write(&path, text).unwrap();
-        env.run_daemon("alpha", &["--listen", "127.0.0.1:0"]).await.exits(4).expected(expected);
+        env.run_daemon("alpha", &["--listen", "127.0.0.1:0"]).await.exits(4).assert_stderr(expected);
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
         std::fs::remove_dir_all(env.data_dir("alpha")).unwrap();
     }
@@ -97,6 +99,6 @@ async fn world_writable_runtime_directory_is_refused() {
     let env = TestEnv::new();
     std::fs::set_permissions(env.runtime(), std::fs::Permissions::from_mode(0o777)).unwrap();
     let output = env.run_daemon("alpha", &[]).await.exits(4);
-    output.expected("is open to other users (mode 777)").expected("try: chmod 700 ");
-    env.run("status").await.exits(4).expected("is open to other users");
+    output.assert_stderr("is open to other users (mode 777)").assert_stderr("try: chmod 700 ");
+    env.run("status").await.exits(4).assert_stderr("is open to other users");
 }
