@@ -476,7 +476,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
         .assert_stderr("try: chinwag -n beta members");
     // With several tokens, the error names only the missing write.
     let output = env.run(&format!("-n beta keys --after {token},{foreign} --timeout 0")).await.exits(5);
-    assert_eq!(output.err.matches("nothing is here").count(), 1, "{}", output.err);
+    assert_eq!(output.err.matches("none of the writes").count(), 1, "{}", output.err);
     // The token of alpha's next write, which doesn't exist yet. The counter is in the token's last two bytes.
     let (head, number) = token.split_at(token.len() - 4);
     assert_eq!(number, "0101", "the first write of this generation");

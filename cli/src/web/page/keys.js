@@ -1,5 +1,5 @@
 // The screen Keys: what each key holds, concurrent values side by side, and how the last write travelled.
-import { h, rich, isolated, time } from "./draw.js";
+import { h, isolated, time } from "./draw.js";
 import { brief, clock, count, duration, thousands, value } from "./text.js";
 import { command, screenHead } from "./view.js";
 

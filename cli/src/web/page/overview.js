@@ -20,7 +20,7 @@ function describeFault({ names: all, kind }, open) {
 
 /** The faults until the shown moment, with their durations. */
 function faultList(page, members) {
-  const { series, from, until } = frame(page);
+  const { series, from } = frame(page);
   const end = Math.min(page.at == null ? Infinity : page.at + series.step, series.end + series.step);
   const faults = outages(page.history, series, from, end).slice(0, LINES);
   if (!faults.length) return h("p.muted.list", "No faults in this time.");

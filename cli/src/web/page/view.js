@@ -60,7 +60,7 @@ export function overview(page) {
   const reply = page.reply("members");
   if (!page.history || !reply || !page.reply("status")) return null;
   const members = membersAt(page, reply.members);
-  return { members, ...note(page, viewOf(page, members)) };
+  return { members, ...summaryFor(page, viewOf(page, members)) };
 }
 
 /** The heading of a screen that is not about all members. While there is no answer, that is the heading. */
