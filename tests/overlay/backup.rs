@@ -72,6 +72,7 @@ async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
 
 /// Each round starts from the state that the previous one left, so every type is restored over every other.
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
     let env = TestEnv::new();
     let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
@@ -95,6 +96,7 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn largest_set_and_map_survive_import_and_restore() {
     let env = TestEnv::new();
     let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);

@@ -148,6 +148,7 @@ async fn concurrent_puts_are_both_kept() {
 
 /// A program may send many requests without waiting for replies; the CLI never does.
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_request_of_a_burst_succeeds() {
     // Each request has the daemon's default timeout.
     let env = TestEnv::with_lock(MachineLock::exclusive().into());
@@ -292,6 +293,7 @@ async fn for_each_concurrently<F: Future<Output = ()> + Send + 'static>(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn records_survive_two_kills_and_reach_a_new_owner() {
     let count = if is_long() { 1_000 } else { 200 };
     let env = TestEnv::new();

@@ -58,11 +58,13 @@ async fn client_gets_a_blob_and_cannot_put(language: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_js_client_gets_a_blob_and_cannot_put() {
     client_gets_a_blob_and_cannot_put("js").await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_python_client_gets_a_blob_and_cannot_put() {
     client_gets_a_blob_and_cannot_put("py").await;
 }

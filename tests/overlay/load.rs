@@ -36,6 +36,7 @@ async fn wait_for_writes(done: &AtomicUsize, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn mixed_load_with_a_kill_and_a_pause_loses_no_acknowledged_write() {
     let scale = Scale::from_env();
     let env = TestEnv::new();

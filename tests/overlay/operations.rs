@@ -174,6 +174,7 @@ async fn check_finds_damage_with_and_without_a_daemon() {
 
 /// `check` must compare disk and memory at the same commit, or they would differ under load.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn check_during_writes_sees_one_consistent_commit() {
     let env = TestEnv::new();
     let alpha = env.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;

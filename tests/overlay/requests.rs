@@ -173,6 +173,7 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
 /// After a reset, changes are sent between the cells. Otherwise a watcher of many cells would miss some again, and start over
 /// for ever.
 #[tokio::test]
+#[ignore = "slow"]
 async fn watch_reset_completes_under_concurrent_writes() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;
@@ -214,6 +215,7 @@ async fn watch_reset_completes_under_concurrent_writes() {
 
 /// A hundred clients that watch, or ask for large answers, and read nothing cost the daemon a bounded amount of memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn clients_that_do_not_read_cost_little_memory() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;

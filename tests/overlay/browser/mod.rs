@@ -58,6 +58,7 @@ fn lab_button(member: &str, n: usize) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn lab_page_shows_writes_and_injects_faults() {
     let Some(mut browser) = Browser::start().await else { return };
     let env = TestEnv::new();

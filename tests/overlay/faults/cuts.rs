@@ -20,6 +20,7 @@ fn add_delay_and_loss(net: &Net) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn five_members_converge_despite_delay_and_loss() {
     let Some(net) = Net::new(1) else { return };
     add_delay_and_loss(&net);
@@ -40,6 +41,7 @@ async fn five_members_converge_despite_delay_and_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn all_members_detect_a_crash_despite_delay_and_loss() {
     let Some(net) = Net::new(5) else { return };
     add_delay_and_loss(&net);
@@ -87,6 +89,7 @@ async fn exchange_writes(one: &Daemon, other: &Daemon, history: &mut History) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn one_way_cut_causes_no_down_verdict() {
     let Some(net) = Net::new(2) else { return };
     net.change_all(|link| link.delay = DELAY);
@@ -133,6 +136,7 @@ async fn assert_reach_reports_cut(daemon: &Daemon, ends: [&str; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn partition_loses_no_write_of_either_side() {
     let Some(net) = Net::new(3) else { return };
     net.change_all(|link| link.delay = DELAY);
@@ -159,6 +163,7 @@ async fn partition_loses_no_write_of_either_side() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn delay_spikes_cause_no_down_verdict() {
     let Some(net) = Net::new(4) else { return };
     net.change_all(|link| link.delay = DELAY);

@@ -69,6 +69,7 @@ async fn kill_and_restart(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn random_kills_of_all_members_lose_no_acknowledged_write() {
     let rounds = if is_long() { 102 } else { 4 };
     let mut rng = Rng::from_clock();

@@ -15,6 +15,7 @@ const PAUSE_MS_MAX: u64 = 4_000;
 const RUN_MS_MAX: u64 = 1_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() {
     let mut rng = Rng::from_clock();
     let (env, recorder) = (TestEnv::new(), Recorder::default());

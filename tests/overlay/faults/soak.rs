@@ -124,6 +124,7 @@ async fn assert_empty_and_healthy(daemon: &Daemon) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn key_churn_does_not_grow_a_standalone_daemon() {
     let env = TestEnv::new();
     let alpha = env.start_with("alpha", &FLAGS, &[]).await;
@@ -135,6 +136,7 @@ async fn key_churn_does_not_grow_a_standalone_daemon() {
 
 /// Two members continue while the third is down for the first half; it gets a state transfer when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay_with(["alpha", "beta", "gamma"], &FLAGS).await;

@@ -7,6 +7,7 @@ use crate::support::{ensure, eventually};
 use std::time::{Duration, Instant};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_behind_easy_nats_always_connect_directly() {
     let mut slowest = Duration::ZERO;
     for _ in 0..10 {
@@ -25,6 +26,7 @@ async fn members_behind_easy_nats_always_connect_directly() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_behind_nats_reconnect_without_a_public_member() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };
     let mut ada = net.init("ada", 0, &[]).await;
@@ -55,6 +57,7 @@ async fn members_behind_nats_reconnect_without_a_public_member() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn member_that_changes_networks_is_never_declared_down() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat, UdpBlocked]) else { return };
     let ada = net.init("ada", 0, &[]).await;

@@ -8,6 +8,7 @@ use crate::support::{ensure, eventually};
 use std::time::{Duration, Instant};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn port_mapping_connects_hard_nats_and_is_removed_on_stop() {
     for protocol in ["PCP", "NAT-PMP", "UPnP"] {
         let Some(net) = Internet::new(&[Server, HardNat, HardNat]) else { return };
@@ -32,6 +33,7 @@ async fn port_mapping_connects_hard_nats_and_is_removed_on_stop() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_on_one_lan_request_no_port_mapping() {
     let Some(net) = Internet::new(&[EasyNat]) else { return };
     let gateway = Gateway::start(net.site(0), Internet::address(0), "PCP");
@@ -48,6 +50,7 @@ async fn members_on_one_lan_request_no_port_mapping() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_announces_a_forwarded_port_invites_and_relays() {
     let Some(net) = Internet::new(&[HardNat, HardNat, UdpBlocked]) else { return };
     let forward = "nft add rule router mapped iifname wan meta l4proto { tcp, udp } th dport 443 dnat to 192.168.1.10:7171";

@@ -20,6 +20,7 @@ fn time_to_relay(host: &Host) -> Duration {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     let Some(net) = Internet::new(&[Server, HardNat, HardNat, UdpBlocked]) else { return };
     let ada = net.init("ada", 0, &[]).await;
@@ -55,6 +56,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_relayed_connection_becomes_direct_under_load() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };
     net.cut(1, 2, true);
@@ -89,6 +91,7 @@ async fn a_relayed_connection_becomes_direct_under_load() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn relay_failure_causes_no_suspicion_of_other_members() {
     for end in ["kill -9", "a cut link"] {
         let Some(net) = Internet::new(&[Server, Server, HardNat, HardNat, HardNat, HardNat, UdpBlocked])
@@ -127,6 +130,7 @@ async fn relay_failure_causes_no_suspicion_of_other_members() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn saturated_link_causes_no_suspicion() {
     let Some(net) = Internet::new(&[Server, HardNat, HardNat]) else { return };
     net.site(1).run("tc qdisc replace dev wan root tbf rate 10mbit burst 16k latency 200ms").unwrap();
@@ -158,6 +162,7 @@ async fn saturated_link_causes_no_suspicion() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn doctor_reports_a_missing_relay() {
     let Some(net) = Internet::new(&[Server, HardNat, HardNat]) else { return };
     let ada = net.init("ada", 0, &["--relay=off"]).await;

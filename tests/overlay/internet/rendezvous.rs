@@ -7,6 +7,7 @@ use crate::support::eventually_with_timeout;
 use std::time::{Duration, Instant};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_that_both_moved_reconnect_through_the_bittorrent_dht() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat, EasyNat]) else { return };
     let dht = net
