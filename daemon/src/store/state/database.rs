@@ -74,7 +74,18 @@ pub(crate) fn open_database(
     };
     let db = SafeDatabase::from(read_guarded(path, || Ok(create()?))?);
     check_format(&*db, path, format)?;
+    read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
+}
+
+/// Makes redb panic now if a table's definition is damaged. In a write transaction that panic poisons a lock, the destructor
+/// of each open table panics too, and the process aborts.
+fn read_table_definitions(db: &Database) -> Result<(), ReadError> {
+    let txn = db.begin_read()?;
+    for table in txn.list_tables()? {
+        txn.open_untyped_table(table)?;
+    }
+    Ok(())
 }
 
 /// An error while reading a database.

@@ -190,7 +190,7 @@ async fn random_corruption_never_yields_a_wrong_entry() {
     commit(open(&path, NOW, 1).unwrap().store, vec![all.clone()]).await;
     let whole = std::fs::read(&path).unwrap();
     let (mut refused, mut lost) = (0, 0);
-    // Damage in one temp_store, and single bits all over the file.
+    // Damage in one place, and single bits all over the file.
     let places = |seed: u64, n: u64| (seed * 64 + n).wrapping_mul(0x9e37_79b9_7f4a_7c15) % whole.len() as u64;
     for i in 0..300 {
         let mut bytes = whole.clone();
