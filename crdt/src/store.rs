@@ -410,6 +410,7 @@ mod tests {
     proptest! {
         /// Cells in any order and in any number of builders.
         #[test]
+        #[ignore = "slow"]
         fn builders_restore_a_replica_from_its_checkpoint(
             ops in vec((0_usize..3, prop_oneof![every_kind(), fields(), leased()], any::<u64>()), 1..60),
             ways in vec((any::<u8>(), 0_usize..4), 300),

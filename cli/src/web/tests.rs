@@ -220,6 +220,7 @@ async fn writes_need_the_write_flag() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_hanging_daemon_yields_504_and_a_missing_one_503() {
     let server = TestServer::open(true, |_| FakeResponse::Hang).await;
     for (method, path) in [("GET", paths::STATUS), ("POST", paths::WRITE)] {

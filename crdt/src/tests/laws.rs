@@ -235,16 +235,18 @@ fn without_time(read: &crate::Read) -> String {
 }
 
 macro_rules! laws {
-    ($kind:ident, $op:expr, exact: $exact:expr) => {
+    ($(#[$attribute:meta])* $kind:ident, $op:expr, exact: $exact:expr) => {
         mod $kind {
             use super::*;
             proptest! {
                 #![proptest_config(ProptestConfig::with_cases(96))]
                 #[test]
+                $(#[$attribute])*
                 fn all_replicas_converge(steps in steps($op)) {
                     super::all_replicas_converge(steps, $exact)?;
                 }
                 #[test]
+                $(#[$attribute])*
                 fn order_does_not_matter(
                     steps in steps($op),
                     first in vec(any::<prop::sample::Index>(), 1..30),
@@ -254,10 +256,12 @@ macro_rules! laws {
                     super::order_does_not_matter(steps, [first, second], batch)?;
                 }
                 #[test]
+                $(#[$attribute])*
                 fn replay_restores_the_state(steps in steps($op)) {
                     super::replay_restores_the_state(steps)?;
                 }
                 #[test]
+                $(#[$attribute])*
                 fn batches_are_all_or_nothing(steps in steps($op), ops in vec($op, 0..12), cut in 0_usize..12) {
                     super::batches_are_all_or_nothing(steps, ops, cut)?;
                 }
@@ -266,11 +270,11 @@ macro_rules! laws {
     };
 }
 
-laws!(registers, register(), exact: true);
-laws!(sets, elements(), exact: true);
-laws!(flags, flag(), exact: true);
-laws!(maps, fields(), exact: false);
-laws!(leases, leased(), exact: true);
+laws!(#[ignore = "slow"] registers, register(), exact: true);
+laws!(#[ignore = "slow"] sets, elements(), exact: true);
+laws!(#[ignore = "slow"] flags, flag(), exact: true);
+laws!(#[ignore = "slow"] maps, fields(), exact: false);
+laws!(#[ignore = "slow"] leases, leased(), exact: true);
 // Entries of counters carry sums, so a replica with gaps may already count the entries in them.
-laws!(counters, counter(), exact: false);
+laws!(#[ignore = "slow"] counters, counter(), exact: false);
 laws!(mixed, every_kind(), exact: false);

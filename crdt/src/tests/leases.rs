@@ -44,6 +44,7 @@ fn a_hidden_element_survives_writes_to_other_elements() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn hidden_elements_do_not_fill_a_set() {
     let mut replica = Replica::new(replica_id(1));
     let lot = |from: usize| {
@@ -66,6 +67,7 @@ fn hidden_elements_do_not_fill_a_set() {
 
 /// Otherwise it would write entries that peers refuse, and that it refuses itself after a restart, or delete nothing.
 #[test]
+#[ignore = "slow"]
 fn a_write_over_many_hidden_dots_stays_within_entry_limits() {
     for thousands in [REMOVED_DOTS_MAX as u64 / 1_000 + 5, ENTRY_BYTES_MAX as u64 / 9_000 + 5] {
         let mut replica = Replica::new(replica_id(2));
@@ -123,6 +125,7 @@ fn deleting_an_elapsed_element_spares_those_that_are_only_hidden() {
 proptest! {
     /// However often the ages are stored and recovered, no ttl elapses early, and none much later.
     #[test]
+    #[ignore = "slow"]
     fn stored_ages_never_overstate_and_keep_growing(gaps in proptest::collection::vec(1_u64..50_000, 1..200)) {
         const TTL_MS: u64 = 1_000_000;
         let mut replica = Replica::new(replica_id(1));

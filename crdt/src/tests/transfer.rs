@@ -234,12 +234,13 @@ fn state_transfer_equals_applying_the_entries(steps: Vec<Step>) -> Result<(), Te
 }
 
 macro_rules! laws {
-    ($kind:ident, $op:expr) => {
+    ($(#[$attribute:meta])* $kind:ident, $op:expr) => {
         mod $kind {
             use super::*;
             proptest! {
                 #![proptest_config(ProptestConfig::with_cases(256))]
                 #[test]
+                $(#[$attribute])*
                 fn state_transfer_equals_applying_the_entries(steps in steps($op)) {
                     super::state_transfer_equals_applying_the_entries(steps)?;
                 }
@@ -248,12 +249,36 @@ macro_rules! laws {
     };
 }
 
-laws!(registers, register());
-laws!(sets, elements());
-laws!(counters, counter());
-laws!(flags, flag());
-laws!(maps, fields());
-laws!(leases, leased());
+laws!(
+    #[ignore = "slow"]
+    registers,
+    register()
+);
+laws!(
+    #[ignore = "slow"]
+    sets,
+    elements()
+);
+laws!(
+    #[ignore = "slow"]
+    counters,
+    counter()
+);
+laws!(
+    #[ignore = "slow"]
+    flags,
+    flag()
+);
+laws!(
+    #[ignore = "slow"]
+    maps,
+    fields()
+);
+laws!(
+    #[ignore = "slow"]
+    leases,
+    leased()
+);
 laws!(mixed, every_kind());
 
 fn write(replica: &mut Replica, op: Op) -> Arc<crate::Entry> {

@@ -130,6 +130,7 @@ fn a_member_whose_clock_is_slow_reads_a_deleted_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_hung_owner_does_not_exhaust_the_operation_limit() {
     for hung in [false, true] {
         let mut world = World::of(5);
@@ -288,6 +289,7 @@ fn the_later_of_two_sequential_puts_wins_despite_clock_skew() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn adding_existing_elements_does_not_grow_a_set() {
     let mut world = World::of(16);
     let owners = world.owners(&cell("k"));

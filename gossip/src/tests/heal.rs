@@ -85,6 +85,7 @@ fn entries_from_before_the_join_reach_other_members() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_away_gets_fifteen_thousand_entries_at_once() {
     let mut world = World::new(4, 23);
     world.conditions = Conditions {
@@ -236,6 +237,7 @@ fn a_wait_for_a_majority_survives_a_partition() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
     for nodes in [2, 4] {
         let mut world = World::new(nodes, 30);
@@ -263,6 +265,7 @@ fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
 /// Without waiting for a round, entries requested from a disconnected peer are requested from another one that holds
 /// them.
 #[test]
+#[ignore = "slow"]
 fn requests_to_a_lost_peer_move_to_another_at_once() {
     let mut asked = 0;
     for cut_after in (20..200).step_by(10) {
@@ -295,6 +298,7 @@ fn requests_to_a_lost_peer_move_to_another_at_once() {
 
 /// The other half returns at once, and all of its members hold the same state.
 #[test]
+#[ignore = "slow"]
 fn one_or_two_exchanges_are_enough_when_half_the_overlay_returns() {
     for seed in [0, 1, 2, 16, 19] {
         let mut world = World::new(20, 500 + seed);

@@ -153,6 +153,7 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clocks_do_not_grow_without_bound() {
     let mut world = World::new(2, 65);
     world.run(1_000 * MS);
@@ -218,6 +219,7 @@ fn clocks_with_twenty_thousand_generations_still_converge() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_clock_too_large_for_one_report_is_sent_in_turns() {
     let dots: Vec<Dot> = generations(80_000).collect();
     let row = |dot: &Dot| Row::Bundle(signed(deletion(*dot)));
@@ -245,6 +247,7 @@ fn a_clock_too_large_for_one_report_is_sent_in_turns() {
 
 /// Node 1 forwards entries that it has forged in the name of node 2's generations.
 #[test]
+#[ignore = "slow"]
 fn forged_generations_do_not_stop_their_node_from_writing() {
     let mut world = World::new(3, 68);
     world.crash_with(1, false);

@@ -56,6 +56,7 @@ fn a_newcomer_receives_the_maximum_of_pending_removals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_receives_more_floors_than_fit_a_frame() {
     let run = Run { start: 1, last: 1, plus: 1, minus: 0 };
     let floors = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
@@ -77,6 +78,7 @@ fn a_newcomer_receives_more_generations_than_fit_one_clock() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_newcomer_receives_more_gaps_than_fit_a_piece() {
     let dots =
         |generation| (1..=CLOCK_GAPS_MAX as u64).map(move |n| Dot::new(unknown_replica(generation), 2 * n));

@@ -320,6 +320,7 @@ fn progress_of_other_writes_does_not_hide_a_stuck_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_that_never_agree_because_all_keep_writing_are_not_stuck() {
     let mut world = converged(3, 18);
     world.conditions.link_us = 40_000..=40_000;

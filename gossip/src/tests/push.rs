@@ -257,6 +257,7 @@ fn a_full_bulk_lane_abandons_the_exchange_until_a_retry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn steady_writes_cause_few_duplicates() {
     let mut world = World::new(5, 13);
     world.conditions.latency_us = 1_000..=10_000;

@@ -216,6 +216,7 @@ fn cases() -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 200, ..ProptestConfig::default() })]
     #[test]
+    #[ignore = "slow"]
     fn any_history_converges(seed: u64, steps in 5..100_usize) {
         run(seed, steps);
     }

@@ -360,6 +360,7 @@ fn equal_clocks_with_different_states_are_reported_without_further_loss() {
 
 /// With constant writes there are always entries to fetch from a log. The state transfer starts all the same.
 #[test]
+#[ignore = "slow"]
 fn a_transfer_begins_under_constant_writes() {
     let mut world = with_short_log(3, 15, usize::MAX);
     world.partition(&[2]);

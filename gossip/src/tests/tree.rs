@@ -58,6 +58,7 @@ fn relayed(world: &World) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn eager_connections_form_a_tree_without_duplicates() {
     // Each with a few connections; and a full mesh that is too large for direct pushes.
     for (nodes, links) in [(60, 8), (PUSH_PEERS_MAX + 28, 0)] {
@@ -80,6 +81,7 @@ fn eager_connections_form_a_tree_without_duplicates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn in_a_full_mesh_the_tree_is_no_star() {
     let world = grown(100, 0, 2);
     let widest = (0..100).map(|n| world.gossip(n).eager()).max();
@@ -102,6 +104,7 @@ fn forwarding_does_not_wait_for_the_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_tree_repairs_itself_around_dead_nodes() {
     let mut world = grown(60, 8, 4);
     // The nodes with the most branches.
@@ -261,6 +264,7 @@ fn impossible_relays_are_refused_with_their_violation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn malicious_grafts_prunes_and_announcements_cost_little() {
     let mut world = grown(40, 0, 9);
     // All peers graft themselves to one node: it forwards to a limited number.

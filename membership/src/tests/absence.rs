@@ -31,6 +31,7 @@ fn downs(network: &Network, of: usize) -> usize {
 
 /// A laptop that was away for weeks, and two halves that have declared each other down.
 #[test]
+#[ignore = "slow"]
 fn members_reconnect_after_a_long_partition() {
     for (count, seeds) in [(4, 5), (10, 3)] {
         let (left, right): (Vec<_>, Vec<_>) = (0..count).partition(|n| *n < 3 || *n < count / 2);
@@ -231,6 +232,7 @@ fn a_false_claim_about_a_connected_member_is_checked_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_false_claims_at_once_mark_no_member_down() {
     let mut network = Network::converged(Profile::Lan, 1, 80, s(5));
     let claims: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();

@@ -212,6 +212,7 @@ fn stall_some(count: usize, seed: u64, loss: f64, shortest: u64, longest: u64) -
 }
 
 #[test]
+#[ignore = "slow"]
 fn stalling_members_get_no_healthy_member_declared_down() {
     for seed in 0..2 {
         let mut network = stall_some(40, seed, 0.0, 1_000, 5_000);

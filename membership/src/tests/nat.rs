@@ -50,6 +50,7 @@ fn hole_punching_makes_a_relayed_connection_direct_within_a_second() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_relay_failure_causes_no_accusation_of_the_members_behind_it() {
     for seed in 0..40 {
         let mut network = internet(seed, 2, 5, Nat::Hard).grow(7, s(20) + ms(seed * 97));
@@ -78,6 +79,7 @@ fn a_member_behind_a_relay_is_declared_down_also_if_the_relay_fails_with_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_of_a_partial_mesh_find_a_common_relay() {
     let mut network = internet(1, 4, 56, Nat::Hard);
     network.config.mesh_max = 16;

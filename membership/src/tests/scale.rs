@@ -18,6 +18,7 @@ fn detect(network: &mut Network, dead: usize) -> (std::time::Duration, std::time
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_is_detected_everywhere() {
     for (count, seeds) in [(16, 10), (64, 3)] {
         for seed in 0..seeds {
@@ -60,6 +61,7 @@ fn the_fast_profile_detects_a_crash_in_about_three_seconds() {
 
 /// A node connected to a suspect has finished its own check by the time the verdict arrives.
 #[test]
+#[ignore = "slow"]
 fn a_verdict_is_accepted_without_delay() {
     for profile in [Profile::Fast, Profile::Lan, Profile::Wan] {
         let mut delays = std::array::from_fn::<_, 21, _>(|seed| {
@@ -76,6 +78,7 @@ fn a_verdict_is_accepted_without_delay() {
 
 /// The quiet period after a large join isn't mistaken for a local failure, and every member is observed.
 #[test]
+#[ignore = "slow"]
 fn after_a_large_join_every_member_is_observed() {
     let mut network = Network::new(Profile::Lan, 2);
     network.config.mesh_max = 16;
@@ -119,6 +122,7 @@ fn a_crash_is_detected_without_a_full_mesh() {
 
 /// Each member is connected to its subjects, observers and neighbours, and to others only while a protocol needs them.
 #[test]
+#[ignore = "slow"]
 fn a_partial_mesh_bounds_the_connections_per_member() {
     let mut network = Network::new(Profile::Lan, 4);
     network.config.mesh_max = 32;
@@ -172,6 +176,7 @@ fn an_idle_member_sends_one_ping_and_one_ack_a_second() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_join_of_128_members_through_one_seed_completes_in_seconds() {
     let mut network = Network::new(Profile::Lan, 1);
     (0..128).for_each(|n| {

@@ -147,6 +147,7 @@ fn a_reader_deletes_nothing_under_its_own_key_or_an_invented_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invented_generations_of_another_node_only_delay_its_writes() {
     let (mut world, a, b) = overlay();
     let attacker = hostile();

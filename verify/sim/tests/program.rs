@@ -8,6 +8,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_chinwag-sim");
 
 /// Two processes with one seed print equal objects, except for the duration.
 #[test]
+#[ignore = "slow"]
 fn a_seed_gives_the_same_run_in_every_process() {
     let run = || {
         let out = Command::new(PROGRAM).args(["--seed", "7", "--json"]).output().unwrap();

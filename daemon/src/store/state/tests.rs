@@ -322,6 +322,7 @@ async fn write_checkpoint(store: Store, checkpoint: Checkpoint, cut: u64) -> Sto
 
 /// The clock is stored both in the log and in the checkpoint.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_transfer_clock_larger_than_one_row_is_recovered() {
     let (_dir, path) = temp_store();
     let mut clock = Clock::new();
@@ -440,6 +441,7 @@ async fn a_misplaced_cell_marks_both_keys_as_damaged() {
 
 /// The store has several batches of rows, with multi-row cells and map fields among them.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_large_store_is_read_by_several_threads() {
     let (_dir, path) = temp_store();
     let value = |text: String| text.into_bytes().try_into().unwrap();

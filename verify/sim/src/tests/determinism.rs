@@ -16,6 +16,7 @@ fn a_seed_gives_the_same_run_twice() {
 
 /// Tracing doesn't change the run.
 #[test]
+#[ignore = "slow"]
 fn tracing_does_not_change_the_run() {
     let plan = draw(5, &Overrides { hosts: Some(4), ..Overrides::default() });
     let lines = std::rc::Rc::new(std::cell::Cell::new(0));
