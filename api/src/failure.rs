@@ -216,6 +216,13 @@ impl Failure {
         Failure { kind, message: message.into(), because: Vec::new(), tries: Vec::new(), op: None, exit }
     }
 
+    /// The error of a program that was built without the cargo feature `feature`.
+    pub fn missing_feature(feature: &str) -> Self {
+        Failure::new(Kind::BadRequest, format!("this build of chinwag lacks the feature {feature}"))
+            .because("`cargo lab` leaves it out, to build faster")
+            .hint("build all features: cargo build")
+    }
+
     /// A miss in the DHT that isn't definite: `what` was not found, and the members in `unasked` may hold it.
     pub fn inconclusive(what: &str, unasked: &[String]) -> Self {
         const NAMED_MAX: usize = 5;

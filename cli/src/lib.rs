@@ -31,6 +31,9 @@
 //! | `run` | dispatch and exit codes |
 //! | `tests` | commands against a fake daemon |
 
+// Only the complete build shows which code is unused.
+#![cfg_attr(not(feature = "top"), allow(dead_code))]
+
 mod args;
 mod commands;
 mod complete;
@@ -51,6 +54,7 @@ mod run;
 mod select;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "top")]
 mod top;
 mod web;
 

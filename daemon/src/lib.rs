@@ -21,6 +21,9 @@
 //! | `handle` | the library's interface to `ops`: [`Daemon`] and [`Handle`] |
 //! | `process` | the program `chinwagd`: signals, detaching, reloading, the service manager |
 
+// Only the complete build shows which code is unused.
+#![cfg_attr(not(all(feature = "port-mapping", feature = "rendezvous")), allow(dead_code))]
+
 pub mod config;
 pub mod doctor;
 mod engine;

@@ -95,7 +95,7 @@ fn manifests_list_only_allowed_dependencies() {
     }
 }
 
-/// `cargo run -- lab 3`, the README's first command, must select one program.
+/// `cargo run` without `--bin` must select one program.
 #[test]
 fn exactly_one_package_sets_default_run() {
     let root = tree::manifest(&crate::root().join("Cargo.toml"));

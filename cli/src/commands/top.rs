@@ -1,6 +1,5 @@
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::top;
 use chinwag_api::{Exit, Failure, Kind};
 
 /// Watch the members and the latest writes
@@ -19,9 +18,12 @@ impl TopArgs {
             let failure = Failure::new(Kind::BadRequest, "`chinwag top` has no JSON");
             return Err(failure.hint("chinwag status --json").hint("chinwag members --json").into());
         }
-        match self.once {
-            true => top::once(context).await,
-            false => top::run(context).await,
-        }
+        #[cfg(feature = "top")]
+        return match self.once {
+            true => crate::top::once(context).await,
+            false => crate::top::run(context).await,
+        };
+        #[cfg(not(feature = "top"))]
+        Err(Failure::missing_feature("top").into())
     }
 }

@@ -4,6 +4,7 @@ mod discovery;
 mod engine_exit;
 mod health;
 mod hook;
+#[cfg(feature = "rendezvous")]
 mod rendezvous;
 mod runtime_dir;
 mod snapshots;
@@ -35,6 +36,7 @@ pub(crate) fn spawn_all(state: &Arc<State>, hook: Option<(String, Subscription)>
     if let Some(join) = config.join.clone() {
         tasks.spawn("follow-invite", unattended::follow_invite(state.clone(), join));
     }
+    #[cfg(feature = "rendezvous")]
     if let Some(place) = config.rendezvous.clone() {
         tasks.spawn("rendezvous", rendezvous::run(state.clone(), place));
     }

@@ -188,7 +188,7 @@ impl Runner {
         let input = self
             .with_secrets(input)
             .replace("cargo run --release -- ", "chinwag ")
-            .replace("cargo run -- ", "chinwag ");
+            .replace("cargo lab ", "chinwag lab ");
         let (reader, writer) = std::io::pipe().unwrap();
         let mut command = Command::new("sh");
         command.arg("-c").arg(&input).env_clear().process_group(0);

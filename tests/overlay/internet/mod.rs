@@ -4,7 +4,7 @@
 //! times, in virtual time.
 //!
 //! ```text
-//! cargo test --test overlay internet:: -- --nocapture
+//! cargo test-slow internet:: --nocapture
 //! ```
 
 mod direct;

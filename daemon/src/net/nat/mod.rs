@@ -8,8 +8,10 @@
 //! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`.
 
 mod external_addresses;
+#[cfg_attr(not(feature = "port-mapping"), path = "no_mapped_port.rs")]
 mod mapped_port;
 mod mapper;
+#[cfg(feature = "rendezvous")]
 pub(crate) mod rendezvous;
 mod report;
 
