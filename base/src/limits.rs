@@ -62,7 +62,7 @@ pub const CLOCK_GAPS_MAX: usize = 4_096;
 pub const CLOCK_REPLICAS_MAX: usize = 65_536;
 /// Gaps stored of one peer's clock in addition to those in our own.
 pub const PEER_CLOCK_GAPS_MAX: usize = 16_384;
-/// Generations in a replica's clock: about 100 MiB. Each generation that wrote stays in every clock for ever (`crdt::clock`
+/// Generations in a replica's clock: about 100 MiB. Each generation that wrote stays in every clock forever (`crdt::clock`
 /// explains why). Beyond the limit only present members' generations are added, which their signed records prove.
 pub const GENERATIONS_MAX: usize = 1024 * 1024;
 /// Generations of one node that may write immediately. A later one must run for a minute first, so that a crash loop
@@ -306,7 +306,7 @@ pub const OWNERS_MAX: usize = 20;
 /// Lifetime of a record from outside unless it is put again: one day as in Kademlia's paper, plus one in reserve.
 pub const RECORD_TTL_MS_MAX: u64 = 48 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a
-/// laptop that is found in a drawer; a member that is off for ever must not fill the owners' memory.
+/// laptop that is found in a drawer; a member that is off forever must not fill the owners' memory.
 pub const TOMBSTONE_TTL_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept after every member has been in sync. It covers a data directory that is
 /// restored from last month's backup.

@@ -1,7 +1,7 @@
 //! Admission: which received entries are accepted.
 //!
 //! Bundles of entries are signed (`bundle`), so each entry is its author's own. But the author may be malicious. Entries that
-//! are provably invalid are refused for good. Everything else is bounded, so that no malicious writer makes the *metadata*
+//! are provably invalid are refused permanently. Everything else is bounded, so that no malicious writer makes the *metadata*
 //! grow without end: generations and the gaps of a replica stay in every clock, and removed dots that haven't arrived stay
 //! in memory. The bounds are chosen so that a refusal never prevents two correct replicas from converging:
 //!

@@ -18,7 +18,7 @@
 //!
 //! Here we depart from the paper, where a delta that removes a dot also covers it, although the removed write may not
 //! have arrived. An entry, however, carries removals of its own. If its dot were covered before it arrives, it would be
-//! dropped as a duplicate, and the values that it removes would stay on this replica for ever. A removed dot that
+//! dropped as a duplicate, and the values that it removes would stay on this replica forever. A removed dot that
 //! hasn't arrived is therefore stored as a *pending removal*: when its entry arrives, its value isn't shown, its own
 //! removals are applied, and the pending removal is dropped.
 //!

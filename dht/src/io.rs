@@ -115,7 +115,7 @@ pub enum Input {
     /// Whether the members given so far are all members; true until this input says otherwise. While it is false, no tombstone counts as
     /// seen by all members.
     MembersKnown(bool),
-    /// Starts (`true`) or cancels (`false`) the hand-off before this node leaves for good: it stops being an owner, and sends
+    /// Starts (`true`) or cancels (`false`) the hand-off before this node leaves permanently: it stops being an owner, and sends
     /// all its records to their next owners. It deletes none. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
     Leaving(bool),
     /// Round-trip times measured elsewhere.

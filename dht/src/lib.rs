@@ -36,7 +36,7 @@
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
 //!   hold any record, so a miss names them ([`Reply::unasked`]).
-//! - **Leaving**. A node hands off all its records before it leaves for good (`handoff.rs`).
+//! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
 //! # Parts
 //! [`Dht`] routes inputs to three parts: the `Coordinator` runs the operations of this node's clients, the `Owner` stores

@@ -501,7 +501,7 @@ impl Gossip {
                     }
                 }
                 has_new = true;
-                // An entry that will be refused never enters the clock, so it could circulate for ever.
+                // An entry that will be refused never enters the clock, so it could circulate forever.
                 let is_forwarded = is_relayed
                     && !self.broadcast.was_forwarded(&bundle)
                     && self.replica().would_accept(&bundle);

@@ -171,7 +171,7 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
 }
 
 /// After a reset, changes are sent between the cells. Otherwise a watcher of many cells would miss some again, and start over
-/// for ever.
+/// forever.
 #[tokio::test]
 #[ignore = "slow"]
 async fn watch_reset_completes_under_concurrent_writes() {

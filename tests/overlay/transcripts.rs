@@ -230,6 +230,6 @@ async fn watch_output_matches_its_transcript() {
     );
     tokio::select! {
         () = session => {}
-        () = writes => unreachable!("it writes for ever"),
+        () = writes => unreachable!("it writes forever"),
     }
 }

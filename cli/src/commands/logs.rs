@@ -50,16 +50,21 @@ impl LogsArgs {
         };
         let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
         match (running, &self.data) {
-            (Some(client), _) => self.from_daemon(context, &client, since).await?,
+            (Some(client), _) => self.print_daemon_log(context, &client, since).await?,
             (None, Some(data)) => self.read(context, data, since)?,
             // The default directory may be another daemon's.
-            (None, None) if is_chosen => self.from_daemon(context, &context.client()?, since).await?,
+            (None, None) if is_chosen => self.print_daemon_log(context, &context.client()?, since).await?,
             (None, None) => self.read(context, &daemon::default_dir()?, since)?,
         }
         Ok(Exit::Yes)
     }
 
-    async fn from_daemon(&self, context: &mut Context, client: &Client, since: u64) -> Result<(), Abort> {
+    async fn print_daemon_log(
+        &self,
+        context: &mut Context,
+        client: &Client,
+        since: u64,
+    ) -> Result<(), Abort> {
         let mut events =
             client.events_of(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) }).await?;
         let mut past = Vec::new();

@@ -82,9 +82,9 @@ async fn ls_prints_all_pages_as_one_table() {
     });
     let hash = "ab".repeat(32);
     let out = format!(
-        "KIND         SIZE   RANK  UNTIL     PUT BY  RECORD\n\
-         blob      2.0 KiB  stray  for ever  ada     {hash}\n\
-         register  2.0 KiB      1  for ever  ada     a\n"
+        "KIND         SIZE   RANK  UNTIL    PUT BY  RECORD\n\
+         blob      2.0 KiB  stray  forever  ada     {hash}\n\
+         register  2.0 KiB      1  forever  ada     a\n"
     );
     assert_eq!(env.chinwag(&["dht", "ls"]).await, output(0, &out, ""));
     let first = env.chinwag(&["dht", "ls", "--limit", "1"]).await;

@@ -123,7 +123,7 @@ impl Decoder {
     ///
     /// It terminates on every input, because an empty symbol stays empty: an empty symbol of a set contains none of the
     /// remaining items, so an item that should be in it is a contradiction. Each decoded item therefore empties the
-    /// symbol in which it was found for good. So there are at most as many items as symbols, and none is decoded twice,
+    /// symbol in which it was found permanently. So there are at most as many items as symbols, and none is decoded twice,
     /// because it would contradict the symbol that it emptied the first time.
     fn peel(&mut self, first: usize) -> Result<(), SketchError> {
         let mut suspects = vec![first];

@@ -99,7 +99,7 @@ fn deletes_leave_no_tombstones() {
 }
 
 /// The reason not to cover removed dots: B removes A before A has arrived, and A had removed Z. If the clock already
-/// covered A, A would be dropped as a duplicate, and Z would stay for ever.
+/// covered A, A would be dropped as a duplicate, and Z would stay forever.
 #[test]
 fn an_entry_removed_before_arrival_still_applies_its_removals() {
     let mut world = World::new(3);

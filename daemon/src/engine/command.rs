@@ -8,6 +8,7 @@ use chinwag_node::{Input, Node, Reply};
 use tokio::sync::oneshot;
 
 /// A command to the driver.
+#[expect(clippy::large_enum_variant, reason = "a box would cost each input an allocation")]
 pub(crate) enum Command {
     /// Give the node its replicated state, and log these events about damage in it.
     Recover(Box<chinwag_gossip::Gossip>, Vec<LogEvent>),

@@ -1,4 +1,4 @@
-//! Members that stop for a while, and members that leave for good.
+//! Members that stop for a while, and members that leave permanently.
 
 use super::world::*;
 use crate::testing::node;

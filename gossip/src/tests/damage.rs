@@ -274,7 +274,7 @@ fn a_transfer_resumes_as_soon_as_the_disk_recovers() {
     world.run_until(1_500 * MS, "more have come", |w| cells(w) > before);
 }
 
-/// Two newcomers with a part of the state each are mid-session when their only source leaves for good.
+/// Two newcomers with a part of the state each are mid-session when their only source leaves permanently.
 #[test]
 fn a_transfer_ends_if_its_source_never_returns() {
     let mut world = with_short_log(3, 5, 300);

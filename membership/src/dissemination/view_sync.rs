@@ -135,7 +135,7 @@ impl ViewSync {
     }
 
     /// Completes a view that equals a peer's and has the signer of our grant. Without this, two nodes that have both
-    /// lost their views would wait for each other for ever.
+    /// lost their views would wait for each other forever.
     pub(crate) fn complete_by_digest(&self, cx: &mut Context, view: &mut View, own_grant: &Grant) {
         let inviter = own_grant.signer();
         let knows_inviter = || {

@@ -395,7 +395,7 @@ impl World {
         loop {
             while let Some(output) = self.node.poll_output() {
                 outputs += 1;
-                assert!(outputs <= OUTPUTS_AT_ONCE_MAX, "a node answers for ever");
+                assert!(outputs <= OUTPUTS_AT_ONCE_MAX, "a node answers forever");
                 inputs.extend(self.take(output));
             }
             let Some(input) = inputs.pop_front() else { return };

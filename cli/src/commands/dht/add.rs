@@ -54,7 +54,7 @@ impl AddArgs {
         context.out.line(&added.hash.to_string())?;
         let until = added
             .expires_unix_ms
-            .map_or_else(|| "kept for ever".into(), |at| format!("kept until {}", time::timestamp(at)));
+            .map_or_else(|| "kept forever".into(), |at| format!("kept until {}", time::timestamp(at)));
         let name = self.file.to_string_lossy();
         context.out.note(&format!(
             "{}: {} in {} after {} · {until}",

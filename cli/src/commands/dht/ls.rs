@@ -78,7 +78,7 @@ fn row(row: &DhtRow) -> Vec<String> {
         match row.expires_unix_ms {
             Some(expires) => time::timestamp(expires),
             None if row.kind == DhtKind::Tombstone => "-".into(),
-            None => "for ever".into(),
+            None => "forever".into(),
         },
         printable(&row.publisher).into_owned(),
         name.or_else(|| row.hash.map(|hash| hash.to_string())).unwrap_or_default(),

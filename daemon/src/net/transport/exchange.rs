@@ -144,7 +144,7 @@ pub(super) async fn drive<T>(
 ) -> io::Result<T> {
     let mut future = pin!(future);
     poll_fn(|cx| {
-        // Bounded, because a muxer could report address changes for ever.
+        // Bounded, because a muxer could report address changes forever.
         for _ in 0..16 {
             if let Poll::Ready(result) = future.as_mut().poll(cx) {
                 return Poll::Ready(result);

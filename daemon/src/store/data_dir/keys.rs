@@ -125,7 +125,7 @@ impl DataDir {
             .because(format!("{} was copied, and the copy was started", self.path().display()))
             .because("one key is one member, so this copy does not run any more")
             .hint("make this machine a member of its own: chinwag join TOKEN --data NEW_DIR")
-            .hint(format!("if the other copy is gone for good: rm {}", file.display()))
+            .hint(format!("if the other copy is gone permanently: rm {}", file.display()))
     }
 
     fn read_or_create_key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {

@@ -146,7 +146,6 @@ fn other_formats_and_foreign_files_are_refused_and_unchanged() {
 
 /// Uses a small tmpfs, because `RLIMIT_FSIZE` would kill the process with a signal.
 #[tokio::test]
-#[expect(clippy::print_stderr, reason = "reports the skip")]
 async fn commits_resume_after_space_is_freed_on_a_real_file_system() {
     let dir = tempfile::tempdir().unwrap();
     let small = dir.path().join("small");

@@ -6,7 +6,7 @@ use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::{State, Version};
 use std::collections::BTreeSet;
 
-/// A sent message. It stays deliverable for ever.
+/// A sent message. It stays deliverable forever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// A record of the subject, genuine or forged.

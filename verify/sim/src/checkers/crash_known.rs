@@ -316,7 +316,7 @@ mod tests {
         assert_eq!(
             violations([(5500, down(0)), (5500, member_changed(1, 2, State::Suspect))]),
             1,
-            "suspects it for ever"
+            "suspects it forever"
         );
         let (checker, late) = check(crash_and([(5500, down(0)), (6001, down(1))]));
         assert_eq!(late.len(), 1);

@@ -168,7 +168,7 @@ impl Hostile {
             Attack::Invent => {
                 let invented = Keypair::from_secret([100 + self.rng.random_range(0..4); 32]);
                 let author = if self.rng.random_bool(0.5) { own } else { invented };
-                // Each run is short, and every clock has every generation for ever.
+                // Each run is short, and every clock has every generation forever.
                 let generation = Generation::new(self.rng.random_range(1..9));
                 let dot = Dot::new(ReplicaId { node: author.id(), generation }, self.last);
                 vec![relay(self.entry(dot).into_iter().map(|entry| signed(&author, entry)).collect())]

@@ -137,7 +137,7 @@ pub(super) fn config(seed: u8, admission: Arc<FakeAdmission>, listen: &[&str]) -
     NetworkConfig {
         keypair: key(seed),
         listen: listen.iter().map(|text| text.parse().unwrap()).collect(),
-        admission: admission,
+        admission,
         blobs: Arc::new(MemoryBlobStore::default()),
         relays: true,
         verifier: Verifier::default(),
