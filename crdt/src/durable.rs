@@ -15,7 +15,7 @@ pub enum Row {
     Slice(Slice),
     /// The session was completed ([`Replica::complete_transfer`](crate::Replica::complete_transfer)).
     TransferCompleted,
-    /// The session was abandoned ([`Replica::abort_transfer`](crate::Replica::break_promise)).
+    /// The session was abandoned ([`Replica::abort_transfer`](crate::Replica::abort_transfer)).
     TransferAborted,
     /// Damaged cells were given up, because no member can restore them ([`Replica::accept_damage`](crate::Replica::forsake)).
     DamageAccepted,

@@ -99,7 +99,7 @@ pages! {
     running => "docs/src/operating/running.md",
     watching => "docs/src/operating/watching.md",
     live => "docs/src/operating/live.md",
-    trouble => "docs/src/operating/trouble.md",
+    troubleshooting => "docs/src/operating/troubleshooting.md",
     membership => "docs/src/protocols/membership.md",
     state => "docs/src/protocols/state.md",
     anti_entropy => "docs/src/protocols/anti-entropy.md",

@@ -78,8 +78,8 @@ fn a_counter_that_loses_one_of_its_shares_is_saved() {
 
 #[test]
 fn ephemeral_values_are_not_saved_but_others_are() {
-    let for_life = with_lease(Term::Ephemeral, add("k", "passing"));
-    let mut set_of_two = replica(&[add("k", "stays"), for_life.clone()]);
+    let ephemeral = with_lease(Term::Ephemeral, add("k", "passing"));
+    let mut set_of_two = replica(&[add("k", "stays"), ephemeral.clone()]);
     let present = set_of_two.clock().replicas().collect::<Vec<_>>();
     present.iter().for_each(|id| set_of_two.set_present(id.node, Some(id.generation)));
     let replaced = lost(&mut set_of_two, |_| Vec::new());
@@ -87,7 +87,7 @@ fn ephemeral_values_are_not_saved_but_others_are() {
         matches!(&replaced[..], [Replaced { was: Read::Set(was), .. }] if was[..] == [value("stays")]),
         "{replaced:?}"
     );
-    let mut alone = replica(&[for_life]);
+    let mut alone = replica(&[ephemeral]);
     let present = alone.clock().replicas().collect::<Vec<_>>();
     present.iter().for_each(|id| alone.set_present(id.node, Some(id.generation)));
     assert_eq!(lost(&mut alone, |_| Vec::new()), []);

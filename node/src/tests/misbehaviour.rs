@@ -98,12 +98,13 @@ impl World {
         let slice = Slice { extent: Extent::Range { after: None, until: None }, cells };
         for _ in 0..20 {
             for number in 1..6 {
-                let promise = Some(TransferContext { clock: clock.clone(), ..TransferContext::default() });
+                let transfer_context =
+                    Some(TransferContext { clock: clock.clone(), ..TransferContext::default() });
                 self.send_message(to, from, Message::Chunk { chunk: number, bundles: Vec::new(), cut: true });
                 self.send_message(
                     to,
                     from,
-                    Message::Context { number, context: promise, cells: 0, symbols: Vec::new() },
+                    Message::Context { number, context: transfer_context, cells: 0, symbols: Vec::new() },
                 );
                 self.send_message(
                     to,
@@ -156,7 +157,7 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
     world.send_message(a, attacker, Message::Relay { bundles: vec![forged] });
     let replica = world.node(a).gossip().replica();
     assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
-    // A promised clock has none.
+    // The clock of a transfer context has none.
     let (mut clock, cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
     (0..=UNTHROTTLED_GENERATIONS_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
     world.send_false_state(a, attacker, clock, cells);

@@ -211,9 +211,9 @@ mod tests {
             facts.extend(reader.read(&serde_json::from_str(entry).unwrap()));
         }
         let second = Duration::from_secs(1);
-        let patience =
+        let limits =
             TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second };
-        let mut checkers = checkers::all(patience);
+        let mut checkers = checkers::all(limits);
         sort_by_time(facts).iter().for_each(|observation| checkers.observe(observation));
         checkers.violations().iter().map(|violation| violation.checker).collect()
     }

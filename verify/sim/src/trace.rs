@@ -110,7 +110,7 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Membership::ReachQuery(call) => format!("reach query of {}", name(world, &call.origin)),
             Membership::AccessChanges(access_changes) => {
                 let about: Vec<String> =
-                    access_changes.iter().map(|notice| name(world, &notice.node())).collect();
+                    access_changes.iter().map(|change| name(world, &change.node())).collect();
                 format!("access changes about {}", about.join(", "))
             }
             Membership::ReachReply(answer) => format!("reach reply of {}", name(world, &answer.report.by)),

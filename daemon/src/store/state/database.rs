@@ -141,7 +141,7 @@ pub(crate) fn unreadable(path: &Path, why: &str) -> Failure {
     Failure::new(Kind::Storage, format!("the store {} cannot be used", path.display()))
         .because(why)
         .because("it has been left as it is")
-        .hint("if the disk is full, make room and start again")
+        .hint("if the disk is full, free some space and start again")
         .hint(format!(
             "if it is damaged, move it aside: mv {0} {0}.damaged; the other members send this one what it held",
             path.display()

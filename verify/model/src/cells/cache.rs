@@ -53,7 +53,7 @@ pub struct Verdict {
 struct ComparedState {
     clock: Digest,
     digest: Digest,
-    doomed: usize,
+    pending_removals: usize,
     reads: BTreeMap<Key, Read>,
 }
 
@@ -63,7 +63,7 @@ impl ComparedState {
         ComparedState {
             clock: replica.clock_digest(),
             digest: replica.digest(),
-            doomed: replica.pending_removals(),
+            pending_removals: replica.pending_removals(),
             reads: replica.keys().filter_map(read).collect(),
         }
     }
@@ -117,7 +117,7 @@ impl<R: Rules> StateCache<R> {
         snapshot.replica().clock().covers(self.tables().sent.writes.get(write).entry.dot)
     }
 
-    pub(crate) fn promise(&self, from: &Snapshot) -> ContextId {
+    pub(crate) fn transfer_context(&self, from: &Snapshot) -> ContextId {
         self.tables().sent.contexts.id(self.rules.transfer_context(from.replica()))
     }
 
@@ -181,7 +181,7 @@ impl<R: Rules> StateCache<R> {
     pub(crate) fn describe_message(&self, step: &Step) -> String {
         let tables = self.tables();
         match step {
-            Step::Promise(id) => format!("{:?}", tables.sent.contexts.get(*id)),
+            Step::Context(id) => format!("{:?}", tables.sent.contexts.get(*id)),
             Step::Join(id) => format!("{:?}", tables.sent.slices.get(*id)),
             other => format!("{other:?}"),
         }

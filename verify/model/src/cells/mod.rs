@@ -160,7 +160,7 @@ impl<R: Rules> Replicas<R> {
         for from in others {
             let mut push = |step| actions.push(Action { at, from: Some(from), step });
             if count.sessions < bounds.sessions && bounds.receivers.contains(&at) {
-                push(Step::Promise(self.cache.promise(&snapshots[from])));
+                push(Step::Context(self.cache.transfer_context(&snapshots[from])));
             }
             for bytes in [1, usize::MAX] {
                 let slice = self.cache.slice(&snapshots[from], &snapshots[at], bytes);
@@ -223,7 +223,7 @@ impl<R: Rules> Model for Replicas<R> {
             return None;
         }
         match step {
-            Step::Promise(_) => run.count.sessions += 1,
+            Step::Context(_) => run.count.sessions += 1,
             Step::Break => run.count.breaks += 1,
             Step::DropFloors(_) => run.count.drops += 1,
             Step::Checkpoint => run.count.checkpoints += 1,

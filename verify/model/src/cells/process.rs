@@ -31,7 +31,7 @@ pub enum Step {
     /// An entry is received.
     Entry(WriteId),
     /// A session starts.
-    Promise(ContextId),
+    Context(ContextId),
     /// A slice is received.
     Join(SliceId),
     /// The session ends after all slices.
@@ -150,12 +150,12 @@ impl Process {
         match step {
             Step::Local { op, key, count } => self.local(*op, keys[*key].clone(), *count)?,
             Step::Entry(id) => self.entry(rules, &sent.writes.get(*id).entry),
-            Step::Promise(id) => {
-                let promise = sent.contexts.get(*id).clone();
-                self.has_refused |= self.replica.admit_context(&promise, |_| true).is_err();
-                self.replica.begin_transfer(promise.clone());
+            Step::Context(id) => {
+                let transfer_context = sent.contexts.get(*id).clone();
+                self.has_refused |= self.replica.admit_context(&transfer_context, |_| true).is_err();
+                self.replica.begin_transfer(transfer_context.clone());
                 self.has_all_slices = false;
-                self.disk.log(&self.replica, Row::TransferBegun(promise));
+                self.disk.log(&self.replica, Row::TransferBegun(transfer_context));
             }
             Step::Join(id) => {
                 self.replica.session()?;
@@ -265,7 +265,7 @@ pub(crate) struct Fingerprint {
     digest: [u8; 16],
     session: Option<([u8; 16], SessionProgress)>,
     cells: Vec<(Key, Vec<PartKey>)>,
-    doomed: Vec<(DotKey, Key)>,
+    pending_removals: Vec<(DotKey, Key)>,
 }
 
 impl Fingerprint {
@@ -277,7 +277,7 @@ impl Fingerprint {
             digest: replica.digest().to_bytes(),
             session,
             cells: parts(replica).into_iter().map(cell).collect(),
-            doomed: replica
+            pending_removals: replica
                 .transfer_context()
                 .pending_removals
                 .into_iter()

@@ -343,12 +343,12 @@ mod tests {
         assert_eq!(violations(later(Some(Read::Counter(1)))), 0);
         assert_eq!(violations(later(Some(Read::Counter(2)))), 1);
         assert_eq!(violations(later(None)), 1);
-        let lent = then([
+        let leased = then([
             (1800, digests(2, "x", "c")),
             (1900, shown(0, "lent/a", Some(Read::Counter(1)))),
             (1900, shown(2, "lent/a", None)),
             (9000, Fact::Ended),
         ]);
-        assert_eq!(violations(lent), 0, "each shows it by its own clock");
+        assert_eq!(violations(leased), 0, "each shows it by its own clock");
     }
 }

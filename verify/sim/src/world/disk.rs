@@ -26,7 +26,7 @@ pub(crate) struct Disk {
     /// The hosts that were ever stored as members, or that all hosts knew when this one joined.
     pub(crate) known_members: BTreeSet<Host>,
     /// The clock of a running state transfer.
-    promised: Clock,
+    transfer_clock: Clock,
     /// Keys whose cells are damaged.
     damaged: BTreeSet<Key>,
     /// The newest generation opened on it.
@@ -52,9 +52,9 @@ impl Disk {
         for row in rows {
             match row {
                 Row::Bundle(bundle) => bundle.dots().for_each(|dot| _ = self.covers.insert(dot)),
-                Row::TransferBegun(promise) => self.promised = promise.clock.clone(),
-                Row::ContextPiece(piece) => self.promised.merge(&piece.clock),
-                Row::TransferCompleted => self.covers.merge(&self.promised),
+                Row::TransferBegun(transfer_context) => self.transfer_clock = transfer_context.clock.clone(),
+                Row::ContextPiece(piece) => self.transfer_clock.merge(&piece.clock),
+                Row::TransferCompleted => self.covers.merge(&self.transfer_clock),
                 Row::Slice(_) | Row::TransferAborted | Row::DamageAccepted | Row::Lost => {}
             }
         }

@@ -121,8 +121,8 @@ impl Hostile {
             }
             Message::Ack { clock } if overclaims => self.overclaim(clock),
             Message::Report(report) if overclaims => self.overclaim(&mut report.clock),
-            Message::Context { context: Some(promise), .. } if self.has(Attack::Erase) => {
-                self.overclaim(&mut promise.clock);
+            Message::Context { context: Some(transfer_context), .. } if self.has(Attack::Erase) => {
+                self.overclaim(&mut transfer_context.clock);
             }
             Message::Slice { slice, .. } if self.has(Attack::Erase) => {
                 slice.cells.retain(|_| self.rng.random_bool(0.5));
@@ -150,9 +150,9 @@ impl Hostile {
         match attack {
             Attack::Omit | Attack::Overclaim => vec![Message::Ack { clock: self.clock.clone() }],
             Attack::Erase => {
-                let promise =
+                let transfer_context =
                     Some(TransferContext { clock: self.clock.clone(), ..TransferContext::default() });
-                vec![Message::Context { number, context: promise, cells: 0, symbols: Vec::new() }]
+                vec![Message::Context { number, context: transfer_context, cells: 0, symbols: Vec::new() }]
             }
             Attack::Forge => {
                 let others = self.clock.replicas().filter(|replica| replica.node != own.id());

@@ -224,12 +224,12 @@ proptest! {
                 Step::Join(from, to) if from != to => {
                     let changes = daemons[to].replica.commit();
                     daemons[to].assert_mirrors(changes)?;
-                    let (promise, slice) = {
+                    let (transfer_context, slice) = {
                         let replica = &daemons[from].replica;
                         (replica.transfer_context(), replica.slice_after(None, SLICE_CELLS_MAX * 1_024))
                     };
                     let replica = &mut daemons[to].replica;
-                    let mut changes = replica.begin_transfer(promise);
+                    let mut changes = replica.begin_transfer(transfer_context);
                     changes.extend(replica.join(&slice));
                     replica.complete_transfer();
                     daemons[to].assert_mirrors(changes)?;
