@@ -63,7 +63,9 @@ impl Args for Overrides {
     fn augment_args(command: Command) -> Command {
         command.args(flags().into_iter().map(|flag| {
             let variable = format!("CHINWAG_{}", flag.get_id().as_str().to_uppercase());
-            if flag.is_hide_set() { flag } else { flag.env(variable) }
+            // `CHINWAG_NAME` selects a daemon for the CLI, so it must not rename one. An empty variable counts as unset.
+            let is_empty = std::env::var_os(&variable).is_some_and(|value| value.is_empty());
+            if flag.is_hide_set() || flag.get_id() == "name" || is_empty { flag } else { flag.env(variable) }
         }))
     }
 

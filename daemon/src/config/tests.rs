@@ -40,7 +40,8 @@ fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
     assert_eq!(flags.len(), keys().len());
     for (flag, key) in flags.into_iter().zip(keys()) {
         assert_eq!(flag.get_long().unwrap(), key.replace('_', "-"));
-        assert_eq!(flag.get_env().unwrap().to_str().unwrap(), format!("CHINWAG_{}", key.to_uppercase()));
+        let variable = (key != "name").then(|| format!("CHINWAG_{}", key.to_uppercase()));
+        assert_eq!(flag.get_env().and_then(|name| name.to_str()), variable.as_deref());
     }
 }
 
