@@ -18,19 +18,6 @@ use tokio::sync::mpsc;
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
 /// Log lines that wait to be printed; further ones wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
-/// Settings of the user's own daemon that the daemons of a lab must not use.
-const NOT_INHERITED: [&str; 10] = [
-    "CHINWAG_NAME",
-    "CHINWAG_DATA",
-    "CHINWAG_CONFIG",
-    "CHINWAG_JOIN",
-    "CHINWAG_INIT",
-    "CHINWAG_INVITE_TO",
-    "CHINWAG_LISTEN",
-    "CHINWAG_OPEN",
-    "CHINWAG_TAGS",
-    "CHINWAG_ON_MEMBER",
-];
 
 /// A daemon's process.
 pub(super) struct Child {
@@ -59,13 +46,16 @@ impl Child {
         };
         lab_dir.write_default_config(name)?;
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        // The variables configure the user's own daemon. Only the log filter applies to a lab too.
+        for (variable, _) in std::env::vars_os() {
+            if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {
+                command.env_remove(variable);
+            }
+        }
         command.args(["up", "--stop-on-stdin-close", "--lab", "--log-format", "json", "--data"]);
         command.arg(lab_dir.data(name)).env(RUNTIME_DIR_ENV, lab_dir.runtime.path());
         if let Some(profile) = profile {
             command.args(["--profile", profile]);
-        }
-        for variable in NOT_INHERITED {
-            command.env_remove(variable);
         }
         // Command lines are visible to all users, and the environment is not.
         if let Some(invite) = invite.filter(|_| !lab_dir.has_credentials(name)) {
