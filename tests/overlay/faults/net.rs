@@ -11,7 +11,6 @@ use crate::support::settings::{is_strict, skip};
 use crate::support::{Daemon, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tun_rs::{DeviceBuilder, SyncDevice};
 
@@ -39,7 +38,7 @@ impl Net {
     /// If it can't be created although it is required: as root in CI.
     pub(crate) fn new(seed: u64) -> Option<Self> {
         let made = Self::build(seed);
-        made.inspect_err(|why| skip(why, is_strict() && Path::new(TUN).exists())).ok()
+        made.inspect_err(|why| skip(why, is_strict())).ok()
     }
 
     fn build(seed: u64) -> Result<Self, String> {

@@ -143,3 +143,34 @@ fn upnp_protocol(address: Address) -> PortMappingProtocol {
         Transport::Quic => PortMappingProtocol::UDP,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::IpAddr;
+    use tokio::net::UdpSocket;
+
+    /// Answers a PCP request (RFC 6887, section 11.1) with port 443 of 203.0.113.1. Returns the requested lifetime in seconds.
+    async fn answer_pcp(router: &UdpSocket) -> u32 {
+        let mut request = [0; 1_100];
+        let (_, client) = router.recv_from(&mut request).await.unwrap();
+        let (lifetime, ip) = (&request[4..8], Ipv4Addr::new(203, 0, 113, 1).to_ipv6_mapped().octets());
+        let reply = [&[2, 0x81, 0, 0][..], lifetime, &[0; 16], &request[24..42], &443_u16.to_be_bytes(), &ip];
+        router.send_to(&reply.concat(), client).await.unwrap();
+        u32::from_be_bytes(lifetime.try_into().unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_port_is_mapped_renewed_and_deleted_by_pcp() {
+        let router = UdpSocket::bind((Ipv4Addr::LOCALHOST, 5351)).await.unwrap();
+        let internal = Address::new(Transport::Quic, (Ipv4Addr::LOCALHOST, 7171).into());
+        let (mapped, lifetime) =
+            tokio::join!(MappedPort::request(Ipv4Addr::LOCALHOST, internal), answer_pcp(&router));
+        let mut mapped = mapped.unwrap();
+        assert_eq!((mapped.protocol(), lifetime), ("PCP", LIFETIME_S));
+        assert_eq!(mapped.external().socket, SocketAddr::new(IpAddr::from([203, 0, 113, 1]), 443));
+        let (renewed, lifetime) = tokio::join!(mapped.renew(), answer_pcp(&router));
+        assert!(renewed.is_ok() && lifetime == LIFETIME_S);
+        assert_eq!(tokio::join!(mapped.delete(), answer_pcp(&router)).1, 0);
+    }
+}
