@@ -28,7 +28,7 @@ impl Listen {
     /// Parses a value of `--open`. A port alone is refused, so that no gateway listens on every interface by accident.
     ///
     /// # Errors
-    /// The expected format.
+    /// A message with the expected format, if `text` doesn't parse.
     pub fn parse_gateway(text: &str) -> Result<Self, String> {
         Listen::parse_with_ip(text, GATEWAY_PORT)
             .ok_or_else(|| "expected IP, IP:PORT or a multiaddr such as /ip4/127.0.0.1/tcp/7172".into())

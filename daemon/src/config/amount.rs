@@ -4,13 +4,13 @@ use bytesize::ByteSize;
 use chinwag_base::limits::STATE_BYTES_MAX;
 use serde::de::{Deserialize, Deserializer, Error};
 
-/// With less, one large write could be dropped from the history before any member has received it.
+/// The smallest `--history-max`. With less, one large write could be dropped from the history before any member has received it.
 const HISTORY_BYTES_MIN: usize = 64 * 1024;
-/// History is kept in memory, and never needs more than the largest state.
+/// The largest `--history-max`. History is kept in memory, and never needs more than the largest state.
 const HISTORY_BYTES_MAX: usize = STATE_BYTES_MAX;
-/// With fewer, checkpoints would write more bytes than the log does.
+/// The smallest `--checkpoint-every`. With fewer writes, checkpoints would write more bytes than the log does.
 const CHECKPOINT_EVERY_MIN: u64 = 64;
-/// With more, replaying the log at a start takes minutes.
+/// The largest `--checkpoint-every`. With more writes, replaying the log at a start takes minutes.
 const CHECKPOINT_EVERY_MAX: u64 = 1_000_000;
 
 pub(super) fn history_max(text: &str) -> Result<usize, String> {

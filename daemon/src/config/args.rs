@@ -77,7 +77,7 @@ impl Args for Overrides {
 impl FromArgMatches for Overrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut matches = matches.clone();
-        // A default must not override the file.
+        // A flag's default value must not override the value in `config.toml`.
         for id in flags().iter().map(|flag| flag.get_id().as_str()) {
             if matches.value_source(id) == Some(ValueSource::DefaultValue) {
                 let _ = matches.try_clear_id(id);
@@ -124,7 +124,7 @@ pub(super) fn defaults() -> Config {
 pub enum InviteSource {
     /// The invite itself.
     Invite(Invite),
-    /// A file that contains an invite, now or later.
+    /// A file that contains an invite, or for which the daemon waits until it does.
     File(PathBuf),
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 /// The Jaro-Winkler similarity above which a key is suggested for a mistyped one.
 const SIMILARITY_MIN: f64 = 0.7;
 
-/// The file's settings, and the defaults of all others. `None` if the file is missing.
+/// Reads the configuration file, with defaults for the settings that it omits. `None` if the file is missing.
 pub(super) fn read(path: &Path, default_name: &Name) -> Result<Option<Config>, Failure> {
     let text = match text_file::read(path) {
         Ok(text) => text,
@@ -22,7 +22,7 @@ pub(super) fn read(path: &Path, default_name: &Name) -> Result<Option<Config>, F
     if !text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("name")) {
         config.name = default_name.clone();
     }
-    // Relative to the file, because a daemon in the background has another working directory.
+    // A relative path is resolved against the file's directory, because a daemon in the background has another working directory.
     config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(path).join(file));
     Ok(Some(config))
 }

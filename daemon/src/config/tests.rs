@@ -14,7 +14,7 @@ fn parse_file(text: &str) -> Result<Config, String> {
 fn load_in(dir: &Path, file: impl AsRef<[u8]>, flags: &str) -> Result<Config, String> {
     std::fs::write(dir.join("config.toml"), file).unwrap();
     let words = ["chinwagd", "--data", dir.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
-    // The environment of the test process must not count.
+    // Environment variables of the test process must not affect the result.
     let matches = command().mut_args(|flag| flag.env(None)).try_get_matches_from(words);
     let args = DaemonArgs::from_arg_matches(&matches.map_err(|e| e.to_string())?).unwrap();
     Config::from_args(&args).map_err(|e| e.to_string())
@@ -80,7 +80,7 @@ fn a_flag_overrides_only_its_own_key_of_the_file() {
 
 #[test]
 fn a_variable_overrides_the_file_and_a_flag_overrides_the_variable() {
-    // Setting a variable is unsafe, so the test borrows one that cargo sets.
+    // Setting a variable is unsafe, so the test uses a variable that cargo sets.
     let log = |words: &[&str]| {
         let matches = command().mut_arg("log", |flag| flag.env("CARGO_PKG_NAME")).get_matches_from(words);
         let mut config = parse_file("log = 'file'").unwrap();

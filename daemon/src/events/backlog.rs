@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 /// The size at which the file is rewritten from the events in memory.
 const FILE_BYTES_MAX: usize = 2 * BACKLOG_BYTES_MAX;
 
-/// The latest events. Debug events have a separate budget, so that they don't displace the others.
+/// The latest events. Debug events have a separate budget, so that they don't displace events of higher levels.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     persistent: Queue,
@@ -64,7 +64,7 @@ impl Backlog {
         }
     }
 
-    /// The events from `level` up since a time, oldest first.
+    /// The events of `level` or higher that happened at or after `since`, oldest first.
     pub(super) fn since(&self, level: Level, since: WallTime) -> Vec<EncodedEvent> {
         let all = self.persistent.events.iter().chain(&self.debug.events);
         let mut found: Vec<&Entry> =
@@ -73,7 +73,7 @@ impl Backlog {
         found.into_iter().map(|entry| entry.encoded.clone()).collect()
     }
 
-    /// The events that belong in the file, from the serial number `first` on.
+    /// The events that belong in the file (`info` and higher) whose serial number is at least `first`.
     pub(super) fn persistent_from(&self, first: u64) -> Vec<Entry> {
         let events = &self.persistent.events;
         events.range(events.partition_point(|entry| entry.serial < first)..).cloned().collect()
@@ -100,8 +100,8 @@ impl BacklogFile {
         (BacklogFile { path, next: backlog.next, bytes }, backlog)
     }
 
-    /// Appends the unsaved events, which `events_from` returns from a serial number on. After a failure the next call
-    /// rewrites the file.
+    /// Appends the unsaved events to the file; `events_from(n)` must return the events from serial number `n` on. After a
+    /// failure the next call rewrites the file.
     pub(super) fn save(&mut self, events_from: impl Fn(u64) -> Vec<Entry>) {
         let new = events_from(self.next);
         if new.is_empty() {
@@ -126,7 +126,7 @@ impl BacklogFile {
         let new = self.path.with_extension("new");
         let file = private_options().write(true).create(true).truncate(true).open(&new);
         let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-        // On a full disk the store needs the space.
+        // After a failure the partial file is removed: on a full disk the store needs the space.
         written.and_then(|()| fs::rename(&new, &self.path)).inspect_err(|_| drop(fs::remove_file(&new)))
     }
 }

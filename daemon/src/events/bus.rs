@@ -1,10 +1,10 @@
-//! Fan-out of changes and events to clients. Each is encoded once and stored once.
+//! Fan-out of changes and events to clients. Each item is encoded once and stored once.
 //!
 //! A [`Ring`] holds the latest items, bounded in number and in bytes. A [`Subscription`] is an offset into it, so a client
-//! that doesn't read costs no memory. If the ring overtakes a subscription, that returns the number of missed items.
+//! that doesn't read costs no memory. If the ring overtakes a subscription, the subscription returns the number of missed items.
 //!
 //! Each change has a *position*: the id of this run of the daemon, and a counter. A client that reconnects with a position
-//! resumes after it if the ring still has that part, and otherwise starts over.
+//! resumes after that position if the ring still has the later changes, and otherwise starts over.
 
 use bytes::Bytes;
 use chinwag_api::event::{CHANGE, EVENT, Level, Position};
@@ -83,7 +83,7 @@ impl Item {
         }
     }
 
-    /// The approximate memory use.
+    /// The item's approximate memory use in bytes.
     fn bytes(&self) -> usize {
         match self {
             Item::Encoded(item) => size_of::<EncodedEvent>() + item.subject.len() + item.frame.len(),
@@ -121,7 +121,7 @@ pub struct Subscription {
     next: u64,
 }
 
-/// The number of items that were dropped before the subscriber read them. It continues with the oldest remaining one.
+/// The number of items that were dropped before the subscriber read them. Reading continues at the oldest remaining item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Missed(pub u64);
 
@@ -131,7 +131,7 @@ impl Ring {
         Ring { buffer: Arc::new(Mutex::new(buffer)), wakeup: watch::Sender::new(()) }
     }
 
-    /// Appends the item that `item_at` builds from the new count.
+    /// Appends an item, which `item_at` builds from the number of items ever pushed, including this one.
     fn push(&self, item_at: impl FnOnce(u64) -> Item) {
         let mut buffer = lock(&self.buffer);
         buffer.count += 1;
@@ -223,7 +223,7 @@ pub(crate) struct EventBus {
 pub(crate) type Resumption = Result<Subscription, String>;
 
 impl EventBus {
-    /// `run_id` must differ at each start.
+    /// Creates an empty bus. `run_id` must differ at each start of the daemon, so that positions of an earlier run are detected.
     pub(crate) fn new(run_id: u64) -> Self {
         EventBus {
             run_id,

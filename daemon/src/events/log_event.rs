@@ -6,7 +6,7 @@ use chinwag_api::event::Level;
 use chinwag_base::{NodeId, WallTime};
 use serde_json::{Map, Value};
 
-/// Members that one field lists. The field `others` has the number of the rest.
+/// Maximum number of members that one field names. The field `others` has the number of the rest.
 const NAMED_MAX: usize = 8;
 
 /// An event with a level, a stable name and fields. Durations are milliseconds, in fields whose names end in `_ms`: see
@@ -16,7 +16,7 @@ pub(crate) struct LogEvent {
     level: Level,
     name: &'static str,
     fields: Map<String, Value>,
-    /// Further occurrences that this event represents.
+    /// The number of further occurrences of this event that were not logged separately.
     suppressed: u64,
 }
 
@@ -38,7 +38,7 @@ impl LogEvent {
         self.name
     }
 
-    /// The number of occurrences that it represents, including itself.
+    /// The number of occurrences that this event stands for: itself and the suppressed ones.
     pub(crate) fn occurrences(&self) -> u64 {
         1 + self.suppressed
     }
@@ -78,7 +78,7 @@ impl LogEvent {
         self.with_some(name, Some(labels).filter(|labels| !labels.is_empty())).with_some("others", others)
     }
 
-    /// Adds occurrences of the same event that aren't logged.
+    /// Adds `events` to the count of occurrences that this event stands for but that aren't logged separately.
     pub(crate) fn with_suppressed(self, events: u64) -> Self {
         LogEvent { suppressed: self.suppressed + events, ..self }
     }

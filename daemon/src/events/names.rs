@@ -8,18 +8,18 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::{Key, Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The shortest prefix or suffix that selects an id.
+/// The minimum length of a prefix or suffix by which a user can select a node id.
 const ID_PART_CHARS_MIN: usize = ID_SUFFIX_CHARS;
 /// The common prefix of all ids.
 const ID_PREFIX: &str = "12D3KooW";
-/// Members that an error message lists.
+/// Maximum number of candidates that the error for an ambiguous name lists.
 const NAMED_MAX: usize = 8;
 
 /// The names of all known nodes. A removed node keeps its name, because its writes remain.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     by_id: BTreeMap<NodeId, Name>,
-    /// Current members only.
+    /// The ids of the current members with each name, without removed nodes.
     members_by_name: BTreeMap<Name, BTreeSet<NodeId>>,
 }
 
@@ -33,7 +33,7 @@ impl Names {
         self.members_by_name.entry(name.clone()).or_default().insert(id);
     }
 
-    /// Records that a node is no longer a member, so that its namesake needs no suffix.
+    /// Records that a node is no longer a member, so that a remaining member of the same name needs no id suffix.
     pub(crate) fn mark_removed(&mut self, id: &NodeId) {
         let Some(name) = self.by_id.get(id) else { return };
         if let Some(members_by_name) = self.members_by_name.get_mut(name) {

@@ -1,4 +1,4 @@
-//! The single path of all events.
+//! The event sink, through which every event of the daemon passes on its way to the log and to clients.
 
 use crate::events::LogEvent;
 use crate::events::backlog::{Backlog, BacklogFile};
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-/// Warnings of one name that are logged per second. The next logged one has the number of the rest in `suppressed`.
+/// Maximum warnings of one name logged per second. The next logged warning counts the dropped ones in its field `suppressed`.
 const WARNINGS_PER_SECOND: u64 = 5;
 
 /// Counts, rate-limits, logs, stores and publishes a daemon's events. Clones share all state.
@@ -20,7 +20,7 @@ const WARNINGS_PER_SECOND: u64 = 5;
 pub(crate) struct EventSink {
     bus: EventBus,
     inner: Arc<Mutex<Inner>>,
-    /// Locked separately, because a disk may hang.
+    /// The backlog's file. It has a lock of its own, because a write to the disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct EventSink {
 struct Inner {
     /// Occurrences by name, including suppressed ones.
     counts: BTreeMap<&'static str, u64>,
-    /// Rate limits by name, so that a peer can't fill the log.
+    /// The rate limit of each event name, so that a peer can't fill the log.
     windows: BTreeMap<&'static str, RateWindow>,
     backlog: Backlog,
 }
@@ -73,7 +73,7 @@ impl EventSink {
         let mut inner = lock(&self.inner);
         let Some(event) = inner.limit(at, event) else { return };
         let event = event.into_event(at);
-        // Under the lock, so that a new subscriber gets each event once: from the backlog or from the bus.
+        // Published under the lock, so that a new subscriber gets each event once: from the backlog or from the bus.
         if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
             let encoded = EncodedEvent::from_event(&event);
             self.bus.publish(event.level, &encoded);
@@ -127,9 +127,9 @@ impl Inner {
     /// Drops warnings beyond [`WARNINGS_PER_SECOND`].
     fn limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
         let is_limited = match event.name() {
-            // A peer chooses its tags, and how often it changes them.
+            // Limited although it is no warning, because a peer decides how often it changes its tags.
             "member.tagged" => true,
-            // A partition takes many members at once, and `--on-member` must run for each.
+            // Never limited: a partition affects many members at once, and `--on-member` must run for each.
             "member.suspect" | "member.down" | "member.unreachable" => false,
             _ => event.level() == Level::Warn,
         };

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// The interval of writes doubles from here, so that a process that is always killed early makes progress too.
+/// The first interval between saves, which then doubles. It is short so that values age even if every process is killed early.
 const SAVE_EVERY_MIN: Duration = Duration::from_secs(10);
-/// The longest interval: the time that a crash adds to a ttl.
+/// The longest interval between saves, and so the most time that a crash adds to a value's TTL.
 const SAVE_EVERY_MAX: Duration = Duration::from_secs(600);
 
 /// Writes the file in the background, at growing intervals.
@@ -24,12 +24,12 @@ pub(crate) struct AgesFile {
     interval: Duration,
     /// The write in progress. It returns the ages of the `replaced-*.jsonl` files.
     writing: Option<JoinHandle<FileAges>>,
-    /// The ages of those files as read at the start, until the first write.
+    /// The ages of the `replaced-*.jsonl` files as read at the start. The first write takes them.
     recovered: FileAges,
 }
 
 impl AgesFile {
-    /// Reads the file at `path`, which it creates if it is missing, and returns the node's part of it.
+    /// Reads the file at `path`, which it creates if it is missing, and returns the ages of the node's expiring values.
     pub(crate) fn open(path: PathBuf, now: Moment) -> (Self, Ages) {
         let row = open_private(&path).and_then(|_| std::fs::read(&path));
         let content = row.ok().and_then(|row| <(Ages, FileAges)>::from_row(&row).ok());

@@ -21,7 +21,7 @@ pub(crate) fn cell_of(key: &Key, content: Content, expiries: &[chinwag_crdt::Exp
         .expiring(expiries.iter().map(expiry).collect())
 }
 
-/// The API form of a value. `author` returns the name of the member that wrote a dot.
+/// Converts a CRDT value to its API form. `author` returns the name of the member that wrote a dot.
 pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> String) -> Content {
     match read {
         Read::Register { value, siblings: all } => Content::Register {

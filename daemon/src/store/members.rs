@@ -1,8 +1,8 @@
 //! The file `members`: the members' signed records, and the access list.
 //!
-//! They decide which nodes may connect and how many members a write must reach, so they are kept beside the identity and survive the
-//! loss of the store. The file is one line with its format, a CRC-32, and the encoded overlay id and [`StoredMembers`]. Each snapshot
-//! replaces the whole file atomically.
+//! The records and the list decide which nodes may connect and how many members a write must reach, so they are kept beside
+//! the identity and survive the loss of the store. The file is one line with its format, a CRC-32, and the encoded overlay
+//! id and [`StoredMembers`]. Each snapshot replaces the whole file atomically.
 
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::MEMBERS_FILE_BYTES_MAX;
@@ -19,13 +19,13 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 pub(crate) const HEADER: &[u8] = b"chinwag members 1\n";
-/// Time until a snapshot that the disk has refused is written again.
+/// The delay before a failed write of a snapshot is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// Reads the members of `overlay`. `None` if the file is missing, or is left from another overlay.
 ///
 /// # Errors
-/// If the file can't be read or is damaged. It is left as it is.
+/// If the file can't be read or is damaged. The file is left unchanged.
 pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembers>, Failure> {
     let mut bytes = Vec::new();
     let read =
@@ -49,7 +49,7 @@ pub(crate) fn read(path: &Path, overlay: OverlayId) -> Result<Option<StoredMembe
 /// Replaces the file durably.
 ///
 /// # Errors
-/// If the disk refuses. The file has its old content then, or the new one.
+/// If the write fails. The file then has either its old or its new content.
 pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) -> io::Result<()> {
     let body = codec::encode(&(overlay, members));
     replace(path, &[HEADER, &crc32fast::hash(&body).to_le_bytes(), &body].concat())?;
@@ -68,7 +68,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String>
 /// A snapshot with its serial number.
 type Snapshot = (u64, Arc<StoredMembers>);
 
-/// The task that writes the newest snapshot, and retries while the disk refuses.
+/// The task that writes the newest snapshot of the members to the file, and retries while writes fail.
 pub(crate) struct MembersWriter {
     newest: watch::Sender<Option<Snapshot>>,
     results: mpsc::UnboundedReceiver<Result<u64, String>>,
@@ -100,7 +100,7 @@ impl MembersWriter {
         MembersWriter { newest, results, task }
     }
 
-    /// Writes this snapshot next, in place of one that is still waiting.
+    /// Queues a snapshot for writing, replacing any snapshot that is still queued.
     pub(crate) fn store(&self, serial: u64, members: Arc<StoredMembers>) {
         self.newest.send_replace(Some((serial, members)));
     }
@@ -110,7 +110,7 @@ impl MembersWriter {
         self.results.recv().await
     }
 
-    /// Waits until the newest snapshot has been written or refused.
+    /// Stops the task, and waits until the write of the newest snapshot has succeeded or failed.
     pub(crate) async fn close(self) {
         drop(self.newest);
         let _ = self.task.await;

@@ -7,7 +7,7 @@ use crate::store::data_dir::DataDir;
 use crate::store::state::journal_path;
 use std::path::{Path, PathBuf};
 
-/// Whether a file is missing or has no bytes. Other errors are reported where it is opened.
+/// Whether a file is missing or has no bytes. Other errors are left to the code that opens the file.
 fn is_lost(path: &Path) -> bool {
     match std::fs::metadata(path) {
         Ok(meta) => meta.len() == 0,
@@ -28,7 +28,7 @@ pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'s
             "this daemon has run before, and its keys are gone; other members send those that they have",
         ));
     }
-    // On a full disk a journal may be empty. Its end mark shows whether a truncated one had rows.
+    // An empty journal is not reported: a full disk can cause that, and the end mark shows whether rows were lost.
     if has_store && !journal.exists() {
         lost.push((journal, "unless the daemon was stopped in order, its latest writes are gone; other members send those that they have"));
     }
@@ -107,7 +107,7 @@ mod tests {
         assert!(path.ends_with("overlay.toml"));
     }
 
-    /// A lost journal needs no attention: commits go to the database instead.
+    /// A lost journal is not reported, because commits then go to the database instead.
     #[test]
     fn while_running_reports_each_lost_file() {
         for file in FILES.into_iter().filter(|file| *file != "store.journal") {

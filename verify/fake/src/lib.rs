@@ -35,24 +35,24 @@ pub enum FakeResponse {
 }
 
 impl FakeResponse {
-    /// This reply as JSON.
+    /// A response with status 200 and `reply` as JSON.
     ///
     /// # Panics
-    /// If it can't be encoded.
+    /// If `reply` can't be encoded as JSON.
     pub fn ok(reply: &impl Serialize) -> FakeResponse {
         FakeResponse::Reply(200, serde_json::to_string(reply).expect("a reply encodes"))
     }
 
-    /// This failure as JSON. Clients read its kind, not the status.
+    /// A response with status 400 and `failure` as JSON. Clients read the failure's kind, not the status.
     ///
     /// # Panics
-    /// If it can't be encoded.
+    /// If `failure` can't be encoded as JSON.
     pub fn error(failure: &impl Serialize) -> FakeResponse {
         FakeResponse::Reply(400, serde_json::to_string(failure).expect("a failure encodes"))
     }
 }
 
-/// A fake daemon. It ends when it is dropped.
+/// A fake daemon. It stops accepting connections when it is dropped.
 #[derive(Debug)]
 pub struct Fake {
     socket: PathBuf,
@@ -122,7 +122,7 @@ async fn serve(
         }
         FakeResponse::Raw(bytes) => bytes,
         FakeResponse::Hang => {
-            // Until the client hangs up.
+            // Waits until the client disconnects.
             let _ = stream.read_to_end(&mut Vec::new()).await;
             return;
         }

@@ -11,9 +11,9 @@ use std::time::Duration;
 /// An input or event that is due at a host.
 #[derive(Debug)]
 pub enum Due<I, E> {
-    /// An input of its core.
+    /// An input for the host's protocol core.
     Input(I),
-    /// An event of the world.
+    /// An event that the `World` implementation has scheduled, such as the arrival of a frame.
     Event(E),
 }
 
@@ -23,7 +23,7 @@ pub struct Hosts<C: Core, E> {
     rng: ChaCha8Rng,
     hosts: Vec<Host<C, E>>,
     index: BTreeMap<NodeId, usize>,
-    /// Events with their host and the process that they belong to.
+    /// Scheduled events, each with its host and the epoch of the process for which it was scheduled.
     events: Queue<(usize, u64, E)>,
     ticks: BTreeSet<(Moment, usize)>,
     timers_late_us: Range<u64>,
@@ -39,10 +39,11 @@ struct Host<C: Core, E> {
 }
 
 impl<C: Core, E> Hosts<C, E> {
-    /// No hosts. Timers expire `timers_late_us` microseconds late, as in a real process, or exactly if it is empty.
+    /// Creates an empty set of hosts. Each timer fires late by a random number of microseconds from `timers_late_us`, as in
+    /// a real process, or on time if that range is empty.
     pub fn new(seed: u64, timers_late_us: Range<u64>) -> Self {
         Hosts {
-            // A real monotonic clock doesn't start with the process.
+            // The clock starts above zero, as a real monotonic clock does when a process starts.
             now: Moment::from_millis(1_000),
             rng: ChaCha8Rng::seed_from_u64(seed),
             hosts: Vec::new(),
@@ -96,7 +97,7 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts[host].core = Some(core);
     }
 
-    /// Ends the process. Events that belong to it won't happen.
+    /// Stops the host's process and returns its core. The events scheduled for that process are discarded.
     pub fn stop(&mut self, host: usize) -> Option<C> {
         self.set_tick(host, None);
         let host = &mut self.hosts[host];
@@ -105,13 +106,13 @@ impl<C: Core, E> Hosts<C, E> {
         host.core.take()
     }
 
-    /// Suspends the process (SIGSTOP).
+    /// Suspends the host's process (SIGSTOP).
     pub fn suspend(&mut self, host: usize) {
         self.set_tick(host, None);
         self.hosts[host].suspended.get_or_insert_default();
     }
 
-    /// Resumes the process (SIGCONT). Returns the inputs and events queued since its suspension, in order.
+    /// Resumes the host's process (SIGCONT). Returns the inputs and events queued since its suspension, in order.
     pub fn resume(&mut self, host: usize) -> Vec<Due<C::Input, E>> {
         let due = self.hosts[host].suspended.take().unwrap_or_default();
         self.schedule_tick(host);
@@ -128,7 +129,7 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts[host].core.as_mut()
     }
 
-    /// Whether the process exists and isn't suspended.
+    /// Whether the host has a process that isn't suspended.
     pub fn runs(&self, host: usize) -> bool {
         self.hosts[host].core.is_some() && self.hosts[host].suspended.is_none()
     }
@@ -162,7 +163,7 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts[host].core.as_mut()?.poll_output()
     }
 
-    /// Schedules the tick of a host's next deadline.
+    /// Schedules a tick at the next deadline of the host's core.
     pub(crate) fn schedule_tick(&mut self, host: usize) {
         let deadline = self.hosts[host].core.as_ref().filter(|_| self.runs(host)).and_then(C::next_deadline);
         let late = if self.timers_late_us.is_empty() || deadline.is_none() {
@@ -186,8 +187,8 @@ impl<C: Core, E> Hosts<C, E> {
         deadline.is_some_and(|at| at <= self.now)
     }
 
-    /// Moves the clock to the next event or tick until `end`, and returns it with its host. Events come before ticks of
-    /// the same time: a process reads its sockets before it runs its timers.
+    /// Advances the clock to the next event or tick, at most to `end`, and returns that event or tick with its host. Events
+    /// come before ticks of the same time, because a process reads its sockets before it runs its timers.
     pub(crate) fn next(&mut self, end: Moment) -> Option<(usize, Due<C::Input, E>)> {
         loop {
             let (event, tick) = (self.events.next_at(), self.ticks.first().copied());

@@ -13,10 +13,10 @@ pub use queue::Queue;
 use chinwag_base::{Core, Moment};
 use std::time::Duration;
 
-/// Maximum number of ticks in a row that leave a deadline expired.
+/// Maximum number of consecutive ticks after which a core's deadline may still be expired. More indicate a busy loop.
 const TICKS_AT_ONCE_MAX: usize = 10;
 
-/// Hosts, and the network and disks between them.
+/// A simulation of hosts, and of the network and disks between them, in virtual time.
 pub trait World {
     /// The protocol that every host runs.
     type Core: Core;
@@ -33,18 +33,18 @@ pub trait World {
     fn on_event(&mut self, host: usize, event: Self::Event);
 
     /// Passes an input to a host's core and performs the outputs. The input waits if the process is suspended, and is lost
-    /// if there is none.
+    /// if the host has no process.
     fn handle(&mut self, host: usize, input: <Self::Core as Core>::Input) {
         self.feed(host, input);
         self.perform_all(host);
     }
 
-    /// Passes an input to a host's core. A measurement times this call.
+    /// Passes an input to a host's core. Benchmarks override this method to time the core.
     fn feed(&mut self, host: usize, input: <Self::Core as Core>::Input) {
         self.hosts().feed(host, input);
     }
 
-    /// Starts a process, which replaces the current one, and performs its first outputs.
+    /// Starts a process with `core` on the host, replacing any current process, and performs the core's first outputs.
     fn start(&mut self, host: usize, core: Self::Core) {
         self.hosts().start(host, core);
         self.perform_all(host);
@@ -58,7 +58,7 @@ pub trait World {
         self.hosts().schedule_tick(host);
     }
 
-    /// Executes the next event or tick until `end`. Returns false, and moves the clock to `end`, if there is none.
+    /// Executes the next event or tick that is due by `end`. If there is none, moves the clock to `end` and returns false.
     ///
     /// # Panics
     /// If a core's deadline stays expired after several ticks.
@@ -74,7 +74,7 @@ pub trait World {
         panic!("the deadline of host {host} stays expired");
     }
 
-    /// Executes what is due at a host.
+    /// Executes an input or event that is due at a host.
     fn execute(&mut self, host: usize, due: Due<<Self::Core as Core>::Input, Self::Event>) {
         match due {
             Due::Input(input) => self.handle(host, input),
@@ -82,7 +82,7 @@ pub trait World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances virtual time by `time`, executing all events and ticks that become due.
     fn run(&mut self, time: Duration) {
         let end = self.hosts().now() + time;
         while self.step(end) {}
@@ -102,7 +102,7 @@ pub trait World {
     /// Runs until the condition holds, and returns the time that this took.
     ///
     /// # Panics
-    /// After the time limit, with `what` was expected.
+    /// If the condition doesn't hold within `limit`. The message includes `what`, which describes the condition.
     fn run_until(&mut self, limit: Duration, what: &str, holds: impl Fn(&Self) -> bool) -> Duration {
         self.try_run_until(limit, holds).unwrap_or_else(|| panic!("not within {limit:?}: {what}"))
     }

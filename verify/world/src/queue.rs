@@ -7,7 +7,7 @@ use std::collections::BinaryHeap;
 /// Events in time order; those of equal times in insertion order. The heap moves only small keys, not the events.
 #[derive(Debug)]
 pub struct Queue<T> {
-    /// Time, serial number and index in `events`.
+    /// The time, the serial number and the index in `events` of each queued event.
     due: BinaryHeap<Reverse<(Moment, u64, u32)>>,
     events: Vec<Option<T>>,
     vacant: Vec<u32>,

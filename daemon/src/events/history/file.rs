@@ -1,7 +1,8 @@
-//! The ring's minutes on disk: a file of fixed size, which survives a `kill -9` and is never synced.
+//! The per-minute history of member health on disk: a file of fixed size, which survives a `kill -9` and is never synced.
 //!
-//! The header lists the members, and one column for each minute has their marks. Each has a checksum, so a damaged column
-//! loses one minute, and a damaged header the file. When the set of members changes, the file is rewritten.
+//! The header lists the members, and one column for each minute has their health marks. The header and each column have a
+//! checksum, so a damaged column loses one minute, and a damaged header the file. When the set of members changes, the file
+//! is rewritten.
 
 use super::ring::{MINUTES, Ring};
 use chinwag_base::NodeId;
@@ -15,9 +16,10 @@ use std::path::Path;
 const FORMAT: &[u8; 17] = b"chinwag history 1";
 const ID_BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
-/// The format, this daemon, the number of members, their ids, and the checksum.
+/// The header's size: the format, this daemon's id, the number of members, their ids, and the checksum.
 const HEADER_BYTES: usize = FORMAT.len() + ID_BYTES + 2 + HISTORY_ROWS_MAX * ID_BYTES + CHECKSUM_BYTES;
-/// The minute, the marks of the members, of all others, the number of writes, and the checksum.
+/// A column's size: the minute, one mark per member, one mark for all members without a row, the number of writes, and the
+/// checksum.
 const COLUMN_BYTES: usize = 8 + HISTORY_ROWS_MAX + 2 + CHECKSUM_BYTES;
 pub(crate) const FILE_BYTES: usize = HEADER_BYTES + MINUTES * COLUMN_BYTES;
 
@@ -41,7 +43,7 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// Rewrites the file with the whole ring.
+    /// An update that rewrites the file with the whole ring.
     pub(crate) fn full(ring: &Ring, me: NodeId) -> Self {
         let members: Vec<NodeId> = ring.members().collect();
         let mut header = Vec::with_capacity(HEADER_BYTES);
@@ -56,12 +58,12 @@ impl Update {
         Update { header: Some(with_checksum(header, HEADER_BYTES)), minutes }
     }
 
-    /// Overwrites one minute, in a file whose header has the same members.
+    /// An update that overwrites one minute. The file's header must list the same members as the ring.
     pub(crate) fn minute(ring: &Ring, minute: u64) -> Self {
         Update { header: None, minutes: vec![(minute, ring.column(minute))] }
     }
 
-    /// Writes it, without a sync. The ring must not be locked meanwhile, because a disk may hang.
+    /// Writes the update to `path`, without an fsync. The ring must not be locked meanwhile, because a disk may hang.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         let mut columns = self.minutes.iter().map(|(minute, marks)| {
             (index(*minute), with_checksum([&minute.to_le_bytes()[..], marks].concat(), COLUMN_BYTES))
@@ -83,7 +85,7 @@ impl Update {
             file.into_inner()?;
             fs::rename(&new, path)
         };
-        // On a full disk the store needs the space.
+        // After a failure the partial file is removed: on a full disk the store needs the space.
         write().inspect_err(|_| drop(fs::remove_file(&new)))
     }
 }

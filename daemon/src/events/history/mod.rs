@@ -1,6 +1,6 @@
 //! The history: each member's state by second for the last 15 minutes, and by minute for the last day.
 //!
-//! It is recorded whether or not a client reads it, so a page that is opened after an incident shows the incident. All
+//! The history is recorded whether or not a client reads it, so a page that is opened after an incident shows the incident. All
 //! members are sampled once a second, and the node's events mark faults that end between two samples. While the process is
 //! stalled, its columns stay empty.
 
@@ -25,18 +25,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// A member that hasn't answered for so long, and usually does, is shown as silent.
+/// A member that usually answers is shown as silent after this long without an answer.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// φ from which a member is shown as silent: one false alarm in a thousand.
 const SILENT_PHI: f64 = 3.0;
-/// φ from which a long silence counts. A member with many observers is rarely pinged by each.
+/// φ from which `SILENT_AFTER` applies. In a large overlay this node pings each member rarely, so a long silence can be normal.
 const UNUSUAL_PHI: f64 = 1.0;
-/// A longer gap between two samples is a stall, after which the peers' clocks are out of date.
+/// A longer gap between two samples means that this process stalled, so its copies of the peers' vector clocks are out of date.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
-/// Delay between the end of a minute and its write, for the sample that completes it.
+/// Delay between the end of a minute and writing that minute to the file, so that its last sample is included.
 const WRITE_DELAY: Duration = Duration::from_secs(2);
 
-/// The ring and its file. Clones share them, and they outlive an engine.
+/// The history of member health: the in-memory ring and its file. Clones share both, and they survive a restart of the engine.
 #[derive(Clone)]
 pub(crate) struct History {
     inner: Arc<Inner>,
@@ -47,7 +47,7 @@ struct Inner {
     path: PathBuf,
     events: EventSink,
     ring: Mutex<Ring>,
-    /// The `rows_rev` of the file's header.
+    /// The ring's `rows_rev` when the file's header was last written; `None` if the file must be rewritten.
     written: Mutex<Option<u64>>,
 }
 
@@ -116,13 +116,13 @@ impl History {
             sleep(Duration::from_secs(60) - into_minute + WRITE_DELAY).await;
             let last = (clock::wall().unix_ms() / 60_000).saturating_sub(1);
             let history = self.clone();
-            // A disk may hang.
+            // The write runs on a blocking thread, because a disk may hang.
             let _ = tokio::task::spawn_blocking(move || history.write(Some(last))).await;
         }
     }
 }
 
-/// Feeds the ring from a node.
+/// Records a node's events, and samples of its members' health, in the history.
 pub(crate) struct Recorder {
     history: History,
     /// The start of this process, or the end of its last stall.
@@ -171,7 +171,7 @@ impl Recorder {
             id: member.id,
             mark: match member.state {
                 State::Alive if member.id == me => own,
-                // The member has had no time to answer.
+                // This process has only just started, so a member loaded from disk has had no time to answer.
                 State::Down if member.remembered && is_new => MemberHealth::BLANK,
                 _ => mark(&member, missing.get(&member.id).copied().flatten(), is_new),
             },
@@ -181,8 +181,8 @@ impl Recorder {
     }
 }
 
-/// The mark of another member that lacks `missing` writes, if that is known. While this process `is_new`, no member counts
-/// as silent.
+/// The health mark of another member, which lacks `missing` writes (`None` if unknown). `is_new` means that this process
+/// has just started or resumed, and then no member counts as silent.
 fn mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberHealth {
     let is_silent = || {
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);

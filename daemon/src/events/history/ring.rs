@@ -1,4 +1,5 @@
-//! The ring: a byte for each member in each of the last 900 seconds and 1,440 minutes. Time is an argument.
+//! The history's ring buffer: one byte of health (a *mark*) for each member in each of the last 900 seconds and 1,440
+//! minutes. Time is an argument.
 //!
 //! Rows have a fixed size, and there are at most [`HISTORY_ROWS_MAX`]. A mark is recorded in its second and its minute at
 //! once, and never lowers a value, so the mark of a minute is the maximum of its seconds.
@@ -12,9 +13,9 @@ use std::cmp::Reverse;
 pub(crate) const SECONDS: usize = 900;
 /// Minutes in the ring, including the current one.
 pub(crate) const MINUTES: usize = 1_440;
-/// Samples drift, so a second may fall between two. A longer gap is a stall of the process.
+/// The longest gap between two samples whose skipped second is filled in. A longer gap means that the process stalled.
 const GAP_MS_MAX: u64 = 1_500;
-/// After a step back of the wall clock by at most this, the ring waits for the clock instead of clearing seconds.
+/// If the wall clock steps back by at most this many seconds, the ring waits for it to catch up instead of clearing marks.
 const CLOCK_STEP_BACK_S_MAX: u64 = 2;
 
 /// A member's state at one time.
@@ -32,7 +33,7 @@ struct Track {
     minutes: [u8; MINUTES],
 }
 
-/// The track of one member.
+/// The health history of one member.
 struct Row {
     id: NodeId,
     /// The last second with a fault of this member. 32 bits last until 2106.
@@ -41,7 +42,7 @@ struct Row {
     track: Track,
 }
 
-/// A member's claim to a row. The row with the lowest is evicted first.
+/// A member's priority for having a row in a full ring. The row with the lowest priority is evicted first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     Idle,
@@ -49,7 +50,7 @@ enum Priority {
     /// The member had a fault within the last [`SECONDS`].
     Recovered,
     Faulty,
-    /// This daemon keeps its row.
+    /// This daemon's own row, which is never evicted.
     Own,
 }
 
@@ -80,7 +81,7 @@ impl Track {
         self.minutes[m] = self.minutes[m].saturating_add(1);
     }
 
-    /// Clears the seconds after `from` up to `to`, which still have the previous lap's marks.
+    /// Clears the seconds after `from` up to `to`, which still have marks from before the ring wrapped around.
     fn clear(&mut self, from: u64, to: u64) {
         let clear = |bytes: &mut [u8], from: u64, to: u64| {
             let len = bytes.len() as u64;
@@ -159,7 +160,7 @@ impl Ring {
         }
     }
 
-    /// Counts a change that became visible.
+    /// Counts one applied write in the current second and minute.
     pub(crate) fn count_write(&mut self, now: WallTime) {
         self.advance(now);
         self.writes.count(self.second);
@@ -188,7 +189,7 @@ impl Ring {
         tracks.chain([&mut self.others, &mut self.writes]).for_each(|track| track.clear(from, to));
     }
 
-    /// The row of a removed member becomes blank within a day.
+    /// Drops the rows without any mark in the last day, such as those of removed members.
     fn drop_blank_rows(&mut self) {
         let before = self.rows.len();
         self.rows.retain(|row| row.id == self.me || row.track.minutes != Track::BLANK.minutes);
@@ -257,7 +258,7 @@ impl Row {
     }
 }
 
-/// Replies of the API.
+/// Methods that build the API's replies.
 impl Ring {
     /// The members that have a row, in the order of the rows.
     pub(crate) fn members(&self) -> impl Iterator<Item = NodeId> + '_ {
@@ -269,14 +270,14 @@ impl Ring {
         self.rows_rev
     }
 
-    /// All complete seconds.
+    /// The marks of all completed seconds in the ring.
     pub(crate) fn seconds(&self) -> HistoryRows {
         let first = self.oldest_second();
         let row = |track: &Track| take(&track.seconds, first, self.second);
         self.rows_of(first, row)
     }
 
-    /// All complete minutes.
+    /// The marks of all completed minutes in the ring.
     pub(crate) fn minutes(&self) -> HistoryRows {
         let minute = self.second / 60;
         let first = minute.saturating_sub(MINUTES as u64 - 1);
@@ -317,19 +318,19 @@ impl Ring {
     }
 }
 
-/// The bytes of the times `first..end`.
+/// Copies the marks for the seconds or minutes `first..end` out of the circular buffer `bytes`.
 fn take(bytes: &[u8], first: u64, end: u64) -> Base64 {
     Base64((first..end).map(|at| bytes[(at % bytes.len() as u64) as usize]).collect())
 }
 
-/// Persistence.
+/// Methods that save and restore the per-minute history.
 impl Ring {
     /// The current minute, in minutes since 1970.
     pub(crate) fn minute(&self) -> u64 {
         self.second / 60
     }
 
-    /// A minute: the mark of each row, then `others` and `writes`.
+    /// The bytes of one minute: the mark of each row, then those of `others` and `writes`.
     pub(crate) fn column(&self, minute: u64) -> Vec<u8> {
         let at = (minute % MINUTES as u64) as usize;
         let tracks = self.rows.iter().map(|row| &row.track).chain([&self.others, &self.writes]);

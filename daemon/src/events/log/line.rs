@@ -15,15 +15,15 @@ use chinwag_base::key::printable;
 use jiff::{Timestamp, Zoned};
 use serde_json::Value;
 
-/// Characters to which the names of events are padded, so that the fields of the frequent ones line up.
+/// The width to which event names are padded, so that the fields of frequent events line up.
 const NAME_WIDTH: usize = 15;
 
 /// The style of a log line. The default suits files and pipes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Style {
-    /// Local time, with the date unless it is today's. Otherwise RFC 3339 in UTC.
+    /// Whether to show local time, with the date unless it is today's. Otherwise times are RFC 3339 in UTC.
     pub local_time: bool,
-    /// ANSI colours.
+    /// Whether to use ANSI colours.
     pub color: bool,
 }
 

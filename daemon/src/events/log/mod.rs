@@ -1,6 +1,6 @@
 //! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
 //!
-//! It is written to standard error. For a background daemon that is a file, which is rotated by copying it to
+//! The log is written to standard error. For a background daemon that is a file, which is rotated by copying it to
 //! `chinwagd.log.1` and truncating it. After a rename, a panic's message would end up in the old file.
 
 mod line;
@@ -29,18 +29,18 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Registry, reload};
 
-/// Lines that wait for a slow reader, such as a paused terminal. Further ones are dropped: a daemon that waited for its
-/// log would look dead to the other members.
+/// Maximum number of lines buffered for a slow reader, such as a paused terminal. Further lines are dropped: a daemon that
+/// waited for its log would look dead to the other members.
 const LINES_MAX: usize = 8_192;
-/// Bytes of the log file: weeks of a quiet daemon, or an hour of `--log debug`.
+/// The size at which the log file is rotated: weeks of a quiet daemon, or an hour of `--log debug`.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// Full log files that are kept, so that a log takes 32 MiB at most.
+/// The number of rotated log files that are kept, so that a log takes 32 MiB at most.
 const OLD_FILES_MAX: u32 = 3;
 
 /// Reads the events from `info` up that are stored in the data directory `data`, oldest first.
 ///
 /// # Errors
-/// If their file can't be read.
+/// If the file `events.jsonl` can't be read.
 pub fn stored_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
     backlog::read(&DataDir::read_only(data).events_path())
 }
@@ -94,7 +94,7 @@ pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) ->
     let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
-        // It would report a failure on the very stream that failed, and panic.
+        // Otherwise the layer would report a write error on the stream that has just failed, and panic.
         .log_internal_errors(false)
         .event_format(Formatter::new(format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
@@ -119,7 +119,7 @@ impl Write for Stderr {
     }
 }
 
-/// A file that another handle appends to.
+/// The path and size of the log file, to which the process appends through standard error.
 struct LogFile {
     path: PathBuf,
     bytes: u64,
@@ -205,7 +205,7 @@ where
     }
 }
 
-/// Collects the fields of a `tracing` event. Ours arrive as one JSON object, those of libraries one by one.
+/// Collects the fields of a `tracing` event. chinwag's fields arrive as one JSON object, those of libraries one by one.
 #[derive(Default)]
 struct FieldVisitor {
     event: Option<String>,

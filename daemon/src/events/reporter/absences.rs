@@ -9,18 +9,18 @@ use chinwag_membership::{Event, Membership, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A stored member that is offline for less than this at the start was online when the node stopped.
+/// A member loaded from disk that has been offline for less than this counts as online when this node stopped.
 const REMEMBERED_MIN: Duration = Duration::from_secs(1);
 
-/// The members that the log has seen, and those that are missing.
+/// Tracks which members the log has already mentioned, and since when each unresponsive member has been missing.
 #[derive(Debug, Default)]
 pub(super) struct Absences {
     known: BTreeSet<NodeId>,
     /// Whether this node has just joined, so that the members it finds aren't new.
     is_newcomer: bool,
-    /// For each missing member: when that was noticed, and for how long it had been silent by then.
+    /// For each missing member: when its absence was noticed, and for how long it had been silent by then.
     since: BTreeMap<NodeId, (Moment, Duration)>,
-    /// Missing members without a verdict, and when they were logged.
+    /// The members that were logged as unreachable but are not yet suspected or declared down, with the time of that log line.
     unreachable: BTreeMap<NodeId, Moment>,
 }
 
@@ -35,14 +35,14 @@ impl Absences {
         Absences { known, is_newcomer, since, unreachable: BTreeMap::new() }
     }
 
-    /// Call it when this node has converged with the online members, and so has their member list.
+    /// Marks all current members as known after a join. Call this when this node has converged, and so has the member list.
     pub(super) fn on_members_known(&mut self, membership: &Membership) {
         if std::mem::take(&mut self.is_newcomer) {
             self.known.extend(membership.records().map(|record| record.id()));
         }
     }
 
-    /// Adds the context to the line of an event.
+    /// Adds fields to the log `line` of a membership event: a new member's role and inviter, or the length of an absence.
     pub(super) fn describe(
         &mut self,
         now: Moment,
@@ -84,7 +84,7 @@ impl Absences {
     fn begin(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
         self.known.insert(*id);
         self.unreachable.remove(id);
-        // In a large overlay a live member that this node doesn't observe may be silent for long.
+        // In a large overlay a live member that this node doesn't probe may be silent for long.
         let heard =
             membership.member(now, id).filter(|member| member.observed).and_then(|member| member.heard);
         let (at, silent) = *self.since.entry(*id).or_insert((now, heard.unwrap_or_default()));
@@ -96,7 +96,7 @@ impl Absences {
         line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
     }
 
-    /// Returns a line for each member whose silence has become long enough for a verdict. An isolated node has no peers
+    /// Returns a line for each member whose silence has become long enough to declare it down. An isolated node has no peers
     /// for indirect probes and suspects no member, so without these lines its log would not show a partition of half a
     /// minute.
     pub(super) fn newly_unreachable(
@@ -106,8 +106,8 @@ impl Absences {
         names: &Names,
     ) -> Vec<LogEvent> {
         let mut lines = Vec::new();
-        // Phi rises slowly for a member that has stalled before, but a partition that hides one member probably hides it
-        // too.
+        // Phi rises slowly for a member that has stalled before. So once one member is unreachable, any probed member that
+        // is silent for as long counts as unreachable too: a partition probably hides both.
         let silence_max =
             self.unreachable.keys().filter_map(|id| self.since.get(id)).map(|(_, silent)| *silent).min();
         for member in membership.liveness(now) {

@@ -15,7 +15,7 @@ pub(super) struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// The client's changes for an applied entry or a transferred cell.
+    /// Converts an applied entry or a transferred cell to the changes that watching clients receive.
     pub(super) fn applied(
         &mut self,
         at: WallTime,
@@ -30,8 +30,8 @@ impl ChangeFeed {
         visible.iter().flat_map(|change| convert(at, change, path, age_ms, replica, names)).collect()
     }
 
-    /// The client's changes when a lease hides values or shows them again. This member decides that, so it is their
-    /// origin.
+    /// The changes that watching clients receive when a lease hides a key's values or shows them again. Each member
+    /// evaluates leases locally, so this member is named as the origin.
     pub(super) fn toggled(
         &mut self,
         at: WallTime,
@@ -117,7 +117,7 @@ fn convert(
         what,
         origin: origin.clone(),
         age_ms,
-        // Only the first of several changes has it.
+        // Only the first of several changes lists the previous values.
         was: std::mem::take(&mut was),
         concurrent: is_concurrent,
         position: None,
@@ -149,7 +149,7 @@ fn merged<'a>(
     }
     match winner {
         Some(value) => AppliedOp::Merge { value: (&value).into() },
-        // A later write of the same commit has deleted it.
+        // A later write of the same commit has deleted the register.
         None => AppliedOp::Del {},
     }
 }

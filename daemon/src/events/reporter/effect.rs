@@ -9,7 +9,7 @@ use chinwag_base::Value;
 use chinwag_crdt::ChangeKind;
 use serde_json::json;
 
-/// Values in one event. A deleted set can have any number of elements.
+/// Maximum number of values in one event. A deleted set can have any number of elements.
 const VALUES_MAX: usize = 16;
 
 /// The operation behind a change; `none` if a read shows no difference.

@@ -1,4 +1,4 @@
-//! Changes of cells with hidden values.
+//! Changes for watching clients of cells that have hidden values: values that are stored, but whose lease has expired.
 //!
 //! The change of an entry describes the stored cell. Readers see the same, unless the cell has values whose lease has
 //! expired: those disappear without an entry, return when their writer does, and are deleted long after readers last saw
@@ -9,19 +9,19 @@ use chinwag_base::{Digest, Key, Value};
 use chinwag_crdt::{Change, ChangeKind, Kind, Read, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The cells with hidden values, as watchers know them. It shares the values with the replica.
+/// For each cell with values that an expired lease hides, the content that watching clients last received.
 #[derive(Debug, Default)]
 pub(super) struct Hidden(BTreeMap<Key, Sent>);
 
 #[derive(Debug)]
 struct Sent {
     content: Option<Read>,
-    /// The digest of the stored cell at that time, so that a commit with many entries for it is compared once.
+    /// The digest of the stored cell when `content` was sent, so that a commit with many entries for the cell is compared once.
     stored: Digest,
 }
 
 impl Hidden {
-    /// The changes that replace an entry's change; `None` if the cell has no hidden values.
+    /// The changes to send to watching clients instead of `change`; `None` if the cell has no hidden values.
     pub(super) fn applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
         if matches!(change.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. }) {

@@ -1,4 +1,4 @@
-//! The latest changes, each with the members that are known to have it.
+//! The latest writes, each with the members that are known to have received it.
 
 use crate::events::Reporter;
 use chinwag_api::{AppliedOp, Change, LatestWrite, Writes};
@@ -8,7 +8,7 @@ use chinwag_crdt::Dot;
 use chinwag_gossip::Gossip;
 use std::collections::VecDeque;
 
-/// Members that `lacked_by` lists. The counts cover all.
+/// Maximum number of members that `lacked_by` names. The counts `on` and `of` cover all members.
 const LACKING_MAX: usize = 8;
 const FIRST_ID: NodeId = NodeId::from_bytes([0; 32]);
 
@@ -23,9 +23,9 @@ pub(crate) struct Latest {
 #[derive(Debug)]
 struct Tracked {
     dot: Dot,
-    /// `on`, `of` and `lacked_by` are filled in on request.
+    /// The write as the API returns it. Its fields `on`, `of` and `lacked_by` are filled in by `Latest::list`.
     shown: LatestWrite,
-    /// The time from the write until it became visible here.
+    /// The time from the write until this node applied it.
     age_ms: u64,
     replication: Replication,
 }
@@ -40,7 +40,7 @@ enum Replication {
 }
 
 impl Latest {
-    /// Adds a change that became visible `age_ms` after it was written.
+    /// Adds a change that this node applied `age_ms` after it was written.
     pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
         let (what, cut) = truncated(&change.what);
         let shown = LatestWrite {
@@ -62,7 +62,7 @@ impl Latest {
         }
     }
 
-    /// Records which changes have reached all members. Call it when their clocks may have changed.
+    /// Records which changes have reached all members. Call this when the members' acknowledged vector clocks may have changed.
     pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
         let is_complete = |change: &&Tracked| change.replication == Replication::Complete;
         self.complete += self.changes.range(self.complete..).take_while(is_complete).count();
@@ -97,7 +97,7 @@ impl Latest {
             LatestWrite {
                 on,
                 of: on + without.len() as u64,
-                // A member may have joined, or lost its disk, since all had it.
+                // A member may have joined, or lost its disk, since all members had the write.
                 after_ms: change.shown.after_ms.filter(|_| without.is_empty()),
                 lacked_by: without.iter().take(LACKING_MAX).map(|(id, _)| reporter.name(id)).collect(),
                 ..change.shown.clone()

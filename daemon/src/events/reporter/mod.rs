@@ -26,7 +26,8 @@ use describe::{Describer, WRITE_APPLIED};
 use latest::Latest;
 use writes::WriteLog;
 
-/// Converts the node's events and publishes them. It also has the members' display names, and tracks the latest writes.
+/// Converts the node's events to log events and changes, and publishes them. Also stores the members' display names, and
+/// tracks the latest writes.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     names: Names,
@@ -94,7 +95,7 @@ impl Reporter {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);
-                // Building the event takes longer than applying the write.
+                // Without debug logging the event is only counted, because building it takes longer than applying the write.
                 if self.events.is_enabled(Level::Debug) {
                     self.events.emit_at(at, self.describe(event));
                 } else {
@@ -133,7 +134,7 @@ impl Reporter {
         }
     }
 
-    /// Logs members that have become unreachable without a verdict, or reachable again. Call it once a second.
+    /// Logs members that have become unreachable but are not suspected yet, or are reachable again. Call this once a second.
     pub(crate) fn check_silence(&mut self, now: Moment, at: WallTime, node: &Node) {
         self.log_reachable_again(now, at, node);
         let lines = self.absences.newly_unreachable(now, node.membership(), &self.names);

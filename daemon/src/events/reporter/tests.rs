@@ -1,4 +1,4 @@
-//! The default log of complete nodes, in virtual time.
+//! Tests of what complete nodes log at the default level, in virtual time.
 
 use super::*;
 use crate::events::log::{Style, line};
@@ -21,9 +21,9 @@ const CLEO: usize = 2;
 enum Due {
     Frame(NodeId, Lane, Vec<u8>),
     Fsynced(BatchId),
-    /// The driver's work of each second.
+    /// The work that the driver does once a second.
     Second,
-    /// The observer's deadline.
+    /// The reporter's deadline for logging deferred lines.
     Flush,
 }
 
@@ -33,13 +33,13 @@ struct World {
     reporters: Vec<Reporter>,
     flushes: [Option<Moment>; 3],
     links: BTreeSet<(usize, usize)>,
-    /// Whether no packet passes between cleo and the others.
+    /// Whether cleo is partitioned from ada and bob.
     is_cut: bool,
     requests: u64,
 }
 
 impl World {
-    /// Ada has founded the overlay and invited the others, and all have converged.
+    /// Creates a converged overlay that ada has founded, and that bob and cleo have joined.
     fn new() -> Self {
         let (reporters, flushes, links) = Default::default();
         let mut world =
@@ -89,7 +89,7 @@ impl World {
 
     fn connect(&mut self, one: usize, other: usize) {
         if self.links.insert((one, other)) {
-            // As the transport does when a new connection replaces a half-open one.
+            // Reports a disconnect first, as the transport does when a new connection replaces a half-open one.
             if !self.links.insert((other, one)) {
                 self.handle(
                     other,
@@ -247,7 +247,8 @@ fn a_write_logs_two_lines_on_each_member_and_never_its_value() {
     assert!(!format!("{all:?}").contains("secret"));
 }
 
-/// Cleo is cut off for this long. It makes five writes and the others four, one of them to the same key.
+/// Partitions cleo from ada and bob for `lasts`, then heals the partition. Meanwhile cleo makes five writes and the other
+/// two make four, and both sides write the key `note`.
 fn partition(lasts: Duration) -> (World, WallTime) {
     let mut world = World::new();
     let since = world.wall();
@@ -267,7 +268,7 @@ fn partition(lasts: Duration) -> (World, WallTime) {
 
 #[test]
 fn each_member_logs_a_partition_its_sync_and_its_conflict() {
-    // In the shorter one cleo reaches no verdict, because it has no verifiers.
+    // In the shorter partition cleo declares no member down, because it has no peers to confirm a suspicion.
     for lasts in [20 * SECOND, 60 * SECOND] {
         let (world, since) = partition(lasts);
         let conflict = "conflict key=note shown=cleo also=bob try=\"chinwag get note --siblings\"";

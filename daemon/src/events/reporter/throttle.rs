@@ -1,4 +1,4 @@
-//! Summarises the lines about the replicated state under load, to stay within [`LOG_LINES_PER_SECOND_MAX`].
+//! Summarises the log lines about the replicated state under load, to stay within [`LOG_LINES_PER_SECOND_MAX`].
 //!
 //! At a low rate each line is logged at once. Above it, lines are deferred for a second, after which each kind has one
 //! line: the number of writes, the first warning of each name with the number of the rest, and the members' convergence if
@@ -13,15 +13,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Ordinary lines that are logged at once within a second. The rest of the limit is for [`Priority::Urgent`] ones.
+/// The number of ordinary lines per second that are logged without delay. The rest of the limit is for [`Priority::Urgent`] ones.
 const BURST: usize = LOG_LINES_PER_SECOND_MAX - 2;
 
 /// The treatment of a line under load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// The end of a partition. It is deferred only at the hard limit.
+    /// A line about the end of a partition, which is deferred only once `LOG_LINES_PER_SECOND_MAX` is reached.
     Urgent,
-    /// Convergence. Only the latest line counts, and only until the state changes.
+    /// A line about convergence. Only the latest such line is kept, and it is dropped when the state changes.
     Agreement,
     Normal,
 }
@@ -39,7 +39,7 @@ struct Deferred {
     until: Moment,
     offered: usize,
     writes: Writes,
-    /// The first line of each name.
+    /// The first deferred line of each event name, other than writes and convergence.
     others: Vec<LogEvent>,
     agreement: Option<LogEvent>,
 }
@@ -54,7 +54,7 @@ struct Writes {
 }
 
 impl Throttle {
-    /// Returns the line of a write if it may be logged now. `author` is `None` for a local one.
+    /// Returns the log line of a write if it may be logged now, and otherwise defers it. `author` is `None` for a local write.
     pub(super) fn write(
         &mut self,
         now: Moment,
@@ -70,7 +70,7 @@ impl Throttle {
         None
     }
 
-    /// Returns a line if it may be logged now.
+    /// Returns `line` if it may be logged now, and otherwise defers it.
     pub(super) fn line(&mut self, now: Moment, priority: Priority, line: LogEvent) -> Option<LogEvent> {
         let Some(deferred) = self.defer(now, priority) else { return Some(line) };
         if priority == Priority::Agreement {
@@ -89,7 +89,7 @@ impl Throttle {
         self.deferred.iter_mut().for_each(|deferred| deferred.agreement = None);
     }
 
-    /// Returns the deferred lines that a new line must join; `None` if it may be logged now.
+    /// Returns the batch of deferred lines to which a new line must be added; `None` if the line may be logged now.
     fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut Deferred> {
         let has_capacity = match priority {
             Priority::Urgent => self.logged(now) < LOG_LINES_PER_SECOND_MAX,
@@ -105,7 +105,7 @@ impl Throttle {
         Some(deferred)
     }
 
-    /// The number of lines within the last second.
+    /// The number of lines logged within the last second.
     fn logged(&mut self, now: Moment) -> usize {
         while self.recent.front().is_some_and(|at| *at + SECOND <= now) {
             self.recent.pop_front();
@@ -117,7 +117,7 @@ impl Throttle {
         self.deferred.as_ref().map(|deferred| deferred.until)
     }
 
-    /// Ends the current second early, so that an urgent line doesn't overtake deferred ones.
+    /// Makes the deferred lines due now, so that an urgent line isn't logged before them.
     pub(super) fn expire_now(&mut self, now: Moment) {
         self.deferred.iter_mut().for_each(|deferred| deferred.until = now);
     }

@@ -15,7 +15,7 @@ use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A longer divergence is more than a write in flight, so its end is logged even under load.
+/// A divergence that lasts this long is not just a write in flight, so the convergence that ends it is logged even under load.
 const LONG_DIVERGENCE: Duration = Duration::from_secs(1);
 
 /// The current monotonic time and wall time.
@@ -26,9 +26,9 @@ pub(super) struct WriteLog {
     events: EventSink,
     throttle: Throttle,
     is_catching_up: bool,
-    /// Keys with new conflicts. They wait for the end of the commit or catch-up, which may also bring the write that ends them.
+    /// Keys with new conflicts. They are logged after the commit or catch-up, which may also bring a write that resolves them.
     conflicts: BTreeSet<Key>,
-    /// Conflicts beyond [`LOG_CONFLICTS_MAX`].
+    /// The number of new conflicts that didn't fit into `conflicts`, which has at most [`LOG_CONFLICTS_MAX`] keys.
     more_conflicts: u64,
 }
 
@@ -38,7 +38,7 @@ impl WriteLog {
         WriteLog { events, throttle, is_catching_up: false, conflicts, more_conflicts: 0 }
     }
 
-    /// Logs a write that has become visible, `age_ms` after it was made.
+    /// Logs a write that this node has applied, `age_ms` after it was made.
     pub(super) fn applied(
         &mut self,
         (now, at): Now,
@@ -84,7 +84,7 @@ impl WriteLog {
         }
     }
 
-    /// Logs any other gossip event, given its line.
+    /// Logs `line` for a gossip event other than an applied write, subject to the rate limit.
     pub(super) fn event(
         &mut self,
         now: Now,
@@ -167,7 +167,7 @@ fn with_key(line: LogEvent, key: &Key) -> LogEvent {
     line.with("key", key.root_str()).with_some("field", Some(fields).filter(|fields| !fields.is_empty()))
 }
 
-/// Names the authors of concurrent values, never the values.
+/// Builds the log line of a conflict. The line names the authors of the concurrent values, never the values.
 fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
     let line = with_key(LogEvent::new(Level::Warn, "conflict"), key);
     let line = match conflict {

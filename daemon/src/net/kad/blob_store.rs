@@ -2,7 +2,7 @@
 
 use chinwag_dht::{BlobHash, Record, RecordKey};
 
-/// Read access to the stored blobs. It is called on a swarm's task, so it must return quickly.
+/// Read access to the stored blobs. The methods are called on a swarm's task, so they must return quickly.
 pub(crate) trait BlobStore: Send + Sync + 'static {
     /// The record under `key`, if this daemon has it and it hasn't expired.
     fn get(&self, key: &RecordKey) -> Option<Record>;

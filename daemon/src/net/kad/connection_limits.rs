@@ -1,7 +1,7 @@
 //! Connection limits of the gateway.
 //!
-//! A behaviour without protocols. It limits connections in total, in their handshake, per peer and per IP address, and
-//! denies all dials.
+//! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer and per IP
+//! address, and denies all dials.
 
 use super::refusals::Reason;
 use crate::net::transport::from_multiaddr;
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(limits.establish(at, one), Ok(()));
         limits.0.retain(|id, _| *id == at);
 
-        // The limit per peer, then per IP address, then in total.
+        // Checks the limit per peer, then the limit per IP address, then the total limit.
         let mut establish =
             |n: usize, ip, peer| limits.add_pending(id(n), ip).and_then(|()| limits.establish(id(n), peer));
         for n in 1..GATEWAY_CONNECTIONS_PER_PEER_MAX {

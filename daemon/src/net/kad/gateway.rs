@@ -1,6 +1,6 @@
 //! The Kademlia gateway (`--open`): a separate swarm for libp2p programs that aren't members.
 //!
-//! It has its own key, so that its peer id can't be mistaken for a member's. It serves only identify, ping and
+//! The gateway has its own key, so that its peer id can't be mistaken for a member's. It serves only identify, ping and
 //! Kademlia, and never dials. Its routing table stays empty, so it reveals no members as closer peers.
 
 use super::BlobStore;
@@ -42,7 +42,7 @@ struct Shared {
 
 #[derive(NetworkBehaviour)]
 struct Behaviour {
-    // First, so that no handler is created for a refused connection.
+    // The first field, so that the other behaviours create no handler for a refused connection.
     limits: ConnectionLimits,
     identify: identify::Behaviour,
     ping: ping::Behaviour,

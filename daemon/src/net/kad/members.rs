@@ -11,12 +11,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Kademlia for the members' swarm. Its routing table is empty until [`NoDialKad::add_member`].
+/// Creates the Kademlia behaviour of the members' swarm. Its routing table is empty until [`NoDialKad::add_member`].
 pub(crate) fn members(me: PeerId, blobs: Arc<dyn BlobStore>) -> NoDialKad {
     NoDialKad::new(me, ReadOnlyStore::for_members(blobs))
 }
 
-/// Receives the result of a lookup.
+/// The channel on which a lookup's result is sent: the blob, or `None` if no member has it.
 pub(crate) type LookupReply = oneshot::Sender<Option<Vec<u8>>>;
 
 /// Running lookups, each with its blob and reply channel.
@@ -32,7 +32,8 @@ impl Lookups {
         }
     }
 
-    /// Handles the progress of a lookup. The first copy with the right hash ends it; others are ignored.
+    /// Handles the progress of a lookup. The first copy with the right hash ends the lookup; copies with a wrong hash are
+    /// ignored.
     pub(crate) fn on_event(&mut self, kad: &mut NoDialKad, event: Event) {
         let Event::OutboundQueryProgressed { id, result: QueryResult::GetRecord(result), step, .. } = event
         else {

@@ -36,7 +36,7 @@ pub(crate) struct NoDialKad {
 }
 
 impl NoDialKad {
-    /// Starts in server mode, without waiting for a confirmed external address.
+    /// Creates the behaviour in Kademlia's server mode, without waiting for a confirmed external address.
     pub(super) fn new(me: PeerId, store: ReadOnlyStore) -> Self {
         let mut kad = Behaviour::with_config(me, store, super::config());
         kad.set_mode(Some(kad::Mode::Server));

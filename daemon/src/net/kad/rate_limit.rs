@@ -1,6 +1,6 @@
 //! Rate limits for external clients, per peer and in total.
 //!
-//! It uses a fixed window instead of token buckets: one map, cleared every minute, bounds the memory that clients with
+//! The limiter uses a fixed window instead of token buckets: one map, cleared every minute, bounds the memory that clients with
 //! ever new keys can use. Across the boundary of two windows a client can reach twice its rate.
 
 use chinwag_base::limits::{
@@ -21,7 +21,7 @@ struct Usage {
     sent_bytes: u64,
 }
 
-/// Usage within the current window.
+/// Counts the requests and response bytes of the gateway's clients in the current one-minute window, and enforces their limits.
 pub(super) struct RateLimiter {
     since: Instant,
     all: Usage,
@@ -33,14 +33,14 @@ impl RateLimiter {
         RateLimiter { since: now, all: Usage::default(), peers: BTreeMap::new() }
     }
 
-    /// Counts a fetch from the overlay for `peer`. Returns false at a limit.
+    /// Counts a fetch from the overlay for `peer`. Returns false if the peer's or the total limit is reached.
     pub(super) fn allow_fetch(&mut self, peer: PeerId, now: Instant) -> bool {
         let (peer_max, all_max) = (GATEWAY_PEER_FETCHES_PER_MINUTE_MAX, GATEWAY_FETCHES_PER_MINUTE_MAX);
         self.allow(peer, now, |used| &mut used.fetches, peer_max, all_max)
     }
 
-    /// Counts a get by `peer`. Returns false at a limit. The response's size isn't known yet, so the last one may
-    /// exceed the limit on bytes.
+    /// Counts a get by `peer`. Returns false if a limit is reached; the last allowed response may exceed the limit on
+    /// bytes, because its size isn't known yet.
     pub(super) fn allow_get(&mut self, peer: PeerId, now: Instant) -> bool {
         let (peer_max, all_max) = (GATEWAY_PEER_GETS_PER_MINUTE_MAX, GATEWAY_GETS_PER_MINUTE_MAX);
         let sent_bytes = self.peers.get(&peer).map_or(0, |used| used.sent_bytes);

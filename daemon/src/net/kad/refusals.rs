@@ -24,7 +24,7 @@ pub(super) enum Reason {
 }
 
 impl Reason {
-    /// The stable name in events and in the status.
+    /// The reason's stable name, as used in events and in the status.
     fn name(self) -> &'static str {
         match self {
             Reason::ReadOnly => "read_only",
@@ -37,7 +37,7 @@ impl Reason {
     }
 }
 
-/// Refusal counters. Clones share them.
+/// Counts and logs the gateway's refusals. Clones share the counters.
 #[derive(Clone)]
 pub(super) struct Refusals {
     events: EventSink,

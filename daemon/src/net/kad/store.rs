@@ -39,7 +39,7 @@ impl ReadOnlyStore {
         ReadOnlyStore { blobs, external: Some(ExternalClients { limiter, refusals }), requester: None }
     }
 
-    /// Attributes the following calls to `peer`.
+    /// Sets `peer` as the sender of the request that the following store calls serve.
     pub(super) fn set_requester(&mut self, peer: PeerId) {
         self.requester = Some(peer);
     }
@@ -51,7 +51,8 @@ impl ReadOnlyStore {
         }
     }
 
-    /// A rate-limited get. A miss starts a fetch from the blob's owners, so that the client's next get succeeds.
+    /// Reads a blob for an external client, within its rate limit. A miss starts a fetch from the blob's owners, so that
+    /// the client's next get succeeds.
     fn blob_for_client(&self, external: &ExternalClients, hash: BlobHash) -> Option<Arc<[u8]>> {
         let (peer, now) = (self.requester?, Instant::now());
         let mut limiter = lock(&external.limiter);
@@ -95,7 +96,7 @@ impl RecordStore for ReadOnlyStore {
 
     fn remove(&mut self, _key: &RecordKey) {}
 
-    /// Empty: only republishing uses it, which is off.
+    /// Returns no records: Kademlia calls this only for republishing, which is disabled.
     fn records(&self) -> Self::RecordsIter<'_> {
         std::iter::empty()
     }

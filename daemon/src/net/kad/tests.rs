@@ -124,8 +124,8 @@ impl Client {
         timeout(TIMEOUT, search).await.expect("the event in time")
     }
 
-    /// Waits for the first query result that `wanted` accepts. It gets the query's id, the result, and whether it is
-    /// the last.
+    /// Waits for the first query result that `wanted` accepts. `wanted` gets the query's id, the result, and whether that
+    /// result is the query's last.
     async fn answer<T>(&mut self, wanted: impl Fn(QueryId, QueryResult, bool) -> Option<T>) -> T {
         self.until(|event| match event {
             SwarmEvent::Behaviour(kad::Event::OutboundQueryProgressed { id, result, step, .. }) => {
@@ -136,7 +136,7 @@ impl Client {
         .await
     }
 
-    /// Returns whether the put was acknowledged.
+    /// Sends a Kademlia put to the gateway, and returns whether the gateway acknowledged it.
     async fn put(&mut self, record: Record) -> bool {
         let gateway = *self.swarm.connected_peers().next().unwrap();
         let id = self.swarm.behaviour_mut().put_record_to(record, [gateway].into_iter(), Quorum::One);

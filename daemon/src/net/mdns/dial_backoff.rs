@@ -31,7 +31,7 @@ pub(crate) enum PeerStatus {
 
 #[derive(Debug)]
 struct Peer {
-    /// Newest first: a member announces itself on each network that it shares with us.
+    /// The peer's announced addresses, newest first. A member announces itself on each network that it shares with us.
     addresses: Vec<Address>,
     dials: u32,
     last_announced: Moment,

@@ -29,9 +29,9 @@ pub(crate) struct Discovery<'a> {
     me: NodeId,
     /// The random DNS-SD instance label.
     instance: String,
-    /// Our addresses by IP address. Each entry should have a link.
+    /// This node's listening addresses, grouped by IP address. Each IP address should have an mDNS socket in `links`.
     addresses: BTreeMap<IpAddr, Vec<Address>>,
-    /// The links that work.
+    /// The open mDNS sockets, one per usable IP address.
     links: Vec<Link>,
     /// The link to read first, so that a flood on one link doesn't starve the others.
     next_link: usize,
@@ -42,13 +42,13 @@ pub(crate) struct Discovery<'a> {
     read_window: (Instant, u32),
     buffer: Vec<u8>,
     backoff: DialBackoff,
-    /// Cleared on drop.
+    /// The status that `chinwag doctor` reads. Dropping the `Discovery` clears it.
     status: &'a Mutex<MdnsStatus>,
     events: EventSink,
 }
 
 impl<'a> Discovery<'a> {
-    /// It has no links until [`Discovery::set_addresses`].
+    /// Creates a discovery that opens no sockets until [`Discovery::set_addresses`] is called.
     pub(crate) fn new(
         overlay: OverlayId,
         me: NodeId,
@@ -158,7 +158,7 @@ impl<'a> Discovery<'a> {
         let why = error.to_string();
         let previous = lock(self.status).link(ip).fault.replace(why.clone());
         if previous.as_ref() != Some(&why) {
-            // No warning: an interface may not support multicast, or be going down.
+            // Logged at debug level only: an interface may not support multicast, or be going down.
             self.events.emit(
                 LogEvent::new(Level::Debug, "lan.unusable").with("ip", ip.to_string()).with("why", why),
             );
@@ -193,7 +193,7 @@ impl<'a> Discovery<'a> {
         announcements.fold(self.next_query.min(self.next_reopen), Instant::min)
     }
 
-    /// The end of the current window, if [`LAN_PACKETS_PER_SECOND_MAX`] packets were read in it.
+    /// Returns the end of the current one-second window if [`LAN_PACKETS_PER_SECOND_MAX`] packets were read in it, else `None`.
     fn reads_paused_until(&mut self, now: Instant) -> Option<Instant> {
         let (start, packets) = self.read_window;
         let end = start + Duration::from_secs(1);
@@ -211,14 +211,16 @@ impl<'a> Discovery<'a> {
         }
     }
 
-    /// Handles the first `len` bytes of the buffer. Returns another member's announcement, with at least one address.
+    /// Handles the received packet in the first `len` bytes of the buffer. Returns another member's announcement, with at
+    /// least one address.
     fn on_packet(&mut self, index: usize, len: usize, from: SocketAddr) -> Option<Announcement> {
         self.read_window.1 += 1;
         let (link, now) = (&mut self.links[index], Instant::now());
         match packet::read(&self.buffer[..len], &self.service)? {
             Message::Question => {
                 link.schedule_response(now);
-                // The responses reach us too, so our own query can wait.
+                // The responses to another member's query are multicast, so this node receives them too and postpones its
+                // own query.
                 if self.query_interval == QUERY_INTERVAL_MAX {
                     self.next_query = now + jitter(QUERY_INTERVAL_MAX);
                 }

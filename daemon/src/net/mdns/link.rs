@@ -19,9 +19,9 @@ use tokio::time::Instant;
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const PORT: u16 = 5353;
-/// Required by RFC 6762, section 11: a receiver can see that the packet has passed no router.
+/// The IP hop limit that RFC 6762, section 11, requires, so that a receiver can see that the packet has passed no router.
 const HOPS: u32 = 255;
-/// Announcements of a new link without a query (RFC 6762, section 8.3).
+/// The number of announcements that a new link sends unasked (RFC 6762, section 8.3).
 const UNSOLICITED_ANNOUNCEMENTS: u32 = 2;
 /// The range of the random delay before a response (RFC 6762, section 6).
 const RESPONSE_DELAY_MS: std::ops::Range<u64> = 20..120;
@@ -130,7 +130,7 @@ fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
     socket.join_multicast_v4(&GROUP_V4, &ip)?;
     socket.set_multicast_if_v4(&ip)?;
     socket.set_multicast_ttl_v4(HOPS)?;
-    // Another daemon of this machine may be in another container, or another user's.
+    // Loops multicasts back to this machine, which may run another daemon in a container or as another user.
     socket.set_multicast_loop_v4(true)?;
     Ok((socket, group.into()))
 }
@@ -151,7 +151,7 @@ fn open_v6(ip: Ipv6Addr) -> io::Result<(Socket, SocketAddr)> {
     Ok((socket, group.into()))
 }
 
-/// Whether one of our addresses is usable for discovery.
+/// Whether any of this node's `addresses` is usable for mDNS discovery.
 pub(crate) fn has_links(addresses: &[Address]) -> bool {
     !by_ip(addresses).is_empty()
 }

@@ -36,7 +36,7 @@ impl Service {
     }
 }
 
-/// A packet of our service.
+/// A parsed mDNS packet for this overlay's service name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
     /// A query for all members.
@@ -45,14 +45,14 @@ pub(crate) enum Message {
     Announcement(Announcement),
 }
 
-/// A member on this network.
+/// A member's mDNS announcement of its id and addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Announcement {
     pub(crate) peer: NodeId,
     pub(crate) addresses: Vec<Address>,
 }
 
-/// The question for a service's members.
+/// Encodes the mDNS query that asks all members of the overlay's `service` to announce themselves.
 pub(crate) fn question(service: &Service) -> Vec<u8> {
     let mut packet = Packet::new_query(0);
     packet.questions.push(Question::new(service.0.clone(), TYPE::PTR.into(), CLASS::IN.into(), false));
@@ -102,7 +102,7 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
     let mut addresses = Vec::new();
     let mut peer = None;
     for record in packet.answers.iter().chain(&packet.name_servers).chain(&packet.additional_records) {
-        // An instance name has one label before the service name. A TTL of zero withdraws it.
+        // An instance name has one label before the service name. A TTL of zero withdraws the record.
         let is_ours = record.name.is_subdomain_of(&service.0) && record.name.get_labels().len() == 4;
         let RData::TXT(texts) = &record.rdata else { continue };
         if !is_ours || record.ttl == 0 {

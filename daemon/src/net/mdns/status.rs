@@ -3,22 +3,22 @@
 use chinwag_base::{Moment, NodeId};
 use std::net::IpAddr;
 
-/// The links of a running discovery, and the peers that it found but can't connect to.
+/// The mDNS sockets (links) of this node, and the peers that mDNS has found but that this node can't connect to.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MdnsStatus {
     links: Vec<LinkStatus>,
     unreachable: Vec<(NodeId, Moment)>,
 }
 
-/// The counters of one link.
+/// The packet counters of the mDNS socket on one IP address.
 #[derive(Debug, Clone)]
 pub(crate) struct LinkStatus {
     pub(crate) ip: IpAddr,
     /// Packets sent.
     pub(crate) sent: u64,
-    /// Our own announcements that were looped back, which shows that multicast works on this machine.
+    /// The number of this node's own announcements that were looped back, which shows that multicast works on this machine.
     pub(crate) own: u64,
-    /// Announcements of other members.
+    /// The number of announcements received from other members.
     pub(crate) others: u64,
     /// The socket's last error, while the link is unusable.
     pub(crate) fault: Option<String>,

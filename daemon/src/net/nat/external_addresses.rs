@@ -1,4 +1,4 @@
-//! The addresses of this node's record, and the kind of router in front of it.
+//! The addresses that this node publishes in its member record, and the kind of NAT in front of the node.
 //!
 //! Each peer across the internet reports the address from which our packets reach it, as a STUN server does (RFC 8489). QUIC is
 //! dialled from the listening port, so behind a NAT that uses one public port for all destinations (RFC 4787, section 4.1), other
@@ -12,17 +12,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// Lifetime of an observation after its peer disconnects: the peer may only be restarting.
+/// How long an address that a peer has observed stays valid after that peer disconnects. The peer may only be restarting.
 const OBSERVATION_TTL: Duration = Duration::from_secs(60);
-/// Minimum time between two changes of the observed addresses: each one is gossiped to all members.
+/// Minimum time between two changes of the observed addresses: each change is gossiped to all members.
 const CHANGE_INTERVAL_MIN: Duration = Duration::from_secs(30);
-/// Observed addresses of one IP family: a machine may have two uplinks.
+/// Maximum number of observed addresses to publish per IP family. A machine may have two uplinks.
 const OBSERVED_MAX: usize = 2;
 
 /// The state of the port mapping.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Mapping {
-    /// The router has not been asked.
+    /// No port mapping has been requested from the router.
     #[default]
     NotRequested,
     /// The router has refused, or has not answered.
@@ -37,14 +37,14 @@ pub(crate) struct ExternalAddresses {
     listening: Vec<Address>,
     /// The listening IP addresses at which a peer has been connected.
     used: BTreeSet<IpAddr>,
-    /// From `--announce`.
+    /// The addresses that the operator has set with `--announce`.
     announced: Vec<Address>,
     mapping: Mapping,
-    /// Our address as each peer has reported it, and when that expires.
+    /// This node's address as each peer has observed it, with the time at which that observation expires.
     observations: BTreeMap<NodeId, (Address, Moment)>,
     observed: Vec<Address>,
     next_change: Moment,
-    /// Whether a peer has connected from the internet since this node has an open address.
+    /// Whether a peer has connected from the internet while this node had a public address that needs no hole punching.
     was_reached: bool,
 }
 
@@ -59,7 +59,7 @@ impl ExternalAddresses {
             self.listening.iter().filter(|old| old.network() < Network::Bridge && !listening.contains(old));
         for lost in lost {
             let is_other_family = |address: &Address| address.socket.is_ipv4() != lost.socket.is_ipv4();
-            // The peers of connections that survive confirm theirs in `update`.
+            // `update` renews the observations of peers that stay connected.
             self.observations
                 .values_mut()
                 .filter(|(at, _)| !is_other_family(at))
@@ -70,7 +70,8 @@ impl ExternalAddresses {
         self.listening = listening;
     }
 
-    /// Notes that a connection uses this address of ours. It then stays in the record, however many others there are.
+    /// Records that a connection uses the local address `ip`, which then stays in the member record even if the list is
+    /// truncated.
     pub(crate) fn note_used(&mut self, ip: IpAddr) {
         if self.listening.iter().any(|own| own.socket.ip() == ip) {
             self.used.insert(ip);
@@ -83,7 +84,7 @@ impl ExternalAddresses {
         }
     }
 
-    /// Notes that a peer has connected from the internet.
+    /// Records that a peer has connected to this node from the internet.
     pub(crate) fn note_inbound(&mut self) {
         self.was_reached |= self.open_address().is_some();
     }
@@ -125,7 +126,7 @@ impl ExternalAddresses {
         ips.into_iter().map(with_port).collect()
     }
 
-    /// The observations of addresses that no interface has.
+    /// The observed addresses that belong to no local interface, and so were translated by a NAT.
     fn translated(&self) -> impl Iterator<Item = Address> + '_ {
         // IPv6 has no NAT: a peer sees a temporary address of an interface, which is not announced.
         let is_own = |at: &Address| {
@@ -157,7 +158,7 @@ impl ExternalAddresses {
         mapped.iter().filter(move |at| at.is_public() && (self.observed.is_empty() || is_observed(at)))
     }
 
-    /// The addresses of other machines that lead to this one without hole punching.
+    /// The addresses that forward to this machine without hole punching: those from `--announce` and the router's port mappings.
     pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Address> {
         self.announced.iter().chain(self.mapped())
     }
@@ -167,7 +168,7 @@ impl ExternalAddresses {
         self.forwarded().chain(&self.listening).find(|at| at.network() == Network::Public).map(|at| at.socket)
     }
 
-    /// The addresses for the record. Public ones come first, because a long list is cut.
+    /// The addresses to publish in this node's member record. Public ones come first, because a long list is truncated.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut known = BTreeSet::new();
         let all = self.forwarded().chain(&self.observed).chain(&self.listening);
@@ -187,7 +188,7 @@ impl ExternalAddresses {
         let is_quic = |at: &Address| at.transport == Transport::Quic;
         let keeps_port = |at: Address| self.quic_port(at.socket.is_ipv4()) == Some(at.socket.port());
         let is_easy = match by_frequency(self.translated().filter(is_quic))[..] {
-            // An IPv6 firewall.
+            // No QUIC address is translated: there is no NAT, at most an IPv6 firewall.
             [] => true,
             [(at, peers), ..] => peers > 1 || keeps_port(at),
         };

@@ -11,12 +11,12 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The lifetime that is asked for (RFC 6886, section 3.3). The mapping of a killed process ends after it.
+/// The lifetime requested for a port mapping (RFC 6886, section 3.3). A killed daemon's mapping expires after this time.
 const LIFETIME_S: u32 = 7_200;
-/// Three datagrams within two seconds.
+/// Retransmission of PCP and NAT-PMP requests: three datagrams within two seconds.
 const RETRIES: TimeoutConfig =
     TimeoutConfig { initial_timeout: Duration::from_millis(250), max_retries: 2, max_retry_timeout: None };
-/// A search, which a router may delay by three seconds, and four HTTP requests.
+/// Timeout for mapping a port by UPnP: enough for a search, which a router may delay by three seconds, and four HTTP requests.
 const UPNP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The mapping's name in the router's list.
 const DESCRIPTION: &str = "chinwag";
@@ -37,9 +37,9 @@ enum Method {
 }
 
 impl MappedPort {
-    /// Asks `router` to forward a port to `internal`, if possible the one of the same number.
+    /// Asks `router` to forward a port to `internal`, preferably from the same external port number.
     pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, String> {
-        // Sequential, because a router that supports both would map the port twice.
+        // PCP and UPnP are tried in turn, because a router that supports both would map the port twice.
         let pcp = match Self::by_pcp(router, internal).await {
             Ok(mapped) => return Ok(mapped),
             Err(error) => error,
@@ -96,7 +96,7 @@ impl MappedPort {
         Ok(())
     }
 
-    /// Deletes the mapping. If that fails, it ends with its lifetime.
+    /// Deletes the mapping at the router. If that fails, the mapping expires at the end of its lifetime.
     pub(super) async fn delete(self) {
         match self.method {
             Method::Pcp(mapping) => drop(mapping.try_drop().await),

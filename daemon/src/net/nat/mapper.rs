@@ -1,7 +1,7 @@
 //! The task that keeps the listening ports mapped at the router.
 //!
-//! It asks only once a member in another network has had no direct connection for a few seconds, so never in an overlay on one LAN.
-//! The mapping then stays until the daemon ends or the machine moves.
+//! The task requests a mapping only once a member in another network has had no direct connection for a few seconds, so
+//! never in an overlay on one LAN. The mapping then stays until the daemon ends or the machine moves.
 
 use super::external_addresses::{ExternalAddresses, Mapping};
 use super::mapped_port::MappedPort;
@@ -57,7 +57,7 @@ impl Mapper {
         (Mapper { missing_since: None, wanted, moved, stop }, task)
     }
 
-    /// Decides whether a mapping is needed. Call it about once a second.
+    /// Decides whether a mapping is needed. Call this about once a second.
     pub(crate) fn update(
         &mut self,
         now: Moment,
@@ -76,15 +76,15 @@ impl Mapper {
         self.moved.notify_one();
     }
 
-    /// Deletes the mapping.
+    /// Stops the task, which deletes the port mappings at the router.
     pub(crate) async fn stop(self) {
         self.stop.send_replace(());
         let _late = timeout(DELETE_TIMEOUT, self.stop.closed()).await;
     }
 }
 
-/// Whether a member in another network has no direct connection. One that isn't alive counts only if none is connected: otherwise
-/// it is more likely to be switched off than out of reach.
+/// Whether a member in another network has no direct connection to this node. A member that isn't alive counts only if no
+/// member is connected across the internet: otherwise it is more likely switched off than unreachable.
 fn lacks_direct(membership: &Membership, external_addresses: &ExternalAddresses) -> bool {
     let remote = membership.records().filter(|record| {
         external_addresses.is_remote(&record.statement().addresses)
@@ -113,7 +113,8 @@ impl Task {
             let refusal = self.request().await.err();
             let is_new = std::mem::replace(&mut last_refusal, refusal.clone()) != refusal;
             if let Some(why) = refusal {
-                // The request is repeated as long as a member is missing.
+                // The request is repeated while a member lacks a direct connection, so a repeated refusal is logged at
+                // debug level.
                 let level = if is_new { Level::Info } else { Level::Debug };
                 self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
                 lock(&self.external_addresses).set_mapping(Mapping::Refused);
@@ -158,11 +159,11 @@ impl Task {
         if self.ports.is_empty() { Err(why) } else { Ok(()) }
     }
 
-    /// Renews all ports, or else drops all of them, so that they are requested anew.
+    /// Renews all port mappings. If one fails, drops them all, so that they are requested again.
     async fn renew(&mut self) {
         let listening = self.listening();
         if !self.ports.iter().all(|port| listening.contains(&port.internal())) {
-            // The machine has left their router's network, so they can't be deleted.
+            // This machine has left the router's network, so the mappings can't be deleted there.
             self.ports.clear();
         }
         if join_all(self.ports.iter_mut().map(MappedPort::renew)).await.iter().any(Result::is_err) {

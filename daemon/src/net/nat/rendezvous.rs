@@ -11,10 +11,10 @@ use chinwag_base::{Address, Keypair, NodeId, WallTime, codec};
 use mainline::{MutableItem, SigningKey};
 
 pub(crate) const DAY_MS: u64 = 86_400_000;
-/// BEP 44's limit.
+/// The maximum size of a DHT item's value in BEP 44.
 const ITEM_BYTES_MAX: usize = 1_000;
 const NONCE_BYTES: usize = 24;
-/// An item is padded to a random length, which shows neither its program nor the number of addresses.
+/// An item is padded to a random length, so that its size reveals neither that chinwag wrote it nor the number of addresses.
 const PADDED_BYTES: std::ops::Range<usize> = 460..900;
 
 /// The keys of the items from one member to another on one day.
@@ -24,7 +24,8 @@ pub(crate) struct ItemKeys {
 }
 
 impl ItemKeys {
-    /// `author` is this node or `peer`. `None` if `peer` is no valid key.
+    /// Derives the keys for the items that `author`, this node or `peer`, writes on `day`. `None` if `peer` is not a valid
+    /// public key.
     pub(crate) fn new(me: &Keypair, peer: &NodeId, author: &NodeId, day: u64) -> Option<Self> {
         let material = [&me.shared_secret(peer)?[..], author.as_bytes(), &day.to_be_bytes()].concat();
         Some(ItemKeys {
@@ -58,7 +59,7 @@ impl ItemKeys {
     pub(crate) fn open(&self, value: &[u8]) -> Option<Vec<Address>> {
         let (nonce, sealed) = value.split_first_chunk::<NONCE_BYTES>()?;
         let plain = self.cipher.decrypt(nonce.into(), sealed).ok()?;
-        // The codec counts a small number as its eight bytes.
+        // The limit is doubled, because the codec counts even a one-byte integer as eight bytes towards it.
         let (addresses, _padding) =
             codec::decode::<{ 2 * ITEM_BYTES_MAX }, (Vec<Address>, Vec<u8>)>(&plain).ok()?;
         Some(addresses)

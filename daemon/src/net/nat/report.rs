@@ -21,7 +21,7 @@ pub(crate) struct Report {
     unreachable: Vec<String>,
     /// Whether a member in another network is down.
     has_down_member: bool,
-    /// Whether a live member has an open address.
+    /// Whether a live member has a public address that needs no hole punching.
     has_open_member: bool,
 }
 
@@ -54,7 +54,7 @@ impl Report {
         report
     }
 
-    /// `None` for a daemon that listens on loopback only.
+    /// Describes how other members can reach this machine. `None` for a daemon that listens on loopback only.
     pub(crate) fn reachability(&self) -> Option<Reachability> {
         if self.external_addresses.listening().iter().all(Address::is_loopback) {
             return None;

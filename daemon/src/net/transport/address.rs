@@ -1,4 +1,4 @@
-//! Conversion between our addresses and ids and libp2p's.
+//! Conversion between chinwag's addresses and node ids and libp2p's multiaddrs and peer ids.
 
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
@@ -54,7 +54,7 @@ pub(super) fn relay_of(multiaddr: &Multiaddr) -> Option<NodeId> {
     }
 }
 
-/// The address from which this machine sends to `ip`. Nothing is sent to find out.
+/// The local address from which this machine sends to `ip`. The lookup sends no packet.
 pub(crate) fn source_for(ip: IpAddr) -> Option<IpAddr> {
     let any: IpAddr = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).ok()?;

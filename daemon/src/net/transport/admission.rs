@@ -33,8 +33,8 @@ pub enum Proof {
 pub enum Admitted {
     /// A member, with the grant that it has shown.
     Member(Box<Grant>),
-    /// A joiner, and the inviter's answer to it. Such a connection ends after the exchange: the joiner connects again with its
-    /// grant.
+    /// A joiner, and the inviter's answer with the joiner's new grant. Such a connection ends after the exchange: the
+    /// joiner connects again with its grant.
     Joiner(Box<Issued>),
 }
 
@@ -47,7 +47,7 @@ pub struct Issued {
     pub proof: InviteProof,
 }
 
-/// Why a peer is refused. It is sent to the peer, whose user needs to know what to do.
+/// Why a peer is refused. The reason is sent to the refused peer, so that its user can fix the cause.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, thiserror::Error,
 )]
@@ -55,10 +55,10 @@ pub enum RefusalReason {
     /// The peer belongs to another overlay.
     #[error("it belongs to another overlay")]
     Foreign,
-    /// The grant was a guest's, and has ended.
+    /// The grant was a guest's temporary grant, and has expired.
     #[error("the grant has ended")]
     Expired,
-    /// The node, or an admin behind its grant, is evicted.
+    /// The node has been evicted, or an admin in the chain of signers of its grant has.
     #[error("the node was evicted from the overlay")]
     Revoked,
     /// The grant names another node, or its signature is not valid in this overlay.
@@ -84,7 +84,7 @@ pub enum RefusalReason {
     /// Too many peers are connecting at once. A later attempt may succeed.
     #[error("too many peers are connecting at once")]
     Busy,
-    /// The peer's message is not part of this exchange.
+    /// The peer's message is not a valid message of the admission exchange.
     #[error("it does not speak chinwag's protocol")]
     Malformed,
     /// The peer sent no complete message in time.
@@ -92,7 +92,7 @@ pub enum RefusalReason {
     TooSlow,
 }
 
-/// Which of two nodes without a common protocol version is the older one. `max` is the other's newest version.
+/// Names the machine to update after a version mismatch, for the error message. `max` is the peer's newest version.
 fn outdated(max: u16) -> &'static str {
     if max < PROTOCOL_VERSION_MIN { "there" } else { "on this machine" }
 }
@@ -106,7 +106,7 @@ impl From<GrantError> for RefusalReason {
     }
 }
 
-/// Makes the admission decisions. Many tasks call it at once, so it must not block.
+/// Decides which peers may connect. Many tasks call these methods at once, so they must not block.
 pub trait Admission: Send + Sync + 'static {
     /// This node's overlay.
     fn overlay(&self) -> OverlayId;
@@ -114,7 +114,7 @@ pub trait Admission: Send + Sync + 'static {
     fn grant(&self) -> Grant;
     /// The wall clock.
     fn now(&self) -> WallTime;
-    /// The eviction that voids this grant, as a proof for the refused peer.
+    /// The signed eviction that invalidates the grant `shown`, which is sent to the refused peer as proof.
     fn eviction(&self, shown: &Grant) -> Option<Box<Removal>>;
     /// Checks the credential of `peer`, whose key the transport has proved. Listeners check diallers, and diallers check
     /// listeners, which always show a grant. An invite is durably redeemed before this resolves.

@@ -1,6 +1,6 @@
 //! The queue of incoming connections that are not admitted yet.
 //!
-//! It has [`ADMISSIONS_MAX`] slots. An honest peer needs one for a few round trips only. So when the queue is full, a
+//! The queue has [`ADMISSIONS_MAX`] slots. An honest peer needs a slot for a few round trips only. So when the queue is full, a
 //! new connection evicts the oldest one whose grace period is over: thousands of idle connections can't keep members
 //! out.
 
@@ -18,8 +18,8 @@ use tokio::time::Instant;
 pub(super) struct AdmissionQueue(Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>);
 
 impl AdmissionQueue {
-    /// Takes a slot; `None` if all are within their grace period. The ticket resolves on eviction. Dropping it frees
-    /// the slot.
+    /// Takes a slot; `None` if all slots hold connections within their grace period. The returned receiver resolves when the
+    /// connection is evicted, and dropping the receiver frees the slot.
     pub(super) fn enter(&self) -> Option<oneshot::Receiver<()>> {
         let mut slots = lock(&self.0);
         slots.retain(|(_, slot)| !slot.is_closed());

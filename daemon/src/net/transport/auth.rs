@@ -64,21 +64,21 @@ impl From<io::Error> for DialFailure {
 /// State that the transport shares with the behaviour and the handle.
 pub(super) struct Shared {
     admission: Arc<dyn Admission>,
-    /// This process's random number, see [`Hello`](super::exchange::Hello).
+    /// The random instance number that this process sends to a new peer, see [`Hello`](super::exchange::Hello).
     instance: u64,
     /// The instance number that was last sent to each peer.
     instances: Mutex<BTreeMap<NodeId, u64>>,
-    /// Established connections.
+    /// The number of established connections.
     connections: AtomicUsize,
     dial_plans: DialPlans,
     /// Completed handshakes that the swarm has not reported yet, by peer, direction and address.
     handshakes: Mutex<VecDeque<(HandshakeKey, Handshake)>>,
     clocks: PeerClocks,
-    /// Peers that a lab has cut off, see [`Network::cut`](super::Network::cut).
+    /// Peers from which `chinwag lab` has partitioned this node, see [`Network::cut`](super::Network::cut).
     cut: watch::Sender<BTreeSet<NodeId>>,
     queue: AdmissionQueue,
     lingering: Arc<Semaphore>,
-    /// Weak, so that the inbox ends although handles keep this struct alive.
+    /// Weak, so that the inbox closes when the swarm's task ends, even while `Network` handles keep this struct alive.
     events: WeakSender<QueuedEvent>,
 }
 
@@ -105,7 +105,7 @@ impl Shared {
         lock(&self.instances).get(peer).copied().unwrap_or(self.instance)
     }
 
-    /// Sets the instance that further connections to `peer` show.
+    /// Sets the instance number that this node sends on further connections to `peer`.
     pub(super) fn set_instance(&self, peer: NodeId, instance: u64) {
         let mut instances = lock(&self.instances);
         if instances.len() > MEMBERS_MAX {
@@ -143,13 +143,13 @@ impl Shared {
         self.cut.borrow().contains(peer)
     }
 
-    /// Waits until a peer is no longer cut off. The caller's time limit ends the attempt before.
+    /// Waits until `peer` is no longer partitioned from this node. The caller's timeout bounds the wait.
     async fn wait_while_cut(&self, peer: &NodeId) {
         let mut cut = self.cut.subscribe();
         let _closed = cut.wait_for(|cut| !cut.contains(peer)).await;
     }
 
-    /// Stores the result of the exchange with a peer until the swarm reports the connection.
+    /// Stores the result of the admission exchange with a peer until the swarm reports the connection.
     fn store_handshake(&self, node: NodeId, key: HandshakeKey, handshake: Handshake) {
         if let Some(reading) = handshake.clock {
             self.clocks.insert(node, reading, clock::now());
@@ -162,7 +162,7 @@ impl Shared {
         all.push_back((key, handshake));
     }
 
-    /// Removes and returns the result of the exchange with a peer.
+    /// Removes and returns the result of the admission exchange with a peer.
     pub(super) fn take_handshake(
         &self,
         peer: PeerId,
@@ -175,7 +175,7 @@ impl Shared {
         all.remove(at).map(|(_, handshake)| handshake)
     }
 
-    /// Reports a refusal, unless the inbox is half full.
+    /// Reports a refused connection to the driver, unless the inbox is half full.
     pub(super) fn report_refusal(&self, address: &Multiaddr, peer: Option<NodeId>, why: RefusalReason) {
         let event = NetEvent::Refused { address: from_multiaddr(address), peer, why };
         // Half of the inbox is reserved for members' events.
@@ -225,7 +225,7 @@ impl Shared {
         Err(DialFailure::Denied(refused))
     }
 
-    /// Polls a connection until the peer has read our answer.
+    /// Keeps a connection that is about to be dropped open in the background, so that the peer can read the admission answer.
     fn linger(&self, muxer: StreamMuxerBox, stream: impl Send + 'static) {
         let Ok(permit) = self.lingering.clone().try_acquire_owned() else { return };
         tokio::spawn(async move {
@@ -252,7 +252,7 @@ impl Shared {
     }
 }
 
-/// Starts a dial.
+/// Starts a dial of `to` on the base transport, without admission.
 pub(super) fn connect(
     transport: &Weak<Mutex<Boxed<Muxed>>>,
     to: Multiaddr,
@@ -268,8 +268,8 @@ pub(super) fn connect(
 
 /// The transport that the swarm uses.
 pub(super) struct AuthTransport {
-    /// Shared with pending dials, which use it only when their slot starts. Most are cancelled before, and a QUIC dial
-    /// allocates 3 MB at once.
+    /// Shared with pending dials, which call the transport only after their stagger delay. Most dials are cancelled before
+    /// that, and a QUIC dial allocates 3 MB at once.
     base: Arc<Mutex<Boxed<Muxed>>>,
     shared: Arc<Shared>,
 }
@@ -303,8 +303,8 @@ impl Transport for AuthTransport {
         addr: Multiaddr,
         mut opts: DialOpts,
     ) -> Result<Self::Dial, TransportError<AuthTransportError>> {
-        // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always takes a new one: two dials between
-        // the same ports would be one connection with two diallers and no listener.
+        // A dial from the listening port opens a NAT for the peer's dial to that port. TCP always dials from a new port:
+        // two dials between the same ports would be one connection with two diallers and no listener.
         let opens_nat = from_multiaddr(&addr).is_some_and(|to| to.transport == Kind::Quic && to.is_public());
         opts.port_use = if opens_nat { PortUse::Reuse } else { PortUse::New };
         let base = Arc::downgrade(&self.base);

@@ -18,7 +18,7 @@ use std::{fmt, io};
 /// An encrypted and multiplexed connection, with the peer's proven identity.
 pub(super) type Muxed = (PeerId, StreamMuxerBox);
 
-/// libp2p's form of a node's key.
+/// Converts a node's key pair to libp2p's type.
 pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, NetworkError> {
     identity::Keypair::ed25519_from_bytes(keypair.secret())
         .map_err(|error| NetworkError::Transport(error.to_string()))
@@ -26,11 +26,11 @@ pub(crate) fn libp2p_keypair(keypair: &Keypair) -> Result<identity::Keypair, Net
 
 /// TCP and QUIC with encryption and multiplexing, but without admission.
 pub(super) fn base_transport(keypair: &Keypair) -> Result<Boxed<Muxed>, NetworkError> {
-    // Yamux counts the substreams of both ends together, QUIC those of each.
+    // Yamux's limit counts the substreams of both ends together; QUIC's limit applies to each end separately.
     tcp_and_quic(keypair, STREAMS_MAX + 2 * CIRCUITS_PER_TCP_MAX, STREAMS_MAX + CIRCUITS_PER_QUIC_MAX)
 }
 
-/// [`base_transport`] with another limit on substreams.
+/// [`base_transport`] with at most `streams_max` substreams per connection.
 pub(crate) fn transport_with_stream_limit(
     keypair: &Keypair,
     streams_max: usize,
@@ -38,7 +38,7 @@ pub(crate) fn transport_with_stream_limit(
     tcp_and_quic(keypair, streams_max, streams_max)
 }
 
-/// [`base_transport`] and circuits.
+/// [`base_transport`] combined with the transport for relayed connections (circuits).
 pub(super) fn transport_with_circuits(
     keypair: &Keypair,
     circuits: Circuits,
@@ -51,7 +51,7 @@ pub(super) fn transport_with_circuits(
         .boxed())
 }
 
-/// Noise and Yamux on a transport of byte streams.
+/// Adds Noise encryption and Yamux multiplexing to a transport of byte streams.
 fn secure<T>(
     streams: T,
     keypair: &identity::Keypair,
@@ -98,7 +98,7 @@ fn quic_io(error: quic::Error) -> io::Error {
     }
 }
 
-/// An I/O error that is its own source. libp2p's `Either` only exposes the source of the error that it holds.
+/// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the error inside it.
 #[derive(Debug)]
 struct AsSource(io::Error);
 
@@ -120,7 +120,7 @@ pub(crate) fn innermost_io<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a i
     let mut next = Some(error);
     while let Some(error) = next {
         next = error.source();
-        // A transparent error: it only exposes the source of the I/O error that it holds.
+        // `noise::Error::Io` is transparent: its `source()` skips the I/O error inside it.
         if let Some(noise::Error::Io(io)) = error.downcast_ref() {
             return Some(innermost_io(io).unwrap_or(io));
         }

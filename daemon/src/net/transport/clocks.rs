@@ -17,7 +17,7 @@ use std::time::Duration;
 /// One reading of another member's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ClockReading {
-    /// The peer's lead over our clock, in milliseconds.
+    /// How far the peer's clock is ahead of this node's, in milliseconds.
     pub(super) ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if the message's travel time is unknown.
     pub(super) error_ms: Option<u64>,
@@ -48,7 +48,7 @@ fn ahead(theirs: WallTime, ours: WallTime) -> i64 {
 /// The estimated difference between another member's clock and ours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClockOffset {
-    /// The peer's lead in milliseconds, assuming that its clock wasn't set since the reading.
+    /// How far the peer's clock is ahead in milliseconds, assuming that it wasn't set since the reading.
     pub ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if unknown.
     pub error_ms: Option<u64>,
@@ -61,7 +61,7 @@ pub struct ClockOffset {
 pub struct PeerClocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
 
 impl PeerClocks {
-    /// Stores a reading taken at `taken_at`.
+    /// Stores a reading of `peer`'s clock that was taken at `taken_at`.
     pub(super) fn insert(&self, peer: NodeId, reading: ClockReading, taken_at: Moment) {
         let mut all = lock(&self.0);
         if all.len() >= CONNECTIONS_MAX && !all.contains_key(&peer) {
@@ -79,8 +79,8 @@ impl PeerClocks {
         }
     }
 
-    /// The differences at `now`, when our wall clock reads `wall`. They take into account that our clock may have been set since
-    /// the reading.
+    /// The offset of each peer's clock at `now`, when the local wall clock reads `wall`. The offsets are corrected for any
+    /// step of the local clock since the reading.
     pub fn offsets(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, ClockOffset> {
         let difference = |(reading, taken_at): &(ClockReading, Moment)| {
             let age = now.since(*taken_at);

@@ -1,7 +1,7 @@
 //! A connection that closes in bounded time.
 //!
 //! Yamux writes all pending data before it closes. On a TCP connection whose other end is gone, this blocks until the kernel
-//! gives up, minutes later. The driver must learn of the end long before.
+//! gives up, minutes later. The driver must learn of the disconnect much sooner.
 
 use super::CLOSE_MS_MAX;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, StreamMuxerExt, SubstreamBox};
@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Sleep, sleep};
 
-/// The connection, and its deadline once it is closing.
+/// Wraps a connection so that closing it takes at most `CLOSE_MS_MAX`.
 pub(super) struct CloseTimeout {
     inner: StreamMuxerBox,
     closing: Option<Pin<Box<Sleep>>>,

@@ -1,5 +1,5 @@
 //! State shared by a connection's task, the [`Network`](super::Network) handle and the behaviour: the queues of outgoing frames
-//! and a few flags. With it the driver hands frames to the connection's task directly, without the swarm.
+//! and a few flags. Through this state the driver hands frames to the connection's task directly, without the swarm.
 
 use super::relay_stream::{RelayStream, RelayStreamKind};
 use super::{DisconnectReason, SendError};
@@ -14,20 +14,20 @@ use tokio::sync::oneshot;
 /// Whether and how a connection closes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CloseMode {
-    /// It stays open.
+    /// The connection stays open.
     Open,
-    /// Another connection to the same peer replaces it. It closes after a moment, when both ends know the other one.
+    /// Another connection to the same peer replaces this one, which closes once both ends have had time to open the replacement.
     Retired,
-    /// It closes as soon as all queued frames and a goodbye are written.
+    /// The connection closes as soon as all queued frames and a goodbye are written.
     Now,
 }
 
-/// A relay stream to open, and the channel that receives it.
+/// A request to open a relay stream: the stream's kind, and the channel that receives the opened stream.
 pub(super) type RelayStreamRequest = (RelayStreamKind, oneshot::Sender<RelayStream>);
 
-/// The shared part of a connection.
+/// The state of one connection that its task shares with the `Network` handle and the behaviour.
 pub(super) struct Connection {
-    /// At most one for each circuit that is being dialled or relayed.
+    /// Pending requests to open relay streams, at most one for each circuit that is being dialled or relayed.
     relay_streams: Mutex<Vec<RelayStreamRequest>>,
     close_mode: Mutex<CloseMode>,
     /// Set once all lanes are open.
@@ -71,7 +71,7 @@ impl Connection {
         *lock(&self.close_mode)
     }
 
-    /// Sets the close reason. The first one wins.
+    /// Sets the close reason, unless one is already set.
     pub(super) fn set_close_reason(&self, reason: DisconnectReason) {
         lock(&self.close_reason).get_or_insert(reason);
     }
@@ -85,12 +85,12 @@ impl Connection {
         self.task.wake();
     }
 
-    /// The peer, once the driver has received its `Connected` and expects frames.
+    /// The peer, once the driver has received the peer's `Connected` event and so expects frames.
     pub(super) fn active_peer(&self) -> Option<&Arc<Peer>> {
         self.peer.get().filter(|peer| peer.active.load(Ordering::Acquire))
     }
 
-    /// Whether a lab has cut off the peer, so that nothing may be written or read.
+    /// Whether `chinwag lab` has partitioned this node from the peer, so that no frame may be written or read.
     pub(super) fn is_cut(&self) -> bool {
         self.peer.get().is_some_and(|peer| peer.cut.load(Ordering::Acquire))
     }
@@ -106,12 +106,12 @@ impl std::fmt::Debug for Peer {
     }
 }
 
-/// A connected peer, from the driver's `Connected` to its `Disconnected`.
+/// The state of a connected peer, which lives from its `Connected` event to its `Disconnected` event.
 pub(super) struct Peer {
     id: NodeId,
     /// Whether the driver has received `Connected`.
     active: AtomicBool,
-    /// Whether a lab has cut it off: nothing is written to it or read from it.
+    /// Whether `chinwag lab` has partitioned this node from the peer, so that no frame is written or read.
     cut: AtomicBool,
     /// The connections whose lanes are open. Frames are written to the first.
     connections: Mutex<Vec<Arc<Connection>>>,
@@ -139,7 +139,7 @@ impl Peer {
         self.wake();
     }
 
-    /// Wakes the tasks of all its connections.
+    /// Wakes the tasks of all connections to this peer.
     pub(super) fn wake(&self) {
         lock(&self.connections).iter().for_each(|connection| connection.task.wake());
     }
@@ -161,7 +161,8 @@ impl Peer {
         Ok(())
     }
 
-    /// Opens a relay stream on the active connection. The receiver fails if that is a circuit itself, or at its limit.
+    /// Opens a relay stream on the active connection. The receiver fails if that connection is itself relayed, or has
+    /// reached its limit of relay streams.
     pub(super) fn open_relay_stream(&self, kind: RelayStreamKind) -> Option<oneshot::Receiver<RelayStream>> {
         let connection = self.active_connection()?;
         let (sender, stream) = oneshot::channel();

@@ -26,8 +26,8 @@ use tokio::time::sleep;
 /// TCP on loopback is slow only on a busy machine, where a second handshake would make it slower.
 const LOOPBACK_STAGGER_MS: u64 = 2_000;
 
-/// The addresses in the order in which to try them, without `own` ones, repetitions, and those to which nothing can
-/// connect. Loopback comes last for a peer that seems to be on another machine.
+/// Sorts a peer's addresses into the order in which to dial them, and removes duplicates, unusable addresses and this
+/// node's `own`. Loopback comes last for a peer that seems to be on another machine.
 pub(super) fn dial_order(addresses: &[Address], own: &[Address]) -> Vec<Address> {
     let mut order: Vec<Address> = Vec::new();
     for address in addresses {
@@ -71,7 +71,7 @@ pub(super) fn most_informative(failures: &[(Option<Address>, DialFailure)], own:
     failures.iter().min_by_key(rank).map_or(DialFailure::NoAddress, |(_, failure)| failure.clone())
 }
 
-/// Why a dial of the swarm failed.
+/// Converts a dial error of the swarm to a `DialFailure`. `own` are this node's listening addresses.
 pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
     match error {
         DialError::Transport(failures) => {
@@ -103,7 +103,7 @@ fn failure_of_transport(error: &TransportError<io::Error>) -> DialFailure {
     }
 }
 
-/// Shared by the attempts of one dial.
+/// The failures of one dial so far, shared by its attempts at the peer's addresses.
 #[derive(Default, Clone)]
 struct DialProgress {
     failed: usize,
@@ -111,7 +111,7 @@ struct DialProgress {
     tcp_failures: Vec<(IpAddr, DialFailure)>,
 }
 
-/// The position of one address in its dial.
+/// One address of a dial, with its rank in the dial order, which decides when the attempt at this address starts.
 pub(super) struct DialSlot {
     rank: usize,
     /// Whether the first address of the dial is TCP on loopback.
@@ -127,7 +127,7 @@ pub(super) struct DialPlans {
 }
 
 impl DialPlans {
-    /// Registers the order of addresses. Call it before the swarm dials them.
+    /// Registers the order in which to try `peer`'s addresses. Call this before the swarm dials them.
     pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr]) {
         let progress = Arc::new(watch::Sender::new(DialProgress::default()));
         let first = order.first().and_then(from_multiaddr);
@@ -150,14 +150,14 @@ impl DialPlans {
 }
 
 impl DialSlot {
-    /// Waits for the slot's start, and runs the attempt.
+    /// Waits until it is this address's turn in the dial order, and runs `attempt`.
     pub(super) async fn run<T>(
         slot: Option<DialSlot>,
         attempt: impl Future<Output = Result<T, DialFailure>>,
     ) -> Result<T, DialFailure> {
         let Some(slot) = slot else { return attempt.await };
         let result = tokio::select! {
-            // Checked first, so that a hopeless attempt doesn't start.
+            // The TCP failure is checked first, so that no QUIC attempt starts after TCP was refused at the same IP address.
             biased;
             failure = slot.tcp_failure() => Err(failure),
             result = async { slot.wait().await; attempt.await } => result,

@@ -7,13 +7,13 @@ use chinwag_membership::Route;
 /// Why a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DisconnectReason {
-    /// It ended without a goodbye: the peer's process died, or the network cut the connection.
+    /// The connection ended without a goodbye: the peer's process died, or the network cut the connection.
     #[error("reset")]
     Reset,
     /// The peer sent a goodbye.
     #[error("closed by peer")]
     ClosedByPeer,
-    /// We closed it, see [`Network::close`](super::Network::close).
+    /// This node closed the connection, see [`Network::close`](super::Network::close).
     #[error("closed by us")]
     ClosedByUs,
     /// No data arrived for too long.
@@ -22,13 +22,13 @@ pub enum DisconnectReason {
     /// The peer's process restarted or moved, and has connected again; or another connection had replaced this one, and was lost first.
     #[error("superseded")]
     Superseded,
-    /// This machine has lost the connection's address.
+    /// This machine has lost the local IP address that the connection used.
     #[error("this machine has lost its address")]
     Moved,
-    /// The connection to its relay has ended.
+    /// The connection was relayed, and the connection to the relay has ended.
     #[error("the relay is lost")]
     RelayLost,
-    /// The peer violated the lanes' protocol, as described.
+    /// The peer violated the lane protocol. The text describes the violation.
     #[error("misbehaved: {0}")]
     Misbehaved(&'static str),
 }
@@ -42,22 +42,22 @@ pub enum DialFailure {
     /// The connection was reset during the handshake: the process is ending, or its admission queue is full.
     #[error("it closed the connection; it may be busy")]
     Reset,
-    /// No answer in time.
+    /// The peer did not answer before the dial timeout.
     #[error("no answer in time")]
     TimedOut,
     /// The peer answered, and one side did not admit the other.
     #[error("{0}")]
     Denied(RefusalReason),
-    /// The peer answered with the proof that this node, or an admin behind its grant, is evicted.
+    /// The peer answered with the proof that this node, or an admin in the chain of signers of its grant, is evicted.
     #[error("the node was evicted from the overlay")]
     Evicted(Box<Removal>),
     /// Another node answered at these addresses.
     #[error("another node answered: {0}")]
     WrongPeer(NodeId),
-    /// There is no address to try, or all of them are our own.
+    /// There is no address to try, or all of them are this node's own.
     #[error("there is no address to try")]
     NoAddress,
-    /// Any other error's text.
+    /// Any other error, as text.
     #[error("{0}")]
     Other(String),
 }
@@ -69,7 +69,7 @@ pub struct Path {
     pub route: Route,
     /// The peer's address on a direct connection: the one dialled, or the source of its connection.
     pub address: Option<Address>,
-    /// Whether we dialled.
+    /// Whether this node dialled the connection, rather than accepted it.
     pub dialled: bool,
 }
 
@@ -88,7 +88,7 @@ pub enum NetEvent {
     Listening(Vec<Address>),
     /// A listener has failed, for this reason.
     ListenerFailed(String),
-    /// The lanes to a peer are open. Sent once until [`NetEvent::Disconnected`].
+    /// The lanes to a peer are open. Not sent again for that peer before a [`NetEvent::Disconnected`].
     Connected {
         /// The peer.
         peer: NodeId,
@@ -97,7 +97,7 @@ pub enum NetEvent {
         /// The grant that the peer has shown.
         grant: Box<Grant>,
     },
-    /// Another connection to a peer has taken over.
+    /// Another connection to an already connected peer now carries the frames.
     Rerouted {
         /// The peer.
         peer: NodeId,
@@ -108,10 +108,10 @@ pub enum NetEvent {
     AddressObserved {
         /// The peer.
         by: NodeId,
-        /// Our address, unverified.
+        /// This node's address as the peer sees it, unverified.
         at: Address,
     },
-    /// A network interface has gained or lost an address. Running dials get no result.
+    /// A network interface has gained or lost an address. Dials in progress are forgotten, and report no failure.
     Moved,
     /// The last connection to a peer is gone, and all its frames have been delivered.
     Disconnected {
@@ -136,7 +136,7 @@ pub enum NetEvent {
         /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
         bytes: Vec<u8>,
     },
-    /// We refused an incoming connection. Dropped if the inbox is full.
+    /// This node refused an incoming connection. The event is dropped if the inbox is half full.
     Refused {
         /// The source of the connection.
         address: Option<Address>,

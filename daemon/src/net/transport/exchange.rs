@@ -30,10 +30,10 @@ pub(super) struct Hello {
     pub(super) version_max: u16,
     pub(super) overlay: OverlayId,
     /// A random number that changes when the sender has lost all connections to the receiver, for example by a restart or a
-    /// move. The receiver then closes those with the old number, whose end it may not have noticed.
+    /// move. The receiver then closes the connections with the old number, which may be half-open.
     pub(super) instance: u64,
     pub(super) proof: Proof,
-    /// The dialler's clock, which `chinwag doctor` compares on the listener's side; none from a joiner.
+    /// The dialler's clock, which `chinwag doctor` compares on the listener's side; `None` from a joiner.
     pub(super) wall: Option<WallTime>,
 }
 
@@ -57,7 +57,7 @@ pub(super) enum Answer {
 pub(super) struct Handshake {
     pub(super) grant: Box<Grant>,
     pub(super) instance: u64,
-    /// The instance that this end has sent.
+    /// The instance number that this node has sent to the peer.
     pub(super) own_instance: u64,
     /// The reading of the peer's clock, if it sent its time.
     pub(super) clock: Option<ClockReading>,
@@ -65,11 +65,11 @@ pub(super) struct Handshake {
 
 /// The result of the listener's side of an exchange.
 pub(super) enum Outcome {
-    /// The connection goes to the swarm.
+    /// The peer is admitted, and the connection is handed to the swarm.
     Admitted(Handshake),
     /// A joiner received its grant. The connection is not needed any more.
     Issued,
-    /// A refusal was sent.
+    /// The peer was refused, and was sent the reason.
     Refused(RefusalReason),
     /// The peer sent no valid message and got no answer.
     InvalidHello(RefusalReason),
@@ -94,9 +94,9 @@ fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
 /// Why a message can't be decoded.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Undecodable {
-    /// It is damaged, or of another protocol.
+    /// The message is damaged, or belongs to another protocol.
     Malformed,
-    /// It is of a later version of this exchange.
+    /// The message belongs to a later version of the admission exchange.
     Newer,
 }
 
@@ -181,7 +181,7 @@ async fn stream(
     .await
 }
 
-/// Sends `hello` and returns the answer. Only its version is checked.
+/// Sends `hello` and returns the listener's answer. Only the protocol version in the answer is checked, not the grant.
 pub(super) async fn send_hello(
     muxer: &mut StreamMuxerBox,
     hello: &Hello,
@@ -223,7 +223,8 @@ pub(super) async fn dial(
     }
 }
 
-/// The listener's side: reads and checks the peer's credential, and answers. With `full` every peer is refused.
+/// The listener's side: reads and checks the peer's credential, and answers. If `full` (no more connections fit), every
+/// peer is refused.
 pub(super) async fn listen(
     muxer: &mut StreamMuxerBox,
     peer: NodeId,
@@ -269,7 +270,8 @@ fn our_versions() -> RefusalReason {
     RefusalReason::Version { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION }
 }
 
-/// Sends `sent` and returns `reported`: after a version mismatch each side reports the *other* one's versions.
+/// Sends the refusal `sent` to the peer, and returns `reported` for the local event. They differ after a version mismatch,
+/// where each side reports the other side's versions.
 async fn refuse(
     stream: &mut (impl AsyncWrite + Unpin),
     sent: RefusalReason,
@@ -310,7 +312,7 @@ pub(super) async fn linger(mut muxer: StreamMuxerBox) {
                 return Poll::Ready(());
             }
         }
-        // Drops further substreams. On QUIC only this reveals that the connection has ended.
+        // Drops further substreams. On QUIC only polling for substreams reveals that the connection has ended.
         while let Poll::Ready(stream) = muxer.poll_inbound_unpin(cx) {
             if stream.is_err() {
                 return Poll::Ready(());

@@ -1,5 +1,5 @@
 //! Frames on a lane: four bytes of length, big-endian, and that many bytes. A length of zero is a goodbye: no frame follows
-//! on this lane. On a retired connection a second one confirms that all frames of the other end have arrived.
+//! on this lane. On a retired connection a second goodbye confirms that all frames of the other end have arrived.
 
 use super::DisconnectReason;
 use super::base::innermost_io;
@@ -13,7 +13,7 @@ const HEAD_BYTES: usize = 4;
 /// Small frames are written in one batch of at most this size.
 const BATCH_BYTES: usize = 16 * 1024;
 
-/// Reasons for [`DisconnectReason::Misbehaved`].
+/// Texts for [`DisconnectReason::Misbehaved`].
 pub(super) const TRUNCATED: &str = "a frame was cut short";
 const TOO_LONG: &str = "it announced a frame above its lane's limit";
 
@@ -22,7 +22,7 @@ pub(super) struct Reader {
     lane: Lane,
     head: [u8; HEAD_BYTES],
     body: Vec<u8>,
-    /// Bytes read of head and body in total.
+    /// The bytes of the current frame that have been read, counting both head and body.
     read: usize,
 }
 
@@ -81,7 +81,7 @@ pub fn frames(lane: Lane, bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, bool) {
     }
 }
 
-/// Whether the transport timed out. On QUIC this is the only sign of a dead process.
+/// Whether the transport timed out. On QUIC a timeout is the only sign of a dead process.
 pub(super) fn is_timeout(error: &io::Error) -> bool {
     let kind = innermost_io(error).map(io::Error::kind);
     // libp2p hides QUIC's error, so this compares quinn's text.
@@ -94,7 +94,7 @@ pub(super) struct Writer {
     batch: Vec<u8>,
     written: usize,
     unflushed: bool,
-    /// Goodbyes that are not written yet.
+    /// The number of queued goodbyes (empty frames) that are not written yet.
     goodbyes: usize,
     /// Whether a goodbye has been written.
     has_ended: bool,
@@ -148,7 +148,7 @@ impl Writer {
                 }
                 return;
             };
-            // The handle has checked the length.
+            // `Network::send` has checked the frame's length.
             self.batch.extend_from_slice(&(frame.len() as u32).to_be_bytes());
             self.batch.extend_from_slice(&frame);
         }

@@ -45,7 +45,7 @@ impl AsRef<str> for Substream {
     }
 }
 
-/// The listener accepts all of these, the dialler only the two relay protocols.
+/// The substream protocols. A connection's listener accepts all five, its dialler only the first two, which are for relaying.
 const SUBSTREAMS: [Substream; 5] = [
     Substream::RelayStream(RelayStreamKind::ToRelay),
     Substream::RelayStream(RelayStreamKind::ToTarget),
@@ -82,10 +82,10 @@ pub(super) enum Opening {
     RelayStream(oneshot::Sender<RelayStream>, OwnedSemaphorePermit),
 }
 
-/// Opens one substream.
+/// The outbound upgrade, which opens one substream.
 type OpenUpgrade = ReadyUpgrade<Substream>;
 
-/// A message to the behaviour.
+/// A message from a connection's handler to the swarm behaviour.
 #[derive(Debug)]
 pub(super) enum FromHandler {
     /// All lanes are open.
@@ -105,18 +105,18 @@ struct OpenLane {
 
 /// The lifecycle state of a connection.
 enum Stage {
-    /// Lanes are missing. They must be open before the timer ends.
+    /// Not all lanes are open yet. The connection closes unless they open before the timer ends.
     Opening(Pin<Box<Sleep>>),
     /// All lanes are open.
     Open,
-    /// Another connection replaces this one. It takes no more frames, and waits for the other end to retire it too,
-    /// and for the end of its circuits.
+    /// Another connection replaces this one. This connection takes no more frames, and waits until the peer has retired it
+    /// too and its circuits have ended.
     Retiring(Pin<Box<Sleep>>),
-    /// It is retired and a goodbye is sent. It closes when both ends have read all frames, or when the timer ends.
+    /// The connection is retired and a goodbye is sent. It closes when both ends have read all frames, or when the timer ends.
     Draining(Pin<Box<Sleep>>),
     /// A goodbye is sent. The connection closes when the peer does or when the timer ends.
     Closing(Pin<Box<Sleep>>),
-    /// The behaviour was asked to close it.
+    /// The handler has asked the behaviour to close the connection.
     Done,
 }
 
@@ -133,7 +133,7 @@ pub(super) struct Handler {
     /// Lanes that the dialler has not opened yet.
     to_open: std::slice::Iter<'static, Lane>,
     stage: Stage,
-    /// Whether this end has confirmed the goodbyes of a retired connection.
+    /// Whether this node has sent the second goodbye, which confirms that it has read all frames of a retired connection.
     has_confirmed: bool,
     peer: NodeId,
     relay: Relay,
@@ -157,7 +157,7 @@ impl Handler {
         let relay_streams = match path.address.map(|address| address.transport) {
             Some(Transport::Quic) => CIRCUITS_PER_QUIC_MAX,
             Some(Transport::Tcp) => CIRCUITS_PER_TCP_MAX,
-            // A circuit carries no circuits.
+            // A relayed connection can't itself carry relay streams.
             None => 0,
         };
         let to_open: &'static [Lane] = if dialled { &Lane::ALL } else { &[] };
@@ -203,7 +203,7 @@ impl Handler {
         ConnectionHandlerEvent::NotifyBehaviour(FromHandler::Done)
     }
 
-    /// Advances the stage. `Ready` with a message to the behaviour.
+    /// Advances the connection's `Stage`. Returns `Ready` if there is a message for the behaviour.
     fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         let close_mode = self.connection.close_mode();
         match &mut self.stage {
@@ -307,8 +307,8 @@ impl Handler {
         Ok(())
     }
 
-    /// The peer has sent its goodbyes. A retired connection stays open until the peer confirms ours: closing it would discard
-    /// the frames that are still under way.
+    /// Handles the end of all incoming lanes. A retired connection stays open until the peer confirms this node's goodbyes,
+    /// because closing earlier would discard frames in flight.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Result<(), DisconnectReason> {
         if matches!(self.stage, Stage::Retiring(_)) {
             self.start_closing();

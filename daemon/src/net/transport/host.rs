@@ -9,7 +9,7 @@ use chinwag_base::address::{self, Network};
 use chinwag_os::net::{InterfaceAddress, interface_addresses};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Addresses that no machine has (RFC 5737, RFC 3849), so the default routes lead there.
+/// Addresses that no machine has (RFC 5737, RFC 3849), so that looking up a route to them finds the default routes.
 const PROBE_TARGETS: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
@@ -38,14 +38,14 @@ impl Host {
         }
     }
 
-    /// A host with these default routes, and nothing else known.
+    /// A host whose default routes have these source addresses, and that has no known interfaces.
     #[cfg(test)]
     pub(crate) fn with_defaults(defaults: Vec<IpAddr>) -> Self {
         Host { defaults, ..Host::default() }
     }
 
-    /// Whether `ip` is on the network of a default route. The source of an IPv6 route is often a temporary address, so its
-    /// prefix counts.
+    /// Whether `ip` is the source address of a default route. IPv6 addresses are compared by their /64 prefix, because the
+    /// route's source is often a temporary address.
     pub(crate) fn is_default(&self, ip: IpAddr) -> bool {
         self.defaults.iter().any(|default| match (default, ip) {
             (IpAddr::V6(default), IpAddr::V6(ip)) => default.segments()[..4] == ip.segments()[..4],
@@ -66,9 +66,9 @@ impl Host {
         self.find(ip).is_some_and(|address| address.is_temporary)
     }
 
-    /// The listening addresses for other members: the most useful first, and both transports of an IP address together, because
-    /// lists are cut at their end. A temporary IPv6 address is left out if there is a stable one: a laptop has up to eight,
-    /// and each would change this node's record.
+    /// The listening addresses to announce to other members: the most useful first, and both transports of an IP address
+    /// together, because lists are cut at their end. A temporary IPv6 address is left out if there is a stable one: a
+    /// laptop has up to eight, and each would change this node's record.
     pub(crate) fn to_announce(&self, listening: &[Address]) -> Vec<Address> {
         let is_temporary = |address: &Address| self.is_temporary(address.socket.ip());
         let has_stable = listening.iter().any(|a| a.network() == Network::Public6 && !is_temporary(a));

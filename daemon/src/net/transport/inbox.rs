@@ -18,9 +18,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Queued connections, dials and refusals. When the queue is full, the swarm waits.
+/// Capacity of the queue of events (connections, dial results, refusals). When the queue is full, the swarm waits.
 const INBOX_EVENTS_MAX: usize = 256;
-/// Probes delivered in a row while other frames wait, so that a flood of probes can't starve the other lanes.
+/// Maximum number of probes delivered in a row while other frames wait, so that a flood of probes can't starve the other lanes.
 const PROBES_IN_A_ROW_MAX: u32 = 64;
 
 /// An event from the swarm's task, with the peer that it connects or disconnects. The peer's frames are read once the driver has
@@ -34,11 +34,11 @@ pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
 struct Queue {
     peer: Arc<Peer>,
     lanes: [VecDeque<Vec<u8>>; 3],
-    /// Bytes of its frames, without probes.
+    /// The total size of the peer's queued frames, not counting probes.
     bytes: usize,
-    /// Whether one of its lanes is blocked by a full queue.
+    /// Whether the peer's connection has stopped reading a lane because a queue is full.
     is_waiting: bool,
-    /// The driver's time for its frames, halved every second.
+    /// The time that the driver has spent on the peer's frames, halved every second.
     cost: Duration,
     /// Whether delivery is paused, for each lane.
     is_paused: [bool; 3],
@@ -76,17 +76,17 @@ struct Shared {
 #[derive(Clone)]
 pub(super) struct FrameSender(Arc<Shared>);
 
-/// The inbox has been dropped.
+/// The error that the inbox has been dropped.
 pub(super) struct Closed;
 
 impl FrameSender {
-    /// Ready if the peer's lane may queue a frame. Otherwise its connections are woken when the queue has capacity again.
+    /// Ready if the peer's lane may queue a frame. Otherwise the peer's connections are woken when the queue has capacity again.
     pub(super) fn poll_ready(&self, peer: &Peer, lane: Lane) -> Poll<Result<(), Closed>> {
         let queues = &mut *lock(&self.0.queues);
         if queues.is_closed {
             return Poll::Ready(Err(Closed));
         }
-        // After its `Disconnected` nothing more is read.
+        // The peer has no queue after its `Disconnected` event, so no more of its frames are read.
         let Some(queue) = queues.peers.get_mut(&peer.id()) else { return Poll::Pending };
         let is_large = queue.bytes >= INBOX_PEER_BYTES_MAX || queues.bytes >= INBOX_BYTES_MAX;
         if queue.lanes[lane as usize].len() >= INBOX_FRAMES_MAX || lane != Lane::Probe && is_large {
@@ -114,8 +114,8 @@ impl FrameSender {
 }
 
 impl Queues {
-    /// The next frame: of `first` if it has any, else a probe if `probes`, else of the peer that has cost least. Without `probes`
-    /// they come last.
+    /// Removes the next frame to deliver. Frames of the peer `first` come first, then probes (or other frames, if `probes`
+    /// is false); ties go to the peer that has cost the driver least time.
     fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(NodeId, Lane, Vec<u8>)> {
         let urgency = |id: &NodeId| {
             let queue = &self.peers[id];
@@ -163,11 +163,11 @@ impl Queues {
     }
 }
 
-/// The receiving end. A peer's frames come between its `Connected` and its `Disconnected`.
+/// The driver's end of the inbox. A peer's frames are delivered between its `Connected` and `Disconnected` events.
 pub struct Inbox {
     events: tokio::sync::mpsc::Receiver<QueuedEvent>,
     frames: Arc<Shared>,
-    /// The `Disconnected` of a peer whose last frames are delivered first.
+    /// A `Disconnected` event that is delayed until the peer's last frames have been delivered.
     pending_disconnect: Option<(NodeId, NetEvent)>,
     probes_in_a_row: u32,
 }
@@ -194,7 +194,7 @@ impl Inbox {
         self.next().now_or_never().flatten()
     }
 
-    /// Charges a peer for the time that a frame of it has taken.
+    /// Adds `took`, the time spent on one of `peer`'s frames, to the peer's cost. Peers with a lower cost are served first.
     pub fn charge(&mut self, peer: &NodeId, now: Moment, took: Duration) {
         let queues = &mut *lock(&self.frames.queues);
         let seconds = now.since(queues.last_decay).as_secs().min(31) as u32;
@@ -207,7 +207,7 @@ impl Inbox {
         }
     }
 
-    /// Holds back the frames of a peer's lane, or delivers them again. They are dropped if the peer disconnects meanwhile.
+    /// Pauses or resumes the delivery of frames from one lane of `peer`. Paused frames are dropped if the peer disconnects.
     pub fn pause(&mut self, peer: NodeId, lane: Lane, is_paused: bool) {
         let queues = &mut *lock(&self.frames.queues);
         let Some(queue) = queues.peers.get_mut(&peer) else { return };

@@ -31,15 +31,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// A direct dial whose result the driver has not received.
+/// The state of a direct dial whose result has not been reported to the driver yet.
 enum Dial {
     /// In progress, to these addresses.
     Running(ConnectionId, Vec<Address>),
-    /// It has failed, and another connection to the peer is opening.
+    /// The dial has failed. The report is delayed while another connection to the peer is opening.
     Failed(DialFailure),
 }
 
-/// Tracks the dials and connections of all peers.
+/// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and disconnects to the driver.
 pub(super) struct Lanes {
     me: NodeId,
     shared: Arc<Shared>,
@@ -139,7 +139,7 @@ impl Lanes {
         self.abandon_all(DisconnectReason::Moved, |link| link.source() == Some(ip));
     }
 
-    /// Reports a move. The driver dials again, so pending dials get no result.
+    /// Reports that this machine's addresses have changed. Pending dials are forgotten, because the driver dials again.
     pub(super) fn report_move(&mut self) {
         self.dials.clear();
         self.relay_dials.clear();
@@ -202,7 +202,7 @@ impl Lanes {
         Ok(Handler::new(connection, self.inbox.clone(), self.relay.clone(), peer, path))
     }
 
-    /// All lanes of a connection are open.
+    /// Called when all lanes of a connection are open. Reports the peer as connected if this is its first open connection.
     fn ready(&mut self, peer_id: PeerId, id: ConnectionId) {
         let Some(peer) = to_node(&peer_id) else { return };
         let Some(instance) = self.link(&peer, id).map(Link::instance) else { return };
@@ -242,7 +242,7 @@ impl Lanes {
         }
     }
 
-    /// Closes connections without a goodbye, and reports their end at once.
+    /// Closes the connections to `peer` that match `is_dead`, without a goodbye, and reports a resulting disconnect at once.
     fn abandon(&mut self, peer: NodeId, reason: DisconnectReason, is_dead: impl Fn(&Link) -> bool) {
         let links = self.peers.get(&peer).into_iter().flat_map(Links::all);
         let dead: Vec<ConnectionId> = links.filter(|link| is_dead(link)).map(Link::id).collect();
@@ -285,7 +285,7 @@ impl Lanes {
         );
     }
 
-    /// Notes the failure of the dial `id`, if it is still running.
+    /// Records that the dial `id` has failed, if it was still running. After a dial through a relay, tries the next relay.
     fn end_dial(&mut self, peer: NodeId, id: ConnectionId, why: DialFailure) {
         if matches!(self.dials.get(&peer), Some(Dial::Running(running, _)) if *running == id) {
             self.dials.insert(peer, Dial::Failed(why));

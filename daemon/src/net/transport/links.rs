@@ -53,7 +53,7 @@ impl Link {
         self.source
     }
 
-    /// The peer's instance.
+    /// The instance number that the peer sent during admission.
     pub(super) fn instance(&self) -> u64 {
         self.handshake.instance
     }
@@ -83,7 +83,7 @@ impl Link {
 #[derive(Default)]
 pub(super) struct Links {
     all: Vec<Link>,
-    /// The peer and its path, as reported to the driver.
+    /// The peer and its path as last reported to the driver; `None` until a connection's lanes are open.
     reported: Option<(Arc<Peer>, Path)>,
 }
 
@@ -97,7 +97,7 @@ impl Links {
         self.reported.as_ref().map(|(_, path)| *path)
     }
 
-    /// Adds a connection whose lanes are not open yet, or returns why not.
+    /// Adds a connection whose lanes are not open yet, or returns the reason for refusing it.
     pub(super) fn add(&mut self, link: Link) -> Result<(), &'static str> {
         if self.all.len() >= CONNECTIONS_PER_PEER_MAX {
             return Err("too many connections to this peer");
@@ -106,7 +106,7 @@ impl Links {
         if self.all.iter().any(|other| other.handshake.own_instance != link.handshake.own_instance) {
             return Err("the other connections to this peer have shown another instance");
         }
-        // A replaced dial has succeeded too. The two ends may differ on which of both is the newer one.
+        // Refuses the second of two successful dials, because the two ends could disagree on which connection is newer.
         let is_duplicate = |other: &Link| {
             other.path.dialled
                 && other.path.is_direct() == link.path.is_direct()
@@ -119,7 +119,7 @@ impl Links {
         Ok(())
     }
 
-    /// Notes that the lanes of a connection are open. Returns `Connected` if it is the first one.
+    /// Records that the lanes of a connection are open. Returns `Connected` if this is the peer's first open connection.
     pub(super) fn open(
         &mut self,
         id: ConnectionId,
@@ -165,7 +165,7 @@ impl Links {
         );
         others.for_each(|link| link.connection.close(CloseMode::Retired));
         if best.connection.close_mode() == CloseMode::Retired {
-            // The connection that replaced it has closed, and a retired connection can't be reactivated.
+            // The replacement of `best` has closed, and a retired connection can't be reactivated.
             peer.close();
         }
         let has_changed = std::mem::replace(path, best.path) != best.path;

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 pub(crate) struct Listening(BTreeSet<Address>);
 
 impl Listening {
-    /// Binds all addresses, or returns one that can't be bound, and the system's error.
+    /// Binds all addresses. The error has the first address that can't be bound, and the system's error.
     pub(crate) async fn bind<B: NetworkBehaviour>(
         swarm: &mut Swarm<B>,
         addresses: &[Address],
@@ -81,7 +81,7 @@ impl Listening {
     }
 }
 
-/// The system's error, without the transports' errors around it.
+/// Extracts the operating system's error from the transport errors that wrap it.
 fn system_error(error: TransportError<io::Error>) -> io::Error {
     match innermost_io(&error) {
         Some(io) => io::Error::new(io.kind(), io.to_string()),

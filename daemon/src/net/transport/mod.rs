@@ -15,7 +15,8 @@
 //!   determines what happens when one is full.
 //! - **Receiving** goes through [`Inbox`], which delivers connections first, then probes, then the frames of the peer that has
 //!   cost least time. While a lane's queue is full the lane is not read, and the transport's flow control slows the sender down.
-//! - **One connection per peer**: both ends keep the same one (`links`), a direct one before a circuit through a `relay`.
+//! - **One connection per peer**: both ends keep the same connection (`links`), and prefer a direct one to a circuit
+//!   through a `relay`.
 
 mod address;
 pub mod admission;
@@ -85,21 +86,21 @@ const DRAIN_MS_MAX: u64 = 30_000;
 const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
 const SIMULTANEOUS_MS: u64 = 2 * DIAL_MS_MAX;
-/// QUIC's idle timeout. QUIC reports no resets, so this must not be much longer than a suspicion.
+/// QUIC's idle timeout. QUIC reports no resets, so the timeout must not be much longer than SWIM's suspicion timeout.
 const QUIC_IDLE_MS_MAX: u32 = 8_000;
-/// Keeps an idle QUIC connection alive, even if one packet is lost.
+/// Interval of QUIC keep-alives: short enough that an idle connection survives the loss of one.
 const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
-/// Two of the largest frames, so that one can be read while the next arrives.
+/// QUIC's receive window per stream: two of the largest frames, so that one can be read while the next arrives.
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// Received data that one connection, admitted or not, can make us buffer.
+/// QUIC's receive window per connection: the most data that a peer, admitted or not, can make this node buffer.
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for a bootstrap in
-/// either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256 KiB for each,
-/// also before admission: with those for circuits, 320 MiB at worst for 32 unauthenticated peers.
+/// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for a
+/// bootstrap in either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256
+/// KiB for each, also before admission: with those for circuits, 320 MiB at worst for 32 unauthenticated peers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_LOOKUPS_MAX + 1);
 /// Minimum time before a connection can be evicted from a full admission queue.
 const ADMISSION_GRACE_MS: u64 = 1_000;
-/// Requests queued for the swarm's task.
+/// Capacity of the queue of commands from `Network` handles to the swarm's task.
 const COMMANDS_MAX: usize = 1_024;
 
 /// The program's name in libp2p's identify protocol.
@@ -151,7 +152,7 @@ pub enum SendError {
     BulkFull,
 }
 
-/// The connected peers, shared with the handle.
+/// The connected peers, shared between the swarm's task and the `Network` handles.
 type ConnectedPeers = Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>;
 
 /// A handle to a running network. Cheap to clone. The network ends when the last handle is dropped.
@@ -164,7 +165,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// The progress of the task that owns the swarm.
+    /// The heartbeat of the task that owns the swarm, from which the health check detects that the task is stuck.
     pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
@@ -183,14 +184,14 @@ impl Network {
     }
 
     /// Dials `peer` at these addresses. The result is one [`NetEvent::Connected`] or [`NetEvent::DialFailed`]. For a relayed
-    /// peer it is [`NetEvent::Rerouted`] or none. Has no effect while the peer is connected directly, or being dialled at the same
-    /// addresses. False if too many requests are queued.
+    /// peer the result is [`NetEvent::Rerouted`] or no event. Has no effect while the peer is connected directly, or being
+    /// dialled at the same addresses. Returns false if too many requests are queued.
     pub fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
     }
 
-    /// Dials `peer` through one relay after the other. The result is [`NetEvent::Connected`] or none. A connection through a relay
-    /// that isn't listed is closed first; any other one stays, and nothing is dialled.
+    /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure not at all.
+    /// An existing connection is closed first if it uses an unlisted relay; otherwise it stays, and nothing is dialled.
     pub fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
         let _full = self.commands.try_send(Command::DialThrough(peer, relays));
     }
@@ -204,8 +205,8 @@ impl Network {
         }
     }
 
-    /// Cuts off these peers, and no others, as if their packets were lost: their lanes are neither read nor written, dials time
-    /// out, and their connections stay unanswered. For labs only.
+    /// Partitions this node from exactly these peers, as if their packets were lost: their lanes are neither read nor
+    /// written, dials time out, and their connections stay unanswered. For `chinwag lab` only.
     pub(crate) fn cut(&self, peers: BTreeSet<NodeId>) {
         let connected_peers = lock(&self.connected_peers);
         connected_peers.iter().for_each(|(id, peer)| peer.set_cut(peers.contains(id)));

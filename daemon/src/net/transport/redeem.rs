@@ -1,6 +1,6 @@
 //! The joiner's side of an invite: finds the inviter, proves that it has the invite, and gets a grant.
 //!
-//! This takes a base connection and one exchange, without a swarm.
+//! Redeeming needs only one connection of the base transport and one admission exchange, and no swarm.
 
 use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
@@ -48,7 +48,7 @@ pub struct Redeemed {
     pub grant: Grant,
     /// The inviter.
     pub inviter: NodeId,
-    /// The address at which it answered.
+    /// The address at which the inviter answered.
     pub address: Address,
 }
 
@@ -81,7 +81,7 @@ async fn present_invite(
 ) -> Result<(Grant, NodeId), RedeemError> {
     let (key, joiner) = (invite.secret.key(), keypair.id());
     let proof = Proof::Invite(key.joiner_proof(&joiner, &inviter));
-    // The overlay's id comes with the answer.
+    // A joiner learns the overlay's id only from the answer, so it sends zeros.
     let hello = Hello::new(OverlayId::from_bytes([0; 16]), 0, proof);
     let answer = exchange::send_hello(&mut muxer, &hello).await;
     close(muxer).await;
@@ -154,7 +154,7 @@ async fn first_answer<'a, T>(
     timeout(limit, first).await.unwrap_or(Err(DialFailure::TimedOut.into()))
 }
 
-/// Whether the failure proves that the node knows the invite, and so is the inviter.
+/// Whether the failure proves that the node that answered knows the invite, and so is the inviter.
 fn is_from_inviter(failure: &DialFailure) -> bool {
     matches!(failure, DialFailure::Denied(RefusalReason::InviteUsed | RefusalReason::InviteExpired))
 }

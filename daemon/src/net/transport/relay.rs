@@ -32,9 +32,10 @@ use tokio::time::timeout;
 
 /// Timeout for opening a circuit, which takes three round trips.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for a write to one end. Unread data fills the window that the other end shares with its lanes.
+/// Timeout for the relay's write to one end of a circuit. Meanwhile unread data fills the flow-control window that the
+/// other end shares with its lanes.
 const STALL_MAX: Duration = Duration::from_secs(10);
-/// The relay's buffer for one direction.
+/// The size of the relay's copy buffer for one direction of a circuit.
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Accepts the relay streams that peers open. Cheap to clone.
@@ -45,14 +46,14 @@ pub(super) struct Relay {
     incoming: mpsc::Sender<(NodeId, RelayStream)>,
 }
 
-/// The transport of the circuits that begin or end here.
+/// The libp2p transport for relayed connections (circuits) of which this node is the dialler or the target.
 pub(super) struct Circuits {
     connected_peers: ConnectedPeers,
     listener: ListenerId,
     incoming: mpsc::Receiver<(NodeId, RelayStream)>,
 }
 
-/// Without `relays` this node uses other relays, and refuses to be one.
+/// Creates the relay service and the circuit transport. If `relays` is false, this node uses other relays but refuses to be one.
 pub(super) fn new(connected_peers: &ConnectedPeers, relays: bool) -> (Relay, Circuits) {
     let (sender, incoming) = mpsc::channel(ADMISSIONS_MAX);
     let permits = Arc::new(Semaphore::new(if relays { CIRCUITS_MAX } else { 0 }));
@@ -74,7 +75,7 @@ impl Relay {
     }
 }
 
-/// The relay's side of a circuit, until one end closes it.
+/// Runs the relay's side of a circuit: connects to the target, then copies bytes both ways until one end closes.
 async fn serve(
     connected_peers: ConnectedPeers,
     mut dialler: RelayStream,

@@ -21,7 +21,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::net::TcpSocket;
 
-/// 1,228 bytes with the headers of IPv4 and TCP, as a QUIC datagram of 1,200 bytes has with those of IPv4 and UDP.
+/// TCP's maximum segment size. With IPv4 and TCP headers a packet has 1,228 bytes, like one with a QUIC datagram of 1,200 bytes.
 const SEGMENT_BYTES_MAX: u32 = 1_188;
 
 /// libp2p's TCP transport with a small maximum segment size on dials.

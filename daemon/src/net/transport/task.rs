@@ -29,7 +29,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between a change of addresses and new dials: an interface gets its routes a moment after its address.
 const ROUTE_DELAY: Duration = Duration::from_millis(200);
 
-/// A request of the handle to the task.
+/// A request from a `Network` handle to the swarm's task.
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
@@ -44,7 +44,7 @@ struct Behaviour {
     kad: kad::NoDialKad,
 }
 
-/// The swarm and its task's state.
+/// The state of the task that owns and polls the swarm.
 pub(super) struct Task {
     swarm: Swarm<Behaviour>,
     connected_peers: ConnectedPeers,
@@ -52,9 +52,10 @@ pub(super) struct Task {
     listening: Listening,
     host: Host,
     lookups: kad::Lookups,
-    /// The end of start-up. Until then listeners report interface addresses one by one, which is not a move.
+    /// The end of start-up. Until then listeners report interface addresses one by one, which must not be reported as
+    /// `NetEvent::Moved`.
     starting_until: Instant,
-    /// The time at which to report a pending move.
+    /// The time at which to send `NetEvent::Moved` for a recent change of addresses.
     move_due: Option<Instant>,
 }
 
@@ -110,7 +111,7 @@ impl Task {
         if before != after && Instant::now() >= self.starting_until {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
-        // Emitted after the disconnects that the change has caused.
+        // `Listening` is emitted after the disconnects that the change of addresses has caused.
         lanes.emit((NetEvent::Listening(announced), None));
     }
 
@@ -207,7 +208,7 @@ impl Task {
     }
 }
 
-/// The addresses that lead to other machines.
+/// Those of this node's `addresses` that other machines can reach, which excludes bridges and loopback.
 fn routable(addresses: &[Address]) -> BTreeSet<Address> {
     addresses.iter().filter(|address| address.network() < Network::Bridge).copied().collect()
 }

@@ -41,8 +41,8 @@ impl DataDir {
         })
     }
 
-    /// Reverses [`DataDir::save_credentials_without_store`]. The credentials are removed first: with them, the next start would send the old store's
-    /// values to all members.
+    /// Reverses [`DataDir::save_credentials_without_store`]. The credentials are removed first: if they remained, the next
+    /// start would send the old store's values to all members.
     ///
     /// # Errors
     /// If a file can't be removed or renamed.
@@ -66,11 +66,11 @@ impl DataDir {
         Ok(())
     }
 
-    /// Moves the data of the member `id`, which has left its overlay, to a directory of its own, and erases its key. The next start
-    /// is that of a new node. The store must be closed.
+    /// Moves the data of the member `id`, which has left its overlay, to an archive directory, and erases its key, so that
+    /// the daemon next starts as a new node. The store must be closed.
     ///
     /// # Errors
-    /// If a file can't be moved or removed. The next start is then that of a member that has left, which can leave again.
+    /// If a file can't be moved or removed. The daemon then next starts as a member that has left, and can repeat the leave.
     pub(crate) fn archive(&self, id: NodeId) -> Result<(), Failure> {
         let mut archive = self.archive_path(id);
         // After an interrupted attempt, the new empty store must not replace the archived one.
@@ -94,7 +94,8 @@ impl DataDir {
             }
         }
         let exists = |file: &&str| self.path().join(file).exists();
-        // The grant is removed before the key: a key without a grant is a node on its own, but a grant without its key can't start.
+        // The grant is removed before the key: a key without a grant starts as a node without an overlay, but a grant
+        // without its key can't start.
         ["port", "overlay.toml", "identity.key", "members"]
             .into_iter()
             .filter(exists)

@@ -60,7 +60,7 @@ struct CredentialsFile {
     grant: String,
 }
 
-/// The format of an `overlay.toml` of any version; `None` if the text is no such file. Format 1 has no number.
+/// The format version of an `overlay.toml`; `None` if the text is no such file. Version 1 has no `format` key.
 fn format_of(text: &str) -> Option<u64> {
     let file: toml::Table = text.parse().ok()?;
     match file.get("format") {

@@ -6,13 +6,13 @@ use chinwag_base::{Keypair, OverlayId, OverlayName, RootCode, hex};
 use chinwag_os::fs::Access;
 use std::path::Path;
 
-/// Marks a directory that was superseded by a copy of itself.
+/// The name of the file that marks a data directory whose key a running copy of the directory has taken over.
 const SUPERSEDED: &str = "superseded";
 
 /// The root key of the overlay to which the data directory `dir` belongs.
 ///
 /// # Errors
-/// If it isn't there, or can't be read.
+/// If the directory has no overlay or no root key, or a file can't be read.
 pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
     let data_dir = DataDir::read_only(dir);
     let credentials = data_dir
@@ -29,7 +29,7 @@ pub fn root_of(dir: &Path) -> Result<(OverlayName, RootCode), Failure> {
 /// Deletes the root key from the data directory `dir`.
 ///
 /// # Errors
-/// If the disk refuses.
+/// If the file can't be removed.
 pub fn remove_root(dir: &Path) -> Result<(), Failure> {
     DataDir::read_only(dir).remove("root.key")
 }
@@ -49,7 +49,7 @@ impl DataDir {
             .hint("restore it from a backup, or remove overlay.toml and join the overlay again"));
         }
         let key = self.read_or_create_key("identity.key", entropy)?;
-        // A crash came between writing a new key and its grant: the old key is still a member, or evicted.
+        // After a crash between writing a new key and its grant, the grant still names the old key, so that key is restored.
         if let Some(node) =
             self.credentials()?.map(|credentials| credentials.grant.node()).filter(|node| *node != key.id())
             && let Some(old) = self.read_key(&format!("identity-{node}.key"))?
@@ -97,8 +97,8 @@ impl DataDir {
         self.read_key("root.key")
     }
 
-    /// Records that a newer process has this node's key. A start here would have a newer generation still, and stop that process
-    /// in turn, so [`DataDir::check_not_superseded`] refuses it.
+    /// Records that a newer process has this node's key. Restarting from this directory would take a still newer generation
+    /// and stop that process, so [`DataDir::check_not_superseded`] refuses the start.
     ///
     /// # Errors
     /// If the key can't be read, or the file can't be written.

@@ -55,7 +55,7 @@ const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 #[derive(Debug)]
 pub(crate) struct DataDir {
     dir: PathBuf,
-    /// The system releases the lock when the process ends, even after a crash.
+    /// The locked file `lock`. The system releases the lock when the process ends, even after a crash.
     lock: Mutex<Option<File>>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn other_format(path: &Path, found: u64, ours: u64) -> Failure {
 /// have paths as text. The directory need not exist.
 ///
 /// # Errors
-/// A usage error if it is not.
+/// A usage error if the path is not UTF-8.
 pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let existing = dir.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
@@ -193,7 +193,7 @@ impl DataDir {
         read_small(&self.dir.join("port")).ok().flatten()?.trim().parse().ok().filter(|port| *port != 0)
     }
 
-    /// Stores the port for the next start. Without it other members make one failed dial, so errors are ignored.
+    /// Stores the port for the next start. Without the stored port other members make one failed dial, so errors are ignored.
     pub(crate) fn save_port(&self, port: u16) {
         if self.last_port() != Some(port) {
             let _ = self.write("port", port.to_string().as_bytes());

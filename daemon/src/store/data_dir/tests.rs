@@ -43,7 +43,7 @@ fn setting_the_store_aside_is_atomic_and_reversible() {
     fs::write(data_dir.store_path(), "keys").unwrap();
     let journal = journal_path(&data_dir.store_path());
     fs::write(&journal, "latest keys").unwrap();
-    // A directory in the way of the temporary file stands for a full disk.
+    // A directory in the way of the temporary file simulates a full disk.
     let obstacle = dir.path().join("overlay.toml.new");
     fs::create_dir(&obstacle).unwrap();
     data_dir.save_credentials_without_store(&credentials).unwrap_err();

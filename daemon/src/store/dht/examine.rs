@@ -16,7 +16,7 @@ pub(crate) struct ExaminedRecords {
     pub(crate) bad: Vec<String>,
 }
 
-/// Examines the records at `path`, which no daemon has open, and changes nothing. `None` if they are not there.
+/// Checks the DHT's database at `path`, which no daemon may have open, and changes nothing. `None` if it doesn't exist.
 ///
 /// # Errors
 /// If the file is unreadable or has another format.

@@ -1,4 +1,4 @@
-//! The DHT's database on a disk that fails.
+//! Tests of the DHT's database on a disk that fails.
 
 use super::shared::SharedDatabase;
 use super::tests::{Harness, blob_of};

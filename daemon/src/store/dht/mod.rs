@@ -38,9 +38,9 @@ const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
-/// The version of the tables above.
+/// The format version of the tables in `records.redb`.
 const FORMAT: u64 = 3;
-/// The cache limit of redb, whose default is a gigabyte. It only needs the B-tree's inner pages: the index is in memory,
+/// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the index is in memory,
 /// and blobs are in the system's page cache.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
@@ -65,7 +65,7 @@ pub(crate) struct RecordStore {
 /// Opens or creates the database at `path`.
 ///
 /// # Errors
-/// If the file is inaccessible, is not such a database, or has another format. It is left unchanged.
+/// If the file is inaccessible, is not such a database, or has another format. The file is left unchanged.
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let (mut records, mut bad_rows) = (Vec::new(), Vec::new());
@@ -154,7 +154,7 @@ impl RecordReader {
     }
 }
 
-/// The inner error describes a damaged row.
+/// Reads a record's index entry and blob. The outer error is the database's; the inner error describes a damaged row.
 fn read_record(
     txn: &redb::ReadTransaction,
     id: &Id,

@@ -11,7 +11,7 @@ use std::sync::{Arc, RwLock, RwLockReadGuard};
 
 const UNPOISONED: &str = "unpoisoned, because nothing panics while it holds this lock";
 
-/// Opens the file.
+/// A function that opens the database file, called again after each I/O error.
 pub(super) type Opener = Box<dyn Fn() -> Result<SafeDatabase, String> + Send + Sync>;
 
 /// A handle on the database. Cheap to clone.
@@ -26,7 +26,7 @@ struct Inner {
 struct Slot {
     /// `None` after reopening has failed; the next call retries.
     db: Option<SafeDatabase>,
-    /// Incremented at each opening.
+    /// The number of times that the database has been opened, so that one error causes only one reopening.
     epoch: u64,
     /// Set when the node stops. The file is never reopened then.
     is_closed: bool,
@@ -53,7 +53,7 @@ impl SharedDatabase {
     /// Runs `work` on the database, which is not reopened meanwhile.
     ///
     /// # Errors
-    /// If it is not open and cannot be opened.
+    /// If the database is not open and cannot be opened.
     pub(super) fn with<T>(
         &self,
         work: impl FnOnce(&Database) -> Result<T, redb::Error>,
@@ -100,7 +100,7 @@ impl SharedDatabase {
     /// Reopens the file, unless another thread has done so since the epoch `failed`.
     ///
     /// # Errors
-    /// If it cannot be opened.
+    /// If the file cannot be opened, or the node has stopped.
     pub(super) fn reopen(&self, failed: u64) -> Result<(), String> {
         let mut slot = self.0.slot.write().expect(UNPOISONED);
         if slot.is_closed {

@@ -82,7 +82,7 @@ async fn commits_and_deletions_survive_reopening() {
     assert_eq!(reader.get(&large.0), Ok(None));
     harness.close();
 
-    // A client's request may still have a reader.
+    // The file can be opened again although a reader still exists, as one may in a client's request.
     let opened = open(&path).unwrap();
     assert!(reader.get(&hello.0).is_err());
     let mut keys: Vec<RecordKey> = opened.records.iter().map(|entry| entry.key.clone()).collect();

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 pub(crate) enum RecordStorageEvent {
     /// The batch is durable.
     Persisted(BatchId),
-    /// The batch is certainly not on disk; with the error.
+    /// The batch is certainly not on disk. The text is the error.
     Failed(BatchId, String),
     /// The result of reading a blob.
     Loaded(LoadId, Result<Option<Arc<[u8]>>, String>),
@@ -54,7 +54,7 @@ impl RecordStorage {
     /// Starts the threads on `store`; they report to `events`.
     ///
     /// # Errors
-    /// If the system refuses a thread.
+    /// If a thread can't be spawned.
     pub(crate) fn start(
         store: RecordStore,
         events: mpsc::UnboundedSender<RecordStorageEvent>,
@@ -97,7 +97,7 @@ impl RecordStorage {
         let _ = self.loads.send(Load::Blob(load, id));
     }
 
-    /// A reader that bypasses the two threads.
+    /// Returns a handle that reads records on the calling thread, bypassing the reader and writer threads.
     pub(crate) fn reader(&self) -> RecordReader {
         self.reader.clone()
     }

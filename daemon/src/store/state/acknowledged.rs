@@ -1,7 +1,7 @@
 //! The members' last acknowledged clocks on disk.
 //!
-//! They only count the writes that no other member has. A missing, outdated or damaged clock makes that count too high, so they
-//! are stored lazily and a damaged row is skipped.
+//! The clocks serve only to count the writes that no other member has. A missing, outdated or damaged clock makes that
+//! count too high, so they are stored lazily and a damaged row is skipped.
 
 use super::rows::{Checksummed as _, to_row};
 use super::{ACKNOWLEDGED, Storage};
@@ -23,7 +23,7 @@ pub(crate) struct AcknowledgedClocks {
 }
 
 impl AcknowledgedClocks {
-    /// `gossip` has just been recovered from the disk.
+    /// Starts from the clocks in `gossip`, which must have just been recovered from the disk.
     pub(crate) fn new(gossip: &Gossip, now: Moment) -> Self {
         AcknowledgedClocks { stored: gossip.acknowledged(), checked: now }
     }
@@ -46,7 +46,7 @@ impl AcknowledgedClocks {
     }
 }
 
-/// Replaces all clocks.
+/// Replaces all stored acknowledged clocks with `clocks`.
 pub(super) fn write(txn: &WriteTransaction, clocks: &Clocks) -> Result<(), redb::Error> {
     let mut table = txn.open_table(ACKNOWLEDGED)?;
     table.retain(|_, _| false)?;

@@ -13,9 +13,9 @@ use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::thread;
 
-/// Rows that a thread takes at a time.
+/// The number of rows that a loader thread takes from the table at a time.
 const BATCH_ROWS: usize = 4_096;
-/// More threads would contend for the table.
+/// Maximum number of loader threads. More would only contend for the table.
 const THREADS_MAX: usize = 4;
 
 /// A table whose values are split into rows, keyed by name and index.
@@ -35,7 +35,7 @@ pub(super) struct Scanned {
 
 /// A damaged or misplaced piece of a cell.
 pub(super) struct BadPiece {
-    /// The table key under which it was found, with `index`.
+    /// The cell key in the table key under which the piece was found. `index` is the other half of the table key.
     pub(super) raw_key: String,
     pub(super) index: u32,
     pub(super) row: Vec<u8>,
@@ -66,7 +66,7 @@ fn scan_except(table: &impl Pieces, excluded: &BTreeSet<String>) -> Result<Scann
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
     let mut scanned = thread::scope(|scope| {
         let work = || Source::scan(&source, excluded);
-        // If a thread fails to start, the others do its share.
+        // If a thread fails to start, the other threads do its share.
         let others: Vec<_> = (1..threads)
             .filter_map(|_| thread::Builder::new().name("store-loader".into()).spawn_scoped(scope, work).ok())
             .collect();
@@ -90,7 +90,7 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Takes batches until there are none.
+    /// Runs one loader thread: takes batches of rows from `source` and decodes them, until no rows are left.
     fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
         let (mut scanned, mut batch) = (Scanned::default(), Batch::default());
         loop {
@@ -105,7 +105,7 @@ impl Source<'_> {
         }
     }
 
-    /// Takes the next rows, so that all pieces of a cell are in one batch.
+    /// Fills `batch` with the next rows. The batch ends at a cell boundary, so all pieces of a cell are in one batch.
     fn fill(&mut self, batch: &mut Batch) -> Result<(), redb::Error> {
         if let Some((raw_key, index, row)) = self.lookahead.take() {
             batch.push(&raw_key, index, &row);

@@ -57,7 +57,7 @@ impl Drop for SafeDatabase {
 /// Opens or creates the database at `path`, and returns whether it is new. `cache_bytes` bounds the memory of redb.
 ///
 /// # Errors
-/// If the file is unreadable, is not such a database, or has another format than `format`. It is left unchanged.
+/// If the file is unreadable, is not such a database, or has another format than `format`. The file is left unchanged.
 pub(crate) fn open_database(
     path: &Path,
     cache_bytes: usize,
@@ -117,7 +117,7 @@ pub(crate) fn read_guarded<T>(
     Err(unreadable(path, &why))
 }
 
-/// Catches a panic. If it is redb's, it isn't printed: it means a damaged file, which the caller reports.
+/// Runs `work` and catches a panic. A panic inside redb isn't printed: it means a damaged file, which the caller reports.
 fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
     thread_local!(static IS_CAUGHT: Cell<bool> = const { Cell::new(false) });
     static HOOK: Once = Once::new();

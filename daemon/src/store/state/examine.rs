@@ -1,6 +1,6 @@
 //! `chinwag check` for the replicated state: verifies every checksum, and audits the replica that the rows recover to.
 //!
-//! It reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
+//! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
 //! quarantine it, and let peers repair it.
 
 use super::cells::{Pieces, scan};
@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(crate) struct Snapshot {
     txn: ReadTransaction,
     journal: Box<journal::Content>,
-    /// Keeps the writer from closing the database.
+    /// A reference count that keeps the writer thread from closing the database while this snapshot exists.
     readers: Arc<()>,
 }
 
@@ -69,7 +69,7 @@ impl Snapshot {
 /// Examines the store at `path`, which no daemon has open. `None` if it is missing.
 ///
 /// # Errors
-/// If it is unreadable or has another format.
+/// If the store is unreadable or has another format.
 pub(crate) fn examine(path: &Path) -> Result<Option<ExaminedStore>, Failure> {
     if !path.exists() {
         return Ok(None);

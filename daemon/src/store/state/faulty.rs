@@ -22,15 +22,15 @@ pub(crate) fn alter(path: &Path, change: impl FnOnce(&WriteTransaction)) {
 pub(crate) struct Faults {
     /// The number of upcoming reads that fail.
     pub(crate) reads: AtomicUsize,
-    /// Writes fail with `StorageFull`.
+    /// While set, writes fail with `StorageFull`.
     pub(crate) is_full: AtomicBool,
-    /// An fsync fails with `StorageFull`.
+    /// While set, an fsync fails with `StorageFull`.
     pub(crate) is_full_at_sync: AtomicBool,
-    /// Number of fsyncs.
+    /// The number of fsyncs so far.
     pub(crate) syncs: AtomicUsize,
-    /// A write panics, as redb does on corrupt pages.
+    /// While set, a write panics, as redb does on corrupt pages.
     pub(crate) panics: AtomicBool,
-    /// Writes do not return while a test holds this.
+    /// Writes block while a test holds this lock.
     pub(crate) hangs: Mutex<()>,
     /// The number of times that the file was opened.
     pub(crate) opened: AtomicUsize,
@@ -43,7 +43,7 @@ struct FaultyFile {
 }
 
 impl Faults {
-    /// Opens a database on the file.
+    /// Opens the database at `path` on a file that has these faults.
     pub(crate) fn open(self: &Arc<Self>, path: &Path) -> Result<SafeDatabase, String> {
         self.opened.fetch_add(1, SeqCst);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);

@@ -1,8 +1,8 @@
 //! Open invites, stored by the hash of their secret.
 //!
 //! Only the member that created an invite can redeem it. Each use is bound to the first key that redeems it, so a joiner whose
-//! reply was lost can repeat the request, and another key can't take its place. After its end an invite redeems nothing, not
-//! even for a bound key: that joiner needs a new invite.
+//! reply was lost can repeat the request, and another key can't take its place. An expired invite can't be redeemed, not
+//! even by a bound key: that joiner needs a new invite.
 
 use super::INVITES;
 use super::rows::Checksummed as _;
@@ -22,7 +22,7 @@ pub(crate) struct Offer {
 }
 
 impl Offer {
-    /// Permanent membership.
+    /// The offer of permanent membership with the role `Member`.
     pub(crate) const MEMBER: Offer = Offer { role: Role::Member, for_ms: None };
 }
 
@@ -33,27 +33,27 @@ pub(crate) struct OpenInvite {
     pub(crate) offer: Offer,
     /// The time of creation, by this node's clock.
     pub(crate) created: WallTime,
-    /// The end of its validity, by this node's clock.
+    /// The invite's expiry, by this node's clock.
     pub(crate) not_after: WallTime,
-    /// The number of different keys that may redeem it.
+    /// The number of different keys that may redeem the invite.
     pub(crate) uses: u32,
-    /// The keys that have redeemed it.
+    /// The keys that have redeemed the invite.
     pub(crate) bound: Vec<NodeId>,
 }
 
 impl OpenInvite {
-    /// Whether it is valid at `now`. One that was created while the clock was ahead must not last until that date.
+    /// Whether the invite is valid at `now`. An invite created in the future, while the clock was ahead, is not valid.
     fn is_open(&self, now: WallTime) -> bool {
-        /// A time service may set the clock back a little.
+        /// How far a time service may set the clock back without invalidating new invites.
         const SET_BACK_MS_MAX: u64 = 60_000;
         self.created <= now.plus_ms(SET_BACK_MS_MAX) && now <= self.not_after
     }
 }
 
-/// The proof that a joiner sends of its invite.
+/// A joiner's proof that it knows an invite's secret, with the two node ids for which the proof was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct JoinerProof {
-    /// Made with the invite's key, for these two nodes.
+    /// The proof, computed from the invite's key and the ids `joiner` and `inviter`.
     pub(crate) proof: InviteProof,
     /// The joiner.
     pub(crate) joiner: NodeId,
@@ -64,12 +64,12 @@ pub(crate) struct JoinerProof {
 /// The result of redeeming an invite.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RedeemOutcome {
-    /// The joiner's key is durably bound to the invite. It gets this grant (the time is the invite's end), and this proof that the inviter
-    /// knows the secret.
+    /// The joiner's key is durably bound to the invite. The fields are the grant to issue, the invite's expiry, and the
+    /// proof that the inviter knows the secret.
     Admitted(Offer, WallTime, InviteProof),
     /// No stored invite has this secret.
     Unknown,
-    /// The invite has ended.
+    /// The invite has expired.
     Expired,
     /// All uses are bound to other keys.
     Used,
@@ -82,7 +82,7 @@ pub(super) fn add(
     now: WallTime,
 ) -> Result<bool, redb::Error> {
     let mut table = txn.open_table(INVITES)?;
-    // For a day after its end an invite is reported as expired, later as unknown.
+    // For a day after its expiry an invite is reported as expired, later as unknown.
     const KEPT_MS: u64 = 24 * 3_600 * 1_000;
     let is_kept = |i: OpenInvite| i.not_after.plus_ms(KEPT_MS) > now && i.created < now.plus_ms(KEPT_MS);
     table.retain(|_, row| OpenInvite::from_row(row).is_ok_and(is_kept))?;
@@ -102,7 +102,7 @@ pub(super) fn is_known(txn: &ReadTransaction, shown: &JoinerProof) -> Result<boo
     Ok(find(&txn.open_table(INVITES)?, shown)?.is_some())
 }
 
-/// The key that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
+/// Finds the stored invite key that the proof was made with. A proof does not reveal its key, so each of the few rows is tried.
 fn find(
     table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     shown: &JoinerProof,

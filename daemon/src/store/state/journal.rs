@@ -15,9 +15,9 @@
 //! A block is written only after the previous one is durable. So an invalid block before a valid one is damage, and its rows
 //! become [`Row::Lost`]. An invalid block at the end may be a torn write, which was never acknowledged.
 //!
-//! The *end mark* tells the two apart, and shows what a deleted or truncated journal contained. It is a block without rows, in a
-//! file of its own, written after each fsync of the journal. So the rows that it counts were durable. It is never synced, which
-//! would double the time of a commit: after a power cut it may count too few.
+//! The *end mark* distinguishes damage from a torn write, and shows what a deleted or truncated journal contained. It is a
+//! block without rows, in a file of its own, written after each fsync of the journal. So the rows that it counts were
+//! durable. It is never synced, which would double the time of a commit: after a power cut it may count too few.
 
 use super::database::{META, is_disk_full, table};
 use super::rows::{Checksummed as _, to_row};
@@ -33,24 +33,24 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Names of the id in [`META`]. It is stored twice, because one flipped bit would hide all blocks.
+/// The keys of the journal's id in [`META`]. The id is stored twice, because one flipped bit would hide all blocks.
 const ID_NAMES: [&str; 2] = ["journal", "copy of journal"];
-/// Blocks start at multiples of this, where a reader searches for the next one after damage.
+/// Blocks start at multiples of this many bytes, so after damage a reader searches only those offsets for the next block.
 const ALIGN_BYTES: usize = 8;
 /// The file is filled page by page. After one large write Linux caches it in large folios, which makes each fsync slower.
 const PAGE_BYTES: usize = 4_096;
 
-/// The journal of the database at `store`.
+/// The path of the journal of the database at `store`.
 pub(crate) fn path_of(store: &Path) -> PathBuf {
     store.with_extension("journal")
 }
 
-/// The end mark of the journal of the database at `store`.
+/// The path of the file `store.end`, whose end mark records how many rows of the journal were durable.
 fn end_mark_path(store: &Path) -> PathBuf {
     store.with_extension("end")
 }
 
-/// The end mark, or nothing if it can't be read.
+/// Reads the bytes of the journal's end mark; empty if its file can't be read.
 fn read_end_mark(store: &Path) -> Vec<u8> {
     std::fs::read(end_mark_path(store)).unwrap_or_default()
 }
@@ -62,9 +62,9 @@ pub(super) struct Journal {
     /// Length of the file.
     capacity: usize,
     path: PathBuf,
-    /// Id and length of the file, as it was opened.
+    /// The file's id and length when it was opened, to detect that it was replaced or truncated.
     identity: (FileId, u64),
-    /// `None` if the disk had no space for it.
+    /// The file of the end mark, which counts the durable rows; `None` if the disk had no space for it.
     end_mark: Option<File>,
     content: Content,
 }
@@ -77,14 +77,14 @@ pub(super) struct Content {
     end: usize,
     /// Rows with consecutive positions.
     rows: Log,
-    /// The damaged ones, which are [`Row::Lost`] in `rows`.
+    /// The damaged rows, which are [`Row::Lost`] in `rows`.
     bad: Vec<BadLogRow>,
 }
 
 /// The rows of one commit.
 #[derive(Debug, Serialize, Deserialize)]
 struct Batch<'a> {
-    /// Repeated under the checksum: a torn write may put a new id in front of an old batch.
+    /// The journal's id, repeated under the checksum: a torn write may put a new id in front of an old batch.
     id: u64,
     /// Number of rows in earlier blocks.
     earlier: u16,
@@ -124,7 +124,7 @@ impl Journal {
     /// has been deleted, replaced or truncated: then the journal certainly doesn't contain them.
     ///
     /// # Errors
-    /// If it is unknown whether the disk has them.
+    /// If a write or fsync fails so that it is unknown whether the rows are on disk.
     pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
         let Content { id, end, rows: existing, .. } = &mut self.content;
         if identity(&self.path).ok() != Some(self.identity) {
@@ -148,7 +148,7 @@ impl Journal {
         existing.extend((first..).zip(rows.iter().cloned()));
         if let (Some(file), Ok(earlier)) = (&self.end_mark, existing.len().try_into()) {
             let mark = Batch { id: *id, earlier, first: first + rows.len() as u64, rows: Cow::default() };
-            // The rows are durable without it.
+            // An error is ignored: the rows are durable even without the end mark.
             let _ = write_all_at(file, &mark.to_block(), 0);
         }
         Ok(true)
@@ -157,7 +157,7 @@ impl Journal {
     /// Inserts the rows after position `cut` into the database, commits `txn`, and empties the journal.
     ///
     /// # Errors
-    /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] says so.
+    /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] is true for the reopened database.
     pub(super) fn drain(&mut self, txn: WriteTransaction, cut: u64) -> Result<(), redb::Error> {
         let rows = self.content.rows.iter().filter(|(position, _)| *position > cut);
         tables::append(&txn, rows.map(|(position, row)| (*position, row)))?;
@@ -170,7 +170,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether a database with these ids reads this journal's blocks.
+    /// Whether a database that stores the journal ids `ids` accepts this journal's blocks.
     pub(super) fn has_id(&self, ids: &[u64]) -> bool {
         ids.contains(&self.content.id)
     }
@@ -216,7 +216,7 @@ impl Content {
         content
     }
 
-    /// Adds the rows that the end mark counts and the journal lacks, as lost.
+    /// Adds a [`Row::Lost`] for each row that the end mark counts but the journal lacks.
     fn with_end_mark(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
         if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
             self.lose_rows_before(
@@ -239,7 +239,7 @@ impl Content {
         }
     }
 
-    /// The rows, which follow those in the database.
+    /// The journal's rows, which follow the log rows in the database.
     pub(super) fn rows(&self) -> &[(u64, Row)] {
         &self.rows
     }

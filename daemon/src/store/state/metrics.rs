@@ -14,7 +14,7 @@ pub(crate) struct CommitMetrics {
 
 impl Default for CommitMetrics {
     fn default() -> Self {
-        // From an fsync of a good SSD, 0.25 ms, to a disk that has stopped, 8 s.
+        // The buckets range from 0.25 ms, the fsync of a good SSD, to 8 s, a stalled disk.
         let seconds = || Histogram::new(exponential_buckets(0.000_25, 2.0, 16));
         CommitMetrics {
             seconds: seconds(),

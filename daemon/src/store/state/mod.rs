@@ -65,9 +65,10 @@ const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quaranti
 const GENERATION: &str = "generation";
 const GENERATION_SUM: &str = "generation sum";
 
-/// The version of the tables above and of the journal.
+/// The format version of the tables in `store.redb` and of the journal.
 const FORMAT: u64 = 7;
-/// Everything is read once, at the start. The cache only has to hold the pages that a checkpoint changes.
+/// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages that a checkpoint
+/// changes.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
 
 /// An open store. [`Store::load`] reads its replicated state.
@@ -82,7 +83,7 @@ pub(crate) struct Opened {
 /// A damaged row that was moved to the quarantine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BadRow {
-    /// The name of its table.
+    /// The name of the table that contained the row.
     pub(crate) table: &'static str,
     /// A description of the damage.
     pub(crate) why: String,
@@ -99,7 +100,7 @@ pub(crate) struct Store {
 /// Opens or creates the store at `path`, and starts a new generation in it.
 ///
 /// # Errors
-/// If it cannot be read or written, is corrupt, or has another format. The file is left as it is.
+/// If the store cannot be read or written, is corrupt, or has another format. The file is left as it is.
 pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
@@ -139,7 +140,7 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
     })
 }
 
-/// The last generation; `None` if it is missing or damaged. A damaged one may lie years ahead: peers would keep its member
+/// The last generation; `None` if it is missing or damaged. A damaged generation may lie years ahead: peers would keep its member
 /// record, and reject all processes after a replacement of the store as outdated.
 fn last_generation(meta: &impl ReadableTable<&'static str, u64>) -> Result<Option<Generation>, redb::Error> {
     let Some(generation) = meta.get(GENERATION)?.map(|v| Generation::new(v.value())) else { return Ok(None) };
@@ -152,8 +153,7 @@ fn sum_of(generation: Generation) -> u64 {
 }
 
 impl Store {
-    /// Reads the replicated state, and moves its bad rows to the quarantine. It must precede
-    /// the first commit.
+    /// Reads the replicated state, and moves damaged rows to the quarantine. Call this before the first commit.
     ///
     /// # Errors
     /// If the store cannot be read or written, or is corrupt.

@@ -2,7 +2,7 @@
 //!
 //! `replaced-DATE.jsonl` has one line a key, in the format of `chinwag export`, so that `chinwag import` writes them again.
 //! A file is kept for 30 days of uptime after its last line, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
-//! Values that are only overwritten, as many are after each long absence, are saved while the files have less than half of that.
+//! Values that are only overwritten, as many are after each long absence, are saved while the files total less than 1 GiB.
 
 use crate::store::convert::{cell_of, content};
 use chinwag_api::{Cell, export};
@@ -26,11 +26,11 @@ pub(crate) fn file_name(at: WallTime) -> String {
     format!("{PREFIX}{}{SUFFIX}", at.unwrap_or_default().strftime("%Y-%m-%d"))
 }
 
-/// Lines that were appended for a batch.
+/// The backup lines that were appended for one batch, so that they can be removed if the batch fails.
 #[derive(Debug)]
 pub(super) struct Saved {
     path: PathBuf,
-    /// The file's length before.
+    /// The file's length before the lines were appended.
     end: u64,
 }
 
@@ -42,7 +42,7 @@ impl Saved {
     }
 }
 
-/// Saves values in `dir`, durably.
+/// Durably appends the `replaced` values to the day's backup file in `dir`.
 ///
 /// # Errors
 /// If a write fails or the limit is reached. The files are unchanged then.
@@ -126,12 +126,12 @@ fn end_of_lines(file: &mut File) -> std::io::Result<u64> {
     Ok(0)
 }
 
-/// For each file by name: its length, and the uptime for which it has had that length.
+/// For each `replaced-*.jsonl` file by name: its length, and the uptime for which it has had that length.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FileAges(BTreeMap<String, (u64, Duration)>);
 
 impl FileAges {
-    /// Adds the time since the last call, and removes the files to which nothing was added for [`REPLACED_KEPT_MS`].
+    /// Adds `elapsed` to each file's age, and removes the files to which nothing was added for [`REPLACED_KEPT_MS`].
     pub(crate) fn remove_old(&mut self, dir: &Path, elapsed: Duration) {
         let before = std::mem::take(&mut self.0);
         for path in files(dir) {
@@ -139,7 +139,7 @@ impl FileAges {
             let name = name.to_string_lossy().into_owned();
             let unchanged = before.get(&name).filter(|(len, _)| *len == meta.len());
             let age = unchanged.map_or(Duration::ZERO, |(_, age)| age.saturating_add(elapsed));
-            // If it cannot be removed now, the next call tries again.
+            // If the file cannot be removed now, the next call tries again.
             if age < Duration::from_millis(REPLACED_KEPT_MS) || fs::remove_file(&path).is_err() {
                 self.0.insert(name, (meta.len(), age));
             }
@@ -197,7 +197,7 @@ mod tests {
             NOON,
         )
         .unwrap();
-        // A crash in the middle of a line.
+        // Simulates a crash in the middle of a line.
         let path = dir.path().join("replaced-2027-01-15.jsonl");
         OpenOptions::new().append(true).open(&path).unwrap().write_all(b"{\"key\":\"torn").unwrap();
         save(dir.path(), &[counter("m", 8)], NOON).unwrap();

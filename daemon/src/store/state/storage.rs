@@ -19,17 +19,17 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) enum StorageEvent {
     /// The batch is durable.
     Persisted(BatchId),
-    /// The batch is certainly not on disk; with the error.
+    /// The batch is certainly not on disk. The text is the error.
     Failed(BatchId, String),
-    /// The batch was not committed, because the values that it deletes could not be saved; with the error.
+    /// The batch was not committed, because the values that it deletes could not be backed up. The text is the error.
     NotSaved(BatchId, String),
     /// The checkpoint is durable.
     Checkpointed,
-    /// The checkpoint is certainly not on disk; with the error.
+    /// The checkpoint is certainly not on disk. The text is the error.
     CheckpointFailed(String),
     /// A snapshot that includes exactly the commits reported before this event.
     Snapshot(Result<Snapshot, String>),
-    /// The result of a test write.
+    /// The result of the test write with which `Storage::probe` checks the disk.
     Probed(Result<(), String>),
     /// The content of the disk is unknown. The process must exit.
     Fatal(String),
@@ -79,14 +79,15 @@ pub(super) enum Job {
     Redeem {
         proof: JoinerProof,
         now: WallTime,
-        /// Set by the transaction.
+        /// The outcome of the redemption, set by the transaction.
         redeemed: RedeemOutcome,
         reply: oneshot::Sender<Result<RedeemOutcome, String>>,
     },
 }
 
 impl Job {
-    /// If a transaction with this job drains the journal: the position after which its rows are still needed.
+    /// The log position after which the journal's rows must be moved into the database when this job commits. `None` if
+    /// this job leaves the journal unchanged.
     pub(super) fn drains_after(&self) -> Option<u64> {
         match self {
             Job::Checkpoint { checkpoint, cut } => Some(checkpoint.position.min(*cut)),
@@ -107,7 +108,7 @@ impl PendingWriter {
     /// Starts the writer thread on `store`.
     ///
     /// # Errors
-    /// If the system refuses a thread.
+    /// If the thread can't be spawned.
     pub(crate) fn start(self, store: Store) -> std::io::Result<JoinHandle<()>> {
         let PendingWriter { queue, events, storage: Storage { metrics, progress, .. } } = self;
         let writer = Writer::new(store, events, metrics, progress);
@@ -167,7 +168,7 @@ impl Storage {
         self.send(Job::Compact { cut, reply });
     }
 
-    /// Revokes all open invites. If the write fails, the next transaction revokes them before it redeems any.
+    /// Revokes all open invites. If the write fails, the next transaction revokes the invites before it redeems any.
     pub(crate) fn revoke_invites(&self) {
         self.send(Job::RevokeInvites);
     }
@@ -175,7 +176,7 @@ impl Storage {
     /// Waits until the revocation of the invites is durable.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// If the write fails, or the store is closed.
     pub(crate) async fn flush_invites(&self) -> Result<(), String> {
         let (reply, result) = oneshot::channel();
         self.send(Job::FlushInvites(reply));
@@ -185,7 +186,7 @@ impl Storage {
     /// Stores an invite. Returns false if too many are open.
     ///
     /// # Errors
-    /// If the disk refuses; the invite is not open then.
+    /// If the write fails. The invite is then not stored.
     pub(crate) async fn add_invite(
         &self,
         secret: Secret,
@@ -200,7 +201,7 @@ impl Storage {
     /// Redeems an invite: on `Admitted` the joiner is bound to it, durably.
     ///
     /// # Errors
-    /// If the disk refuses; nothing is bound then.
+    /// If the write fails. The joiner is then not bound to the invite.
     pub(crate) async fn redeem(&self, proof: JoinerProof, now: WallTime) -> Result<RedeemOutcome, String> {
         let (reply, result) = oneshot::channel();
         self.send(Job::Redeem { proof, now, redeemed: RedeemOutcome::Unknown, reply });
@@ -221,8 +222,8 @@ impl Storage {
 /// The result of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Compacted {
-    /// The file's size in bytes before.
+    /// The file's size in bytes before the compaction.
     pub(crate) before: u64,
-    /// The file's size in bytes after.
+    /// The file's size in bytes after the compaction.
     pub(crate) after: u64,
 }

@@ -20,14 +20,14 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Head {
     position: u64,
-    /// Without its clock, which is a list of its own.
+    /// The state transfer in progress, without its clock, which is stored separately under `TRANSFER_CLOCK`.
     session: Option<Session>,
     unsettled: bool,
 }
 
-/// Pending removals or damaged keys per row.
+/// The number of pending removals, or of damaged keys, that one row of the checkpoint holds.
 const ITEMS_PER_PIECE: usize = 1_024;
-/// Bytes of a cell's parts in one piece, unless a part alone has more.
+/// Maximum bytes of a cell's parts in one row (a *piece*). A larger part gets a row of its own.
 const PIECE_BYTES: usize = 128 * 1024;
 /// The key prefixes of the two copies of the metadata.
 pub(super) const COPIES: [&str; 2] = ["", "copy of "];
@@ -37,7 +37,7 @@ const CLOCK: &str = "clock";
 const TRANSFER_CLOCK: &str = "transfer clock";
 const PENDING_REMOVALS: &str = "pending removals";
 const DAMAGED: &str = "damaged";
-/// Omitted after a cell was lost.
+/// The key of the state's digest in the checkpoint. The digest is omitted after a cell was lost.
 const DIGEST: &str = "digest";
 
 /// Appends rows to the log.
@@ -101,7 +101,7 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
 /// Deletes the rows of the log that the checkpoint covers, up to `cut`.
 pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     let head = txn.open_table(CHECKPOINT)?.get((HEAD, 0))?.map(|row| Head::from_row(row.value()));
-    // Without a head that can be read, every row may be needed.
+    // If the checkpoint's head is unreadable, its position is unknown, so no row is deleted.
     let Some(Ok(head)) = head else { return Ok(()) };
     txn.open_table(ROWS)?.retain_in(..=cut.min(head.position), |_, _| false)?;
     Ok(())

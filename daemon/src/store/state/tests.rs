@@ -31,7 +31,7 @@ pub(super) fn start(
     (storage, jobs.start(store).unwrap(), stored)
 }
 
-/// A store after both steps of a start.
+/// A store that has been opened and loaded, with the recovered state.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) store: Store,
@@ -68,7 +68,7 @@ pub(super) fn entries(count: u64) -> Vec<Arc<Entry>> {
     replica.staged().to_vec()
 }
 
-/// Each entry in a bundle of its own.
+/// Signs each entry as a bundle of its own, and returns the bundles as log rows.
 pub(super) fn rows(entries: &[Arc<Entry>]) -> Vec<LogRow> {
     let signer = Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]));
     let bundles = entries.iter().flat_map(|entry| signer.sign(std::slice::from_ref(entry)));
@@ -190,7 +190,7 @@ async fn random_corruption_never_yields_a_wrong_entry() {
     commit(open(&path, NOW, 1).unwrap().store, vec![all.clone()]).await;
     let whole = std::fs::read(&path).unwrap();
     let (mut refused, mut lost) = (0, 0);
-    // Damage in one place, and single bits all over the file.
+    // Even rounds damage 16 adjacent bytes; odd rounds flip single bits all over the file.
     let places = |seed: u64, n: u64| (seed * 64 + n).wrapping_mul(0x9e37_79b9_7f4a_7c15) % whole.len() as u64;
     for i in 0..300 {
         let mut bytes = whole.clone();
@@ -219,7 +219,7 @@ async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
     let store = faulty_store(&path, &faults);
     let (storage, thread, mut stored) = start(store);
     faults.panics.store(true, std::sync::atomic::Ordering::SeqCst);
-    // Too large for the journal.
+    // The batch is too large for the journal, so it is written to the database.
     storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
     let Some(StorageEvent::Fatal(why)) = stored.recv().await else { panic!("a fatal event") };
     assert!(why.contains("contradict"), "{why}");
@@ -478,7 +478,7 @@ async fn a_large_store_is_read_by_several_threads() {
     corrupt(&path, CELLS, ("app0/00003", 0));
     corrupt(&path, CELLS, ("app1/set01000", 1));
     corrupt(&path, CELLS, ("app2/09998", 0));
-    // A field's row in the place of another's: both are damaged.
+    // Overwrites one map field's row with another field's row. Both fields then count as damaged.
     alter(&path, |txn| {
         let mut cells = txn.open_table(CELLS).unwrap();
         let row = cells.get(("app0/map03000\u{1f}on", 0)).unwrap().unwrap().value().to_vec();
@@ -499,7 +499,7 @@ async fn a_large_store_is_read_by_several_threads() {
     }
 }
 
-/// Peers keep the record of the highest generation, so one that lies years ahead would lock the node out.
+/// Peers keep the record of the highest generation, so a damaged generation that lies years ahead would lock the node out.
 #[test]
 fn a_damaged_generation_is_replaced_from_the_wall_clock() {
     let (_dir, path) = temp_store();
@@ -626,7 +626,7 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
     assert_eq!((found.counts.keys, found.counts.log_rows), (5, 5), "rows that are in no checkpoint are kept");
 }
 
-/// A running writer on a faulty disk that has a checkpoint.
+/// Writes a checkpoint to a new store, then starts the writer thread on a disk with these faults.
 async fn on_a_faulty_disk(
     path: &Path,
     faults: &Arc<Faults>,
@@ -670,7 +670,7 @@ async fn examine_returns_an_error_if_the_disk_is_unreadable() {
     thread.join().unwrap();
 }
 
-/// A disk that hangs returns no error, so only the time that a write takes shows it.
+/// A disk that hangs returns no error, so the hang shows only in the duration of the write.
 #[tokio::test]
 async fn a_hanging_write_is_reported_as_stuck() {
     let dir = tempfile::tempdir().unwrap();

@@ -25,7 +25,7 @@ const READERS_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct Writer {
     store: Store,
     events: mpsc::UnboundedSender<StorageEvent>,
-    /// Whether the disk has refused a [`Job::RevokeInvites`].
+    /// Whether the write of a [`Job::RevokeInvites`] has failed, so that the next transaction must repeat it.
     must_revoke_invites: bool,
     /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
     readers: Arc<()>,
@@ -84,7 +84,7 @@ impl Writer {
             Job::Redeem { proof, reply, .. } if matches!(self.is_invite_known(&proof), Ok(false)) => {
                 let _ = reply.send(Ok(RedeemOutcome::Unknown));
             }
-            // Taken between commits, so it includes exactly the reported ones.
+            // The snapshot is taken between commits, so it includes exactly the commits that were reported.
             Job::Snapshot => drop(self.events.send(StorageEvent::Snapshot(self.snapshot()))),
             // Values that a state transfer replaces are saved first.
             Job::Commit { batch, ref replaced, .. } if !replaced.is_empty() => {
@@ -174,11 +174,11 @@ impl Writer {
     }
 
     /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The inner error
-    /// says why that certainly didn't happen.
+    /// means that the jobs certainly had no effect, the outer error that the content of the disk is unknown.
     ///
-    /// That is certain only if a transaction failed on a full disk, and the reopened database still has the journal's id,
-    /// which each transaction with rows or a checkpoint replaces. After any other failure, a failed fsync above all, what
-    /// can be read back proves nothing about what a power cut would leave.
+    /// Having no effect is certain only if a transaction failed on a full disk, and the reopened database still has the
+    /// journal's id, which each transaction with rows or a checkpoint replaces. After any other failure, a failed fsync
+    /// above all, what can be read back proves nothing about what a power cut would leave.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
         if let [Job::Commit { first, rows, .. }] = jobs
             && self.store.journal.append(*first, rows).map_err(|e| e.to_string())?
@@ -210,7 +210,7 @@ impl Writer {
                     *added = invites::add(&txn, secret, invite, *now)?;
                 }
                 Job::Redeem { proof, now, redeemed, .. } => *redeemed = invites::redeem(&txn, proof, *now)?,
-                // Done before or after.
+                // These jobs write nothing in the transaction: they are handled before or after it.
                 Job::Close | Job::Snapshot | Job::Compact { .. } | Job::FlushInvites(_) => {}
             }
         }
@@ -238,14 +238,14 @@ impl Writer {
         Snapshot::take(&self.store.db, &self.store.path, self.readers.clone()).map_err(|e| e.to_string())
     }
 
-    /// A snapshot keeps the file locked. Reading one takes seconds at most.
+    /// Waits until all snapshots are dropped, because a snapshot keeps the file locked. Reading one takes seconds at most.
     fn wait_for_readers(&self) {
         while Arc::strong_count(&self.readers) > 1 {
             std::thread::sleep(READERS_POLL_INTERVAL);
         }
     }
 
-    /// Compacts the file. The inner error means that it failed without losing data.
+    /// Compacts the file. The inner error means that the compaction failed without losing data.
     ///
     /// # Errors
     /// If the content of the disk is unknown.
@@ -261,7 +261,7 @@ impl Writer {
                 if !is_disk_full(&error) {
                     return Err(why);
                 }
-                // A compaction moves pages and loses none, whichever of its commits was the last.
+                // Reopening is safe: a compaction only moves pages, so no data is lost whichever of its commits failed.
                 self.reopen(&why)?;
                 Ok(Err(why))
             }

@@ -1,4 +1,4 @@
-//! The ring in virtual time.
+//! Tests of the history's ring buffer in virtual time.
 
 use super::super::file::{self, FILE_BYTES, Update};
 use super::*;
@@ -121,7 +121,7 @@ fn faulty_and_connected_members_get_rows_first() {
     );
     let has_row = |ring: &Ring, n| ring.members().any(|member| member == id(n));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
-    // They keep it when they have recovered, because the outage is still on the page.
+    // Members keep their rows after they recover, because the history still shows the outage.
     (2..500).for_each(|second| ring.sample(at(f64::from(second)), all(|_| MemberHealth::IN_SYNC)));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // An event of a member without a row is recorded in `others`.
@@ -186,7 +186,7 @@ fn minutes_are_restored_from_the_file_except_damaged_ones() {
     let (again, damaged) = restored(&path);
     ring.sample(at(620.0), []);
     assert!(again.minutes() == ring.minutes() && damaged == 0, "each minute is the same as before");
-    // A day later all of it has expired.
+    // A day later all restored minutes have expired.
     let recorded = file::read(&path, id(0)).unwrap();
     let mut late = Ring::new(id(0), 9, at(90_000.0));
     late.restore(&recorded.members, recorded.minutes);
@@ -234,7 +234,7 @@ proptest! {
         }
     }
 
-    /// A client that follows second by second has the same as one that fetches everything.
+    /// A client that applies each second's delta has the same history as a client that fetches everything.
     #[test]
     #[ignore = "slow"]
     fn deltas_add_up_to_the_full_history(

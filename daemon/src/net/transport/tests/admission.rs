@@ -124,7 +124,7 @@ async fn redeem_skips_another_node_at_one_of_the_addresses() {
     assert_eq!(identify(&key(2), &addresses, TIMEOUT).await.unwrap(), outsider.id);
     let both = Invite { addresses, ..invite(&inviter, 5) };
     assert_eq!(redeem(&key(2), &both, TIMEOUT).await.unwrap().inviter, inviter.id);
-    // Any other refusal proves as little as `InviteUnknown`.
+    // Like `InviteUnknown`, the outsider's `Revoked` doesn't prove that it is the inviter, so the next address is tried.
     outsider.admission.evicted.lock().unwrap().push(key(4).id());
     inviter.admission.invite(secret(6), NOW.plus_ms(HOUR_MS));
     let both = Invite { secret: secret(6), ..both };

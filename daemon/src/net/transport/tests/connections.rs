@@ -27,7 +27,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
         b.dial(&a);
         let (a_id, b_id) = (a.id, b.id);
         tokio::join!(a.until_connected(b_id), b.until_connected(a_id));
-        // Frames flow from the start, and none is lost while the connections are sorted out.
+        // Frames flow from the start, and none is lost while the two nodes choose one of their connections.
         let (network_a, network_b) = (a.network.clone(), b.network.clone());
         let mut most = 0;
         let send = async {
@@ -68,7 +68,7 @@ async fn killable(seed: u8, listen: &[&str]) -> (tokio::runtime::Runtime, Node) 
     (runtime, node)
 }
 
-/// Returns when all tasks of the runtime are dropped.
+/// Drops the runtime, and waits until all its tasks are dropped.
 async fn kill(runtime: tokio::runtime::Runtime) {
     tokio::task::spawn_blocking(move || drop(runtime)).await.unwrap();
 }
@@ -227,13 +227,13 @@ async fn keep_alives_prevent_the_quic_idle_timeout() {
     b.frame().await;
 }
 
-/// In real time, because the swarm's idle timer doesn't use tokio's clock.
+/// Runs in real time, because the swarm's idle timer doesn't use tokio's clock.
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_idle_connection_stays_open() {
     let stays = async |listen| {
         let (mut a, mut b) = pair(listen).await;
-        // Longer than QUIC's and the swarm's idle limits.
+        // The wait is longer than the idle timeouts of QUIC and of the swarm.
         assert_eq!(ends(&a.during(12_000).await), Vec::<&NetEvent>::new());
         a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
         b.frame().await;

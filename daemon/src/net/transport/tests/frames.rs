@@ -205,7 +205,7 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
 #[tokio::test]
 async fn an_unread_inbox_applies_backpressure_but_passes_probes() {
     let (a, mut b) = pair(TCP).await;
-    // More than b's inbox and the windows on the way hold.
+    // Sends until the lane blocks: `b`'s inbox and the flow-control windows are then full.
     let mut sent = 0u32;
     let mut waited = 0;
     while waited < 100 {
@@ -215,7 +215,7 @@ async fn an_unread_inbox_applies_backpressure_but_passes_probes() {
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    // Probes and connections are not held back by it.
+    // A probe still arrives although the bulk lane is blocked.
     a.network.send(b.id, Lane::Probe, 0, b"quick".to_vec()).unwrap();
     while b.frame().await.1 != Lane::Probe {
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -47,7 +47,7 @@ pub(super) struct FakeAdmission {
     me: Mutex<NodeId>,
     pub(super) evicted: Mutex<Vec<NodeId>>,
     invites: Arc<Mutex<Invites>>,
-    /// Issues a grant for any invite, with the proof of a wrong secret.
+    /// If set, the node issues a grant for any invite, with a proof made from a wrong secret.
     pub(super) admit_all: AtomicBool,
 }
 
@@ -124,7 +124,7 @@ impl Admission for FakeAdmission {
     }
 }
 
-/// A running network.
+/// A test node: a running `Network` with its inbox.
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) network: Network,
@@ -175,7 +175,7 @@ impl Node {
         assert!(self.network.dial(other.id, other.addresses.clone()));
     }
 
-    /// The next event.
+    /// Waits for the next event in the node's inbox.
     pub(super) async fn next(&mut self) -> NetEvent {
         timeout(TIMEOUT, self.inbox.next()).await.expect("an event in time").expect("the network is running")
     }
@@ -224,7 +224,7 @@ impl Node {
     }
 }
 
-/// A port that is free for TCP and UDP, and below the ephemeral range. While a test has released it, the kernel can't
+/// A port that is free for TCP and UDP, and below the ephemeral range. While a test has released the port, the kernel can't
 /// assign it to another test's socket.
 pub(super) fn fixed_port() -> u16 {
     let is_free = |port: &u16| {
@@ -275,7 +275,7 @@ pub(super) struct RawPeer {
 }
 
 impl RawPeer {
-    /// Encrypted and multiplexed, but not admitted.
+    /// Opens a connection that is encrypted and multiplexed, and skips admission.
     pub(super) async fn connect(seed: u8, address: Address) -> RawPeer {
         let mut transport = base_transport(&key(seed)).unwrap();
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
@@ -284,7 +284,7 @@ impl RawPeer {
         RawPeer { muxer, _transport: transport }
     }
 
-    /// Admitted with a good grant.
+    /// Connects, and passes admission with a valid grant.
     pub(super) async fn admitted(seed: u8, address: Address) -> RawPeer {
         let mut raw = RawPeer::connect(seed, address).await;
         let grant = grant_for(key(seed).id());
@@ -300,7 +300,7 @@ impl RawPeer {
         stream
     }
 
-    /// Negotiates a protocol with multistream-select; its name if the other side agreed.
+    /// Opens a substream and negotiates the protocol `name` with multistream-select. Also returns the name if the node agreed.
     pub(super) async fn negotiate(&mut self, name: &str) -> (SubstreamBox, Option<String>) {
         let message = |text: &str| {
             let mut bytes = vec![text.len() as u8 + 1];
@@ -324,7 +324,7 @@ impl RawPeer {
         (stream, agreed.filter(|agreed| agreed == name))
     }
 
-    /// The three lanes.
+    /// Opens the substreams of the three lanes.
     pub(super) async fn lanes(&mut self) -> [SubstreamBox; 3] {
         let mut lanes = Vec::new();
         for lane in Lane::ALL {

@@ -17,7 +17,7 @@ async fn node(seed: u8, blobs: Arc<dyn BlobStore>) -> Node {
     Node { id: key(seed).id(), network, inbox, addresses, admission }
 }
 
-/// Returns the same blob for every key.
+/// A dishonest blob store that returns the same blob for every key.
 struct Liar;
 
 impl BlobStore for Liar {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// Two nodes, and a third that is connected to both.
+/// Starts two nodes, and a third that is connected to both and can relay between them.
 async fn triple(listen: &str) -> (Node, Node, Node) {
     let (mut a, mut relay) = pair(listen).await;
     let mut b = Node::start(3, &[listen]).await;
@@ -19,7 +19,7 @@ async fn triple(listen: &str) -> (Node, Node, Node) {
     (a, b, relay)
 }
 
-/// Dials `b` through `relays`, and checks that the last of them connects it.
+/// Makes `a` dial `b` through `relays`, and checks that the connection uses the last relay.
 async fn connect_through(a: &mut Node, b: &mut Node, relays: &[&Node]) {
     a.network.dial_through(b.id, relays.iter().map(|relay| relay.id).collect());
     for node in [a, b] {
@@ -48,7 +48,7 @@ async fn receive(node: &mut Node, count: u16) {
     }
 }
 
-/// Waits for a number of connections, without reading the inbox.
+/// Waits until the node has `count` connections, without reading its inbox.
 async fn until_connections(node: &Node, count: usize) {
     let reached = async {
         while node.network.shared.connections() != count {
@@ -85,7 +85,7 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
         fast_forward(500).await;
         a.dial(&b);
-        // To the relay, through the relay, and direct.
+        // `a` now has three connections: one to the relay, one to `b` through the relay, and one directly to `b`.
         until_connections(&a, 3).await;
         fast_forward(3_000).await;
         assert!(matches!(a.next().await, NetEvent::Rerouted { path, .. } if path.is_direct()));

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 const ID: u64 = 0x0123_4567_89ab_cdef;
 
-/// Blocks with two rows each, from position 11.
+/// Encodes `rows` as journal blocks of two rows each, starting at log position 11.
 fn blocks(id: u64, rows: &[Row]) -> Vec<Vec<u8>> {
     let block = |(earlier, rows): (u16, &[Row])| {
         Batch { id, earlier, first: 11 + u64::from(earlier), rows: rows.into() }.to_block()
@@ -25,7 +25,7 @@ fn numbered(rows: &[Row]) -> Log {
     (11..).zip(rows.iter().cloned()).collect()
 }
 
-/// Starts, appends each row as a batch, and crashes.
+/// Opens the store, appends each row to the journal as its own batch, and drops the store as a crash would.
 fn append_and_crash(path: &Path, first: u64, rows: &[Row]) {
     let mut store = open(path, NOW, 1).unwrap().store;
     for (position, row) in (first..).zip(rows.chunks(1)) {
