@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_outside_their_bounds_are_refused() {
+    fn history_max_and_checkpoint_every_are_refused_outside_their_bounds() {
         assert!(history_max("63KiB").unwrap_err().contains("64KiB to 1GiB"));
         assert!(history_max("2GiB").is_err());
         assert!(history_max("much").unwrap_err().contains("such as 32MiB"));

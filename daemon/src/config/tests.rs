@@ -57,14 +57,14 @@ fn the_book_and_the_packaged_file_list_each_setting() {
 }
 
 #[test]
-fn the_defaults_equal_those_of_the_gossip_core() {
+fn default_history_and_checkpoint_settings_equal_those_of_the_gossip_core() {
     let (config, gossip) = (args::defaults(), chinwag_gossip::Config::default());
     assert_eq!((config.history_max, config.checkpoint_every), (gossip.log_bytes_max, gossip.checkpoint_rows));
     assert_eq!(parse_file(""), Ok(config));
 }
 
 #[test]
-fn a_flag_overrides_only_its_own_key_of_the_file() {
+fn a_flag_overrides_only_the_same_setting_in_the_config_file() {
     let file = "listen = ['[::1]:0', '7171']\nprofile = 'fast'\nrelay = false\nhistory_max = 65536";
     let config = load(file, "--snapshots off --lab").unwrap();
     assert_eq!((config.listen.len(), config.profile, config.history_max), (2, ProfileName::Fast, 65_536));
@@ -101,7 +101,7 @@ fn a_switch_takes_on_or_off_and_is_on_without_a_value() {
 }
 
 #[test]
-fn the_name_comes_from_the_flag_the_file_the_last_flag_or_the_host() {
+fn the_name_precedence_is_flag_then_config_file_then_saved_name_then_host_name() {
     let dir = tempfile::tempdir().unwrap();
     let name = |file, flags| load_in(dir.path(), file, flags).unwrap().name;
     assert_eq!(name("", ""), data_dir::default_name());

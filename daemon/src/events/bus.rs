@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_position_resets_and_a_malformed_one_is_refused() {
+    fn a_watch_position_from_another_run_restarts_the_watch_and_a_malformed_one_is_refused() {
         let bus = EventBus::new(7);
         publish_set(&bus, "a");
         for foreign in ["0000000000000008.1", "0000000000000007.2", "0000000000000007.18446744073709551615"] {

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suffix_is_shown_as_long_as_two_members_share_a_name() {
+    fn an_id_suffix_is_shown_while_two_members_share_a_name() {
         let mut names = Names::default();
         let [pi, other]: [Name; 2] = ["pi", "other"].map(|name| name.parse().unwrap());
         names.insert(id(1), &pi);

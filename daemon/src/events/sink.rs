@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_warnings_is_counted_and_not_logged() {
+    fn warnings_above_the_rate_limit_are_counted_but_not_logged() {
         let sink = EventSink::in_memory();
         let warn = || LogEvent::new(Level::Warn, "grant.refused");
         (0..100).for_each(|_| sink.emit_at(AT, warn()));

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_snapshot_is_written_once_the_disk_accepts_it() {
+    async fn a_failed_write_of_the_members_file_is_retried_until_it_succeeds() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("missing/members");
         let mut writer = MembersWriter::start(path.clone(), overlay());

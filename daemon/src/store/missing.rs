@@ -8,7 +8,7 @@ use crate::store::state::journal_path;
 use std::path::{Path, PathBuf};
 
 /// Whether a file is missing or has no bytes. Other errors are left to the code that opens the file.
-fn is_lost(path: &Path) -> bool {
+fn is_missing_or_empty(path: &Path) -> bool {
     match std::fs::metadata(path) {
         Ok(meta) => meta.len() == 0,
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -19,7 +19,7 @@ fn is_lost(path: &Path) -> bool {
 pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
     let (store, records) = (data_dir.store_path(), data_dir.records_path());
     let journal = journal_path(&store);
-    let has_store = !is_lost(&store);
+    let has_store = !is_missing_or_empty(&store);
     let had_store = has_store || journal.exists() || is_member && data_dir.last_port().is_some();
     let mut lost = Vec::new();
     if had_store && !has_store {
@@ -32,7 +32,7 @@ pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'s
     if has_store && !journal.exists() {
         lost.push((journal, "unless the daemon was stopped in order, its latest writes are gone; other members send those that they have"));
     }
-    if had_store && is_lost(&records) {
+    if had_store && is_missing_or_empty(&records) {
         lost.push((records, "the DHT records of this node are gone; their other owners send them again"));
     }
     if !is_member && data_dir.members_path().exists() {
@@ -66,7 +66,8 @@ pub(crate) fn while_running(data_dir: &DataDir, is_member: bool) -> Option<(Stri
         (data_dir.members_path(), "the members and evictions are lost here", RESTORE),
     ];
     let credentials = credentials.into_iter().filter(|_| is_member);
-    let (path, lost, hint) = files.into_iter().chain(credentials).find(|(path, ..)| is_lost(path))?;
+    let (path, lost, hint) =
+        files.into_iter().chain(credentials).find(|(path, ..)| is_missing_or_empty(path))?;
     problem(&format!("{} was deleted or emptied", path.display()), lost, hint)
 }
 

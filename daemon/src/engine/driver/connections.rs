@@ -137,10 +137,10 @@ impl Connections {
         let source = path.address.and_then(|to| crate::net::transport::source_for(to.socket.ip()));
         lock(&self.gauges).connections.insert(peer, path);
         if path.route == Route::Internet && !path.dialled {
-            lock(&self.external_addresses).note_inbound();
+            lock(&self.external_addresses).record_inbound_connection();
         }
         if let Some(source) = source {
-            lock(&self.external_addresses).note_used(source);
+            lock(&self.external_addresses).record_used_address(source);
         }
         Membership::Route { peer, route: path.route }.into()
     }

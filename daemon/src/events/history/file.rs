@@ -25,7 +25,7 @@ pub(crate) const FILE_BYTES: usize = HEADER_BYTES + MINUTES * COLUMN_BYTES;
 
 /// The content of the file.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Recorded {
+pub(crate) struct HistoryFileContent {
     pub(crate) members: Vec<NodeId>,
     /// Minutes since 1970, each with its [`Ring::column`].
     pub(crate) minutes: Vec<(u64, Vec<u8>)>,
@@ -112,10 +112,10 @@ fn verify_checksum(bytes: &[u8]) -> Option<&[u8]> {
 ///
 /// # Errors
 /// The reason why the file is unusable.
-pub(crate) fn read(path: &Path, me: NodeId) -> Result<Recorded, String> {
+pub(crate) fn read(path: &Path, me: NodeId) -> Result<HistoryFileContent, String> {
     let file = match File::open(path) {
         Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Recorded::default()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(HistoryFileContent::default()),
         Err(error) => return Err(error.to_string()),
     };
     match file.metadata() {
@@ -125,7 +125,7 @@ pub(crate) fn read(path: &Path, me: NodeId) -> Result<Recorded, String> {
     }
 }
 
-pub(super) fn parse(mut file: impl Read, me: NodeId) -> Result<Recorded, String> {
+pub(super) fn parse(mut file: impl Read, me: NodeId) -> Result<HistoryFileContent, String> {
     let failed = |error: std::io::Error| error.to_string();
     let mut header = [0; HEADER_BYTES];
     file.read_exact(&mut header).map_err(failed)?;
@@ -138,7 +138,7 @@ pub(super) fn parse(mut file: impl Read, me: NodeId) -> Result<Recorded, String>
     let (count, ids) = header.split_at(2);
     let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
     let members = ids.as_chunks().0.iter().take(count).map(|id| NodeId::from_bytes(*id)).collect();
-    let mut recorded = Recorded { members, ..Recorded::default() };
+    let mut recorded = HistoryFileContent { members, ..HistoryFileContent::default() };
     let mut column = [0; COLUMN_BYTES];
     for _ in 0..MINUTES {
         file.read_exact(&mut column).map_err(failed)?;

@@ -203,7 +203,7 @@ mod tests {
     use chinwag_base::HealthKind;
 
     #[test]
-    fn a_member_is_silent_only_if_its_silence_is_unusual() {
+    fn a_member_is_marked_silent_only_if_its_phi_is_high() {
         let member = Liveness {
             id: NodeId::from_bytes([7; 32]),
             state: State::Alive,

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A member loaded from disk that has been offline for less than this counts as online when this node stopped.
-const REMEMBERED_MIN: Duration = Duration::from_secs(1);
+const OFFLINE_AT_START_MIN: Duration = Duration::from_secs(1);
 
 /// Tracks which members the log has already mentioned, and since when each unresponsive member has been missing.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Absences {
         let is_newcomer = !is_founder && known.iter().all(|id| *id == membership.me());
         let offline =
             membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
-        let since = offline.filter(|(_, (_, offline))| *offline >= REMEMBERED_MIN).collect();
+        let since = offline.filter(|(_, (_, offline))| *offline >= OFFLINE_AT_START_MIN).collect();
         Absences { known, is_newcomer, since, unreachable: BTreeMap::new() }
     }
 

@@ -1,6 +1,6 @@
 //! Converts changes of the replica into the changes that `GET /v1/watch` sends.
 
-use super::hidden::Hidden;
+use super::hidden::HiddenCells;
 use crate::events::names::Names;
 use crate::store::convert::cell_kind;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
@@ -11,7 +11,7 @@ use chinwag_gossip::Path;
 
 #[derive(Debug, Default)]
 pub(super) struct ChangeFeed {
-    hidden: Hidden,
+    hidden: HiddenCells,
 }
 
 impl ChangeFeed {

@@ -11,16 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// For each cell with values that an expired lease hides, the content that watching clients last received.
 #[derive(Debug, Default)]
-pub(super) struct Hidden(BTreeMap<Key, Sent>);
+pub(super) struct HiddenCells(BTreeMap<Key, SentContent>);
 
 #[derive(Debug)]
-struct Sent {
+struct SentContent {
     content: Option<Read>,
     /// The digest of the stored cell when `content` was sent, so that a commit with many entries for the cell is compared once.
     stored: Digest,
 }
 
-impl Hidden {
+impl HiddenCells {
     /// The changes to send to watching clients instead of `change`; `None` if the cell has no hidden values.
     pub(super) fn applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
@@ -42,7 +42,7 @@ impl Hidden {
             None => stored.iter().flat_map(|stored| difference(Some(stored), content.as_ref())).collect(),
         };
         if has_hidden {
-            self.0.insert(key.clone(), Sent { content, stored: replica.cell_digest(key) });
+            self.0.insert(key.clone(), SentContent { content, stored: replica.cell_digest(key) });
         }
         effects
             .into_iter()
@@ -53,7 +53,7 @@ impl Hidden {
 
 /// The changes of register, set and flag from one content of a cell to another.
 fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<ChangeKind> {
-    let (before, after) = (Parts::of(before), Parts::of(after));
+    let (before, after) = (LeasedParts::of(before), LeasedParts::of(after));
     let deleted = |kind, was| ChangeKind::Deleted { kind, was, survives: false };
     let mut effects = Vec::new();
     let was: Vec<Value> = before.value.into_iter().cloned().collect();
@@ -86,20 +86,20 @@ fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<ChangeKind> {
 
 /// The parts of a cell's content that can have a lease.
 #[derive(Default)]
-struct Parts<'a> {
+struct LeasedParts<'a> {
     value: Option<&'a Value>,
     has_siblings: bool,
     elements: BTreeSet<&'a Value>,
     is_on: bool,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> LeasedParts<'a> {
     fn of(content: Option<&'a Read>) -> Self {
         let reads = match content {
             Some(Read::Conflict(reads)) => reads.as_slice(),
             content => content.map_or(&[][..], std::slice::from_ref),
         };
-        let mut parts = Parts::default();
+        let mut parts = LeasedParts::default();
         for read in reads {
             match read {
                 Read::Register { value, siblings } => {

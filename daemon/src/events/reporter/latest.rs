@@ -9,21 +9,21 @@ use chinwag_gossip::Gossip;
 use std::collections::VecDeque;
 
 /// Maximum number of members that `lacked_by` names. The counts `on` and `of` cover all members.
-const LACKING_MAX: usize = 8;
+const LACKING_MEMBERS_LISTED_MAX: usize = 8;
 const FIRST_ID: NodeId = NodeId::from_bytes([0; 32]);
 
 /// The latest changes, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Latest {
-    changes: VecDeque<Tracked>,
+pub(crate) struct LatestWrites {
+    changes: VecDeque<TrackedWrite>,
     /// The length of the prefix of `changes` that has reached all members.
     complete: usize,
 }
 
 #[derive(Debug)]
-struct Tracked {
+struct TrackedWrite {
     dot: Dot,
-    /// The write as the API returns it. Its fields `on`, `of` and `lacked_by` are filled in by `Latest::list`.
+    /// The write as the API returns it. Its fields `on`, `of` and `lacked_by` are filled in by `LatestWrites::list`.
     shown: LatestWrite,
     /// The time from the write until this node applied it.
     age_ms: u64,
@@ -39,7 +39,7 @@ enum Replication {
     Complete,
 }
 
-impl Latest {
+impl LatestWrites {
     /// Adds a change that this node applied `age_ms` after it was written.
     pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
         let (what, cut) = truncated(&change.what);
@@ -55,7 +55,12 @@ impl Latest {
             after_ms: None,
             lacked_by: Vec::new(),
         };
-        self.changes.push_back(Tracked { dot, shown, age_ms, replication: Replication::MissingOn(FIRST_ID) });
+        self.changes.push_back(TrackedWrite {
+            dot,
+            shown,
+            age_ms,
+            replication: Replication::MissingOn(FIRST_ID),
+        });
         if self.changes.len() > LATEST_WRITES_MAX {
             self.changes.pop_front();
             self.complete = self.complete.saturating_sub(1);
@@ -64,7 +69,7 @@ impl Latest {
 
     /// Records which changes have reached all members. Call this when the members' acknowledged vector clocks may have changed.
     pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
-        let is_complete = |change: &&Tracked| change.replication == Replication::Complete;
+        let is_complete = |change: &&TrackedWrite| change.replication == Replication::Complete;
         self.complete += self.changes.range(self.complete..).take_while(is_complete).count();
         if self.complete == self.changes.len() {
             return;
@@ -99,7 +104,11 @@ impl Latest {
                 of: on + without.len() as u64,
                 // A member may have joined, or lost its disk, since all members had the write.
                 after_ms: change.shown.after_ms.filter(|_| without.is_empty()),
-                lacked_by: without.iter().take(LACKING_MAX).map(|(id, _)| reporter.name(id)).collect(),
+                lacked_by: without
+                    .iter()
+                    .take(LACKING_MEMBERS_LISTED_MAX)
+                    .map(|(id, _)| reporter.name(id))
+                    .collect(),
                 ..change.shown.clone()
             }
         });

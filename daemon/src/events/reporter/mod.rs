@@ -23,7 +23,7 @@ use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
 use describe::{Describer, WRITE_APPLIED};
-use latest::Latest;
+use latest::LatestWrites;
 use writes::WriteLog;
 
 /// Converts the node's events to log events and changes, and publishes them. Also stores the members' display names, and
@@ -32,7 +32,7 @@ use writes::WriteLog;
 pub(crate) struct Reporter {
     names: Names,
     events: EventSink,
-    latest: Latest,
+    latest: LatestWrites,
     changes: ChangeFeed,
     absences: Absences,
     writes: WriteLog,
@@ -46,7 +46,7 @@ impl Reporter {
         let mut names = Names::default();
         names.insert(me, &name);
         let (latest, absences, writes) =
-            (Latest::default(), Absences::default(), WriteLog::new(events.clone()));
+            (LatestWrites::default(), Absences::default(), WriteLog::new(events.clone()));
         Reporter { names, events, latest, changes: ChangeFeed::default(), absences, writes, is_private }
     }
 

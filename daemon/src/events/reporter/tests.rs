@@ -210,7 +210,7 @@ impl chinwag_world::World for World {
 }
 
 #[test]
-fn members_log_a_new_member_as_joined_and_it_logs_them_as_alive() {
+fn existing_members_log_a_joiner_as_joined_and_the_joiner_logs_them_as_alive() {
     let (world, start) = (World::new(), WallTime::default());
     world.assert_logs(
         0,

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The number of ordinary lines per second that are logged without delay. The rest of the limit is for [`Priority::Urgent`] ones.
-const BURST: usize = LOG_LINES_PER_SECOND_MAX - 2;
+const BURST_LINES_MAX: usize = LOG_LINES_PER_SECOND_MAX - 2;
 
 /// The treatment of a line under load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) enum Priority {
     /// A line about the end of a partition, which is deferred only once `LOG_LINES_PER_SECOND_MAX` is reached.
     Urgent,
     /// A line about convergence. Only the latest such line is kept, and it is dropped when the state changes.
-    Agreement,
+    Convergence,
     Normal,
 }
 
@@ -41,7 +41,7 @@ struct Deferred {
     writes: Writes,
     /// The first deferred line of each event name, other than writes and convergence.
     others: Vec<LogEvent>,
-    agreement: Option<LogEvent>,
+    convergence: Option<LogEvent>,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl Throttle {
         line: impl FnOnce() -> LogEvent,
     ) -> Option<LogEvent> {
         let Some(deferred) = self.defer(now, Priority::Normal) else { return Some(line()) };
-        deferred.agreement = None;
+        deferred.convergence = None;
         let writes = &mut deferred.writes;
         *if author.is_some() { &mut writes.received } else { &mut writes.local } += 1;
         writes.authors.extend(author);
@@ -73,8 +73,8 @@ impl Throttle {
     /// Returns `line` if it may be logged now, and otherwise defers it.
     pub(super) fn line(&mut self, now: Moment, priority: Priority, line: LogEvent) -> Option<LogEvent> {
         let Some(deferred) = self.defer(now, priority) else { return Some(line) };
-        if priority == Priority::Agreement {
-            deferred.agreement = Some(line);
+        if priority == Priority::Convergence {
+            deferred.convergence = Some(line);
         } else if let Some(at) = deferred.others.iter().position(|first| first.name() == line.name()) {
             let first = deferred.others.remove(at);
             deferred.others.insert(at, first.with_suppressed(line.occurrences()));
@@ -85,15 +85,17 @@ impl Throttle {
     }
 
     /// Drops the deferred convergence line, because it is out of date.
-    pub(super) fn drop_agreement(&mut self) {
-        self.deferred.iter_mut().for_each(|deferred| deferred.agreement = None);
+    pub(super) fn drop_convergence_line(&mut self) {
+        self.deferred.iter_mut().for_each(|deferred| deferred.convergence = None);
     }
 
     /// Returns the batch of deferred lines to which a new line must be added; `None` if the line may be logged now.
     fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut Deferred> {
         let has_capacity = match priority {
             Priority::Urgent => self.logged(now) < LOG_LINES_PER_SECOND_MAX,
-            Priority::Agreement | Priority::Normal => self.deferred.is_none() && self.logged(now) < BURST,
+            Priority::Convergence | Priority::Normal => {
+                self.deferred.is_none() && self.logged(now) < BURST_LINES_MAX
+            }
         };
         if has_capacity {
             self.recent.push_back(now);
@@ -130,7 +132,7 @@ impl Throttle {
         let capacity = LOG_LINES_PER_SECOND_MAX.saturating_sub(self.logged(now));
         let lines = deferred.take(capacity, names);
         self.recent.extend(lines.iter().map(|_| now));
-        if deferred.offered > BURST || lines.len() == capacity {
+        if deferred.offered > BURST_LINES_MAX || lines.len() == capacity {
             self.deferred = Some(Deferred { until: now + SECOND, offered: 0, ..deferred });
         }
         lines
@@ -152,7 +154,7 @@ impl Deferred {
         let others = self.others.len().min(capacity - lines.len());
         lines.extend(self.others.drain(..others));
         if lines.len() < capacity {
-            lines.extend(self.agreement.take());
+            lines.extend(self.convergence.take());
         }
         lines
     }
@@ -192,7 +194,7 @@ mod tests {
                 offered += u64::from(which != 12);
                 let line = match which {
                     0..12 => throttle.line(now, Priority::Normal, named(NAMES[which])),
-                    12 => throttle.line(now, Priority::Agreement, named("converged")),
+                    12 => throttle.line(now, Priority::Convergence, named("converged")),
                     13 => {
                         throttle.expire_now(now);
                         logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));

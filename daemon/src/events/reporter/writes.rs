@@ -96,15 +96,15 @@ impl WriteLog {
         let priority = match event {
             Event::CaughtUp { .. } => Priority::Urgent,
             Event::Converged { after, .. } if *after >= LONG_DIVERGENCE => Priority::Urgent,
-            Event::Converged { .. } | Event::Partial { .. } => Priority::Agreement,
+            Event::Converged { .. } | Event::Partial { .. } => Priority::Convergence,
             _ => Priority::Normal,
         };
         match event {
             Event::CatchUpBegan => self.is_catching_up = true,
             Event::CaughtUp { .. } => self.is_catching_up = false,
-            Event::Diverged { .. } => self.throttle.drop_agreement(),
+            Event::Diverged { .. } => self.throttle.drop_convergence_line(),
             Event::Converged { .. } | Event::Partial { .. } => {
-                self.throttle.drop_agreement();
+                self.throttle.drop_convergence_line();
                 if !self.is_catching_up {
                     self.log_conflicts(now, replica, names);
                 }

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_refuses_until_a_connection_closes() {
+    fn each_connection_limit_refuses_new_connections_until_one_closes() {
         let mut limits = ConnectionLimits::default();
         for n in 0..GATEWAY_PENDING_MAX {
             assert_eq!(limits.add_pending(id(n), ip(n as u8)), Ok(()));

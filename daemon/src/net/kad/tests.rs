@@ -198,7 +198,7 @@ async fn a_put_is_refused_and_the_connection_stays_usable() {
 }
 
 #[tokio::test]
-async fn a_miss_fetches_a_blob_but_never_a_cell() {
+async fn a_get_of_a_missing_key_starts_a_fetch_for_a_blob_but_not_for_a_cell() {
     let blobs = Arc::new(MemoryBlobStore::default());
     let (gateway, _) = open(blobs.clone()).await;
     let mut ada = Client::connected_to(&gateway).await;

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_peers_cost_bounded_dials_and_memory() {
+    fn announcements_of_unknown_peers_cause_bounded_dials_and_memory_use() {
         let mut backoff = DialBackoff::default();
         let dialled = (0..10_000).filter(|n| {
             backoff

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_exclude_loopback_and_link_local_ipv6() {
+    fn mdns_skips_loopback_and_link_local_ipv6_addresses() {
         let addresses: Vec<Address> = [
             "/ip4/127.0.0.1/tcp/1",
             "/ip4/10.0.0.1/tcp/1",

@@ -17,7 +17,7 @@ const OBSERVATION_TTL: Duration = Duration::from_secs(60);
 /// Minimum time between two changes of the observed addresses: each change is gossiped to all members.
 const CHANGE_INTERVAL_MIN: Duration = Duration::from_secs(30);
 /// Maximum number of observed addresses to publish per IP family. A machine may have two uplinks.
-const OBSERVED_MAX: usize = 2;
+const OBSERVED_ADDRESSES_MAX: usize = 2;
 
 /// The state of the port mapping.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl ExternalAddresses {
 
     /// Records that a connection uses the local address `ip`, which then stays in the member record even if the list is
     /// truncated.
-    pub(crate) fn note_used(&mut self, ip: IpAddr) {
+    pub(crate) fn record_used_address(&mut self, ip: IpAddr) {
         if self.listening.iter().any(|own| own.socket.ip() == ip) {
             self.used.insert(ip);
         }
@@ -85,7 +85,7 @@ impl ExternalAddresses {
     }
 
     /// Records that a peer has connected to this node from the internet.
-    pub(crate) fn note_inbound(&mut self) {
+    pub(crate) fn record_inbound_connection(&mut self) {
         self.was_reached |= self.open_address().is_some();
     }
 
@@ -103,18 +103,18 @@ impl ExternalAddresses {
         });
         self.was_reached &= self.open_address().is_some();
         let observed: Vec<Address> =
-            [true, false].into_iter().flat_map(|is_v4| self.choose_observed(is_v4)).collect();
+            [true, false].into_iter().flat_map(|is_v4| self.choose_observed_addresses(is_v4)).collect();
         if observed != self.observed && (now >= self.next_change || self.observed.is_empty()) {
             (self.observed, self.next_change) = (observed, now + CHANGE_INTERVAL_MIN);
         }
     }
 
     /// The IP addresses that most peers observe, each with its most observed port. Without such a port, the listening one is a guess.
-    fn choose_observed(&self, is_v4: bool) -> Vec<Address> {
+    fn choose_observed_addresses(&self, is_v4: bool) -> Vec<Address> {
         let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
         let ips = self.translated().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
         let ips: BTreeSet<IpAddr> =
-            by_frequency(ips).into_iter().take(OBSERVED_MAX).map(|(ip, _)| ip).collect();
+            by_frequency(ips).into_iter().take(OBSERVED_ADDRESSES_MAX).map(|(ip, _)| ip).collect();
         let with_port = |ip| {
             let quic = self.translated().filter(|at| at.transport == Transport::Quic && at.socket.ip() == ip);
             let port = match by_frequency(quic.map(|at| at.socket.port()))[..] {
@@ -238,20 +238,20 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_a_peer_has_used_stays_in_a_full_record() {
+    fn an_address_used_by_a_connection_survives_truncation_of_the_address_list() {
         let listening: Vec<Address> =
             (1..=30).map(|n| format!("/ip4/10.{n}.0.1/tcp/7").parse().unwrap()).collect();
         let (mut external, last) = (ExternalAddresses::default(), listening[29]);
         external.set_listening(listening.clone());
         assert!(!external.addresses().contains(&last));
-        external.note_used(last.socket.ip());
+        external.record_used_address(last.socket.ip());
         assert!(external.addresses().contains(&last));
         external.set_listening(listening[..29].to_vec());
         assert!(external.used.is_empty(), "it is forgotten with its interface");
     }
 
     #[test]
-    fn observations_give_the_public_address_and_the_nat_type() {
+    fn addresses_observed_by_peers_determine_the_public_address_and_the_nat_type() {
         let [data_dir, one, two] = [HOME, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
         let tcp = Address { transport: Transport::Tcp, ..one };
         for (observations, observed, kind) in [
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lying_peer_displaces_no_address_and_changes_the_record_twice_a_minute() {
+    fn false_observed_addresses_keep_the_true_one_and_change_the_record_at_most_twice_a_minute() {
         let mut external = observed_at(&[quic(HOME)]);
         let mut records = BTreeSet::new();
         for second in 0..60 {

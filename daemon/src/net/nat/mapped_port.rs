@@ -62,7 +62,11 @@ impl MappedPort {
             timeout_config: Some(RETRIES),
         };
         let mapping = PortMapping::new(router.into(), internal.socket.ip(), protocol, port, options).await?;
-        Ok(MappedPort { internal, external: external_of(&mapping).await?, method: Method::Pcp(mapping) })
+        Ok(MappedPort {
+            internal,
+            external: external_socket_of(&mapping).await?,
+            method: Method::Pcp(mapping),
+        })
     }
 
     async fn by_upnp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
@@ -85,7 +89,7 @@ impl MappedPort {
         match &mut self.method {
             Method::Pcp(mapping) => {
                 mapping.renew().await?;
-                self.external = external_of(mapping).await?;
+                self.external = external_socket_of(mapping).await?;
             }
             Method::Upnp(gateway) => {
                 let (protocol, to) = (upnp_protocol(self.internal), self.internal.socket);
@@ -129,7 +133,7 @@ impl MappedPort {
     }
 }
 
-async fn external_of(mapping: &PortMapping) -> Result<SocketAddr, Error> {
+async fn external_socket_of(mapping: &PortMapping) -> Result<SocketAddr, Error> {
     let ip = match mapping.mapping_type() {
         PortMappingType::Pcp { external_ip, .. } => external_ip.to_canonical(),
         PortMappingType::NatPmp => natpmp::external_address(mapping.gateway(), Some(RETRIES)).await?.into(),

@@ -64,8 +64,8 @@ impl Mapper {
         membership: &Membership,
         external_addresses: &ExternalAddresses,
     ) {
-        let is_missing =
-            external_addresses.open_address().is_none() && lacks_direct(membership, external_addresses);
+        let is_missing = external_addresses.open_address().is_none()
+            && remote_member_lacks_direct_connection(membership, external_addresses);
         self.missing_since = is_missing.then(|| self.missing_since.unwrap_or(now));
         let is_wanted = self.missing_since.is_some_and(|since| now.since(since) >= REQUEST_DELAY);
         self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
@@ -85,7 +85,10 @@ impl Mapper {
 
 /// Whether a member in another network has no direct connection to this node. A member that isn't alive counts only if no
 /// member is connected across the internet: otherwise it is more likely switched off than unreachable.
-fn lacks_direct(membership: &Membership, external_addresses: &ExternalAddresses) -> bool {
+fn remote_member_lacks_direct_connection(
+    membership: &Membership,
+    external_addresses: &ExternalAddresses,
+) -> bool {
     let remote = membership.records().filter(|record| {
         external_addresses.is_remote(&record.statement().addresses)
             && record.id() != membership.me()

@@ -74,7 +74,7 @@ pub enum RefusalReason {
     #[error("the invite is unknown here")]
     InviteUnknown,
     /// The two nodes have no protocol version in common.
-    #[error("it only supports protocol versions {min} to {max}: update chinwag {}", outdated(*max))]
+    #[error("it only supports protocol versions {min} to {max}: update chinwag {}", machine_to_update(*max))]
     Version {
         /// The oldest version that the refusing node supports.
         min: u16,
@@ -93,7 +93,7 @@ pub enum RefusalReason {
 }
 
 /// Names the machine to update after a version mismatch, for the error message. `max` is the peer's newest version.
-fn outdated(max: u16) -> &'static str {
+fn machine_to_update(max: u16) -> &'static str {
     if max < PROTOCOL_VERSION_MIN { "there" } else { "on this machine" }
 }
 

@@ -40,7 +40,7 @@ mod tests {
     use futures::FutureExt;
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_queue_evicts_the_oldest_after_its_grace_period() {
+    async fn a_full_queue_evicts_the_oldest_connection_after_its_grace_period() {
         let queue = AdmissionQueue::default();
         let mut tickets: Vec<_> = (0..ADMISSIONS_MAX).map(|_| queue.enter().unwrap()).collect();
         assert!(queue.enter().is_none(), "all are within their grace period");

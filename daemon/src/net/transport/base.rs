@@ -1,7 +1,7 @@
 //! The base transports: TCP, QUIC and circuits, encrypted and multiplexed, but without admission.
 
 use super::relay::Circuits;
-use super::segments::SmallSegments;
+use super::segments::SmallSegmentTcp;
 use super::{HANDSHAKE_MS_MAX, NetworkError, QUIC_IDLE_MS_MAX, QUIC_KEEP_ALIVE_MS};
 use super::{QUIC_CONNECTION_WINDOW_BYTES, QUIC_STREAM_WINDOW_BYTES, STREAMS_MAX};
 use chinwag_base::Keypair;
@@ -45,8 +45,8 @@ pub(super) fn transport_with_circuits(
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let circuits = secure(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
     Ok(circuits
-        .map_err(AsSource)
-        .or_transport(base_transport(keypair)?.map_err(AsSource))
+        .map_err(IoErrorAsSource)
+        .or_transport(base_transport(keypair)?.map_err(IoErrorAsSource))
         .map(|either, _| either.into_inner())
         .boxed())
 }
@@ -64,7 +64,7 @@ where
     let noise = noise::Config::new(keypair).map_err(|error| NetworkError::Transport(error.to_string()))?;
     let mut yamux = yamux::Config::default();
     yamux.set_max_num_streams(streams_max);
-    Ok(streams.map_err(AsSource).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
+    Ok(streams.map_err(IoErrorAsSource).upgrade(Version::V1Lazy).authenticate(noise).multiplex(yamux).boxed())
 }
 
 fn tcp_and_quic(
@@ -73,8 +73,8 @@ fn tcp_and_quic(
     quic_streams_max: usize,
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
-    let tcp = SmallSegments::new();
-    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(AsSource);
+    let tcp = SmallSegmentTcp::new();
+    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(IoErrorAsSource);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
     config.max_idle_timeout = QUIC_IDLE_MS_MAX;
@@ -83,7 +83,7 @@ fn tcp_and_quic(
     config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
     config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
     let quic = quic::tokio::Transport::new(config)
-        .map_err(|error| AsSource(quic_io(error)))
+        .map_err(|error| IoErrorAsSource(quic_io(error)))
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
 }
@@ -100,15 +100,15 @@ fn quic_io(error: quic::Error) -> io::Error {
 
 /// Wraps an I/O error so that `source()` returns that error. libp2p's `Either` exposes only the source of the error inside it.
 #[derive(Debug)]
-struct AsSource(io::Error);
+struct IoErrorAsSource(io::Error);
 
-impl fmt::Display for AsSource {
+impl fmt::Display for IoErrorAsSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl Error for AsSource {
+impl Error for IoErrorAsSource {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
         Some(&self.0)
     }

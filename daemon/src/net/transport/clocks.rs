@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reading_uses_the_midpoint_of_the_round_trip() {
+    fn a_clock_reading_uses_the_midpoint_of_the_round_trip() {
         let reading = ClockReading::round_trip(at(1_000), at(8_020), at(1_040));
         assert_eq!((reading.ahead_ms, reading.error_ms), (7_000, Some(20)));
         assert_eq!(ClockReading::round_trip(at(1_000), at(500), at(1_000)).ahead_ms, -500);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_precise_reading_is_kept_and_readings_are_bounded() {
+    fn the_more_precise_clock_reading_is_kept_and_the_number_of_readings_is_bounded() {
         let clocks = PeerClocks::default();
         let peer = |n: usize| {
             let mut bytes = [0; 32];

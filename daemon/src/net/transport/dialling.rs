@@ -50,7 +50,10 @@ pub(super) fn dial_order(addresses: &[Address], own: &[Address]) -> Vec<Address>
 /// The most informative failure of a dial. Failures on *this* machine (its loopback and its bridges: `own` are our
 /// addresses) mean nothing for a peer that also has addresses elsewhere. If one address refused and another was silent, the
 /// result is silence: a refusal counts as proof of death, and an old address may belong to another machine today.
-pub(super) fn most_informative(failures: &[(Option<Address>, DialFailure)], own: &[Address]) -> DialFailure {
+pub(super) fn most_informative_failure(
+    failures: &[(Option<Address>, DialFailure)],
+    own: &[Address],
+) -> DialFailure {
     let is_here = |address: &Address| {
         address.is_loopback() || own.iter().any(|own| own.socket.ip() == address.socket.ip())
     };
@@ -77,9 +80,9 @@ pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
         DialError::Transport(failures) => {
             let failures: Vec<_> = failures
                 .iter()
-                .map(|(address, error)| (from_multiaddr(address), failure_of_transport(error)))
+                .map(|(address, error)| (from_multiaddr(address), transport_dial_failure(error)))
                 .collect();
-            most_informative(&failures, own)
+            most_informative_failure(&failures, own)
         }
         DialError::WrongPeerId { obtained, .. } => {
             to_node(obtained).map_or_else(|| DialFailure::Other(error.to_string()), DialFailure::WrongPeer)
@@ -89,7 +92,7 @@ pub(super) fn failure_of(error: &DialError, own: &[Address]) -> DialFailure {
     }
 }
 
-fn failure_of_transport(error: &TransportError<io::Error>) -> DialFailure {
+fn transport_dial_failure(error: &TransportError<io::Error>) -> DialFailure {
     match error {
         TransportError::Other(error) => {
             match error.get_ref().and_then(|inner| inner.downcast_ref::<AuthTransportError>()) {
@@ -237,29 +240,36 @@ mod tests {
     }
 
     #[test]
-    fn local_dial_failures_are_ignored_for_a_remote_peer() {
+    fn dial_failures_at_this_machines_addresses_are_ignored_for_a_remote_peer() {
         let here = Some(address("/ip4/127.0.0.1/tcp/1"));
         let there = Some(address("/ip4/10.0.0.1/tcp/1"));
-        assert_eq!(most_informative(&[(here, DialFailure::Refused)], &[]), DialFailure::Refused);
+        assert_eq!(most_informative_failure(&[(here, DialFailure::Refused)], &[]), DialFailure::Refused);
         let both = [(here, DialFailure::Refused), (there, DialFailure::TimedOut)];
-        assert_eq!(most_informative(&both, &[]), DialFailure::TimedOut);
+        assert_eq!(most_informative_failure(&both, &[]), DialFailure::TimedOut);
         let denied = DialFailure::Denied(super::super::admission::RefusalReason::Expired);
-        assert_eq!(most_informative(&[(there, DialFailure::Refused), (here, denied.clone())], &[]), denied);
+        assert_eq!(
+            most_informative_failure(&[(there, DialFailure::Refused), (here, denied.clone())], &[]),
+            denied
+        );
         let old = Some(address("/ip4/10.0.0.9/tcp/1"));
         let silent = [(old, DialFailure::Refused), (there, DialFailure::TimedOut)];
         assert_eq!(
-            most_informative(&silent, &[]),
+            most_informative_failure(&silent, &[]),
             DialFailure::TimedOut,
             "a stalled peer is not proved dead by another host"
         );
         let bridge = [address("/ip4/10.0.0.9/tcp/7")];
         let ours = [(old, DialFailure::Refused), (there, DialFailure::Reset)];
-        assert_eq!(most_informative(&ours, &bridge), DialFailure::Reset, "our own bridge proves nothing");
-        assert_eq!(most_informative(&[], &[]), DialFailure::NoAddress);
+        assert_eq!(
+            most_informative_failure(&ours, &bridge),
+            DialFailure::Reset,
+            "our own bridge proves nothing"
+        );
+        assert_eq!(most_informative_failure(&[], &[]), DialFailure::NoAddress);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_handshake_gets_more_time_on_loopback() {
+    async fn the_next_address_is_dialled_after_a_longer_delay_on_loopback() {
         for (ip, ms) in [("127.0.0.1", LOOPBACK_STAGGER_MS), ("192.168.1.2", DIAL_STAGGER_MS)] {
             let (dial_plans, peer, start_time) =
                 (DialPlans::default(), PeerId::random(), tokio::time::Instant::now());

@@ -237,11 +237,13 @@ pub(super) async fn listen(
         let hello = match read::<Hello>(&mut stream).await? {
             Ok(hello) => hello,
             Err(Undecodable::Malformed) => return Ok(Outcome::InvalidHello(RefusalReason::Malformed)),
-            Err(Undecodable::Newer) => return refuse(&mut stream, our_versions(), our_versions()).await,
+            Err(Undecodable::Newer) => {
+                return refuse(&mut stream, version_refusal(), version_refusal()).await;
+            }
         };
         if common_version(hello.version_min, hello.version_max).is_none() {
             let theirs = RefusalReason::Version { min: hello.version_min, max: hello.version_max };
-            return refuse(&mut stream, our_versions(), theirs).await;
+            return refuse(&mut stream, version_refusal(), theirs).await;
         }
         match decide(&hello, peer, admission, instance, full).await {
             Err(why) => {
@@ -266,7 +268,7 @@ pub(super) async fn listen(
     Ok((outcome, stream))
 }
 
-fn our_versions() -> RefusalReason {
+fn version_refusal() -> RefusalReason {
     RefusalReason::Version { min: PROTOCOL_VERSION_MIN, max: PROTOCOL_VERSION }
 }
 
@@ -353,7 +355,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_highest_common_version_is_chosen() {
+    fn the_highest_common_protocol_version_is_chosen() {
         assert_eq!(common_version(1, 9), Some(PROTOCOL_VERSION));
         assert_eq!(common_version(PROTOCOL_VERSION + 1, 9), None);
         assert_eq!(common_version(0, 0), None);

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lengths_are_checked_before_anything_is_allocated() {
+    async fn oversized_and_truncated_frames_are_protocol_violations() {
         let misbehaved = |how| [Err(DisconnectReason::Misbehaved(how))];
         for lane in Lane::ALL {
             let over = (lane.frame_bytes_max() as u32 + 1).to_be_bytes().to_vec();

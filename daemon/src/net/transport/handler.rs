@@ -5,7 +5,7 @@ use super::frame::{Reader, Writer, is_timeout};
 use super::inbox::FrameSender;
 use super::relay::Relay;
 use super::relay_stream::{RelayStream, RelayStreamKind};
-use super::{CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, LANES_MS_MAX, Path, RETIRE_MS};
+use super::{CLOSE_MS_MAX, DRAIN_MS_MAX, DisconnectReason, OPEN_LANES_MS_MAX, Path, RETIRE_DELAY_MS};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::{CIRCUITS_PER_QUIC_MAX, CIRCUITS_PER_TCP_MAX};
 use chinwag_base::{Lane, NodeId};
@@ -87,7 +87,7 @@ type OpenUpgrade = ReadyUpgrade<Substream>;
 
 /// A message from a connection's handler to the swarm behaviour.
 #[derive(Debug)]
-pub(super) enum FromHandler {
+pub(super) enum HandlerEvent {
     /// All lanes are open.
     Ready,
     /// The connection is to be closed. [`Connection::close_reason`] has the reason.
@@ -143,7 +143,7 @@ pub(super) struct Handler {
     inbound_permits: Arc<Semaphore>,
 }
 
-type Event = ConnectionHandlerEvent<OpenUpgrade, Opening, FromHandler>;
+type Event = ConnectionHandlerEvent<OpenUpgrade, Opening, HandlerEvent>;
 
 impl Handler {
     pub(super) fn new(
@@ -167,7 +167,7 @@ impl Handler {
             dialled,
             lanes: [None, None, None],
             to_open: to_open.iter(),
-            stage: Stage::Opening(timer(LANES_MS_MAX)),
+            stage: Stage::Opening(timer(OPEN_LANES_MS_MAX)),
             has_confirmed: false,
             peer,
             relay,
@@ -200,7 +200,7 @@ impl Handler {
     fn done(&mut self, reason: DisconnectReason) -> Event {
         self.connection.set_close_reason(reason);
         self.stage = Stage::Done;
-        ConnectionHandlerEvent::NotifyBehaviour(FromHandler::Done)
+        ConnectionHandlerEvent::NotifyBehaviour(HandlerEvent::Done)
     }
 
     /// Advances the connection's `Stage`. Returns `Ready` if there is a message for the behaviour.
@@ -213,7 +213,7 @@ impl Handler {
                 }
                 if self.lanes.iter().all(Option::is_some) {
                     self.stage = Stage::Open;
-                    return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(FromHandler::Ready));
+                    return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(HandlerEvent::Ready));
                 }
                 std::task::ready!(until.as_mut().poll(cx));
                 Poll::Ready(self.done(DisconnectReason::TimedOut))
@@ -223,7 +223,7 @@ impl Handler {
                 self.poll_stage(cx)
             }
             Stage::Open if close_mode == CloseMode::Retired => {
-                self.stage = Stage::Retiring(timer(RETIRE_MS));
+                self.stage = Stage::Retiring(timer(RETIRE_DELAY_MS));
                 self.poll_stage(cx)
             }
             Stage::Retiring(until) => {
@@ -232,7 +232,7 @@ impl Handler {
                 let has_relay_streams =
                     Arc::strong_count(&self.inbound_permits) + Arc::strong_count(&self.outbound_permits) > 2;
                 if has_relay_streams {
-                    *until = timer(RETIRE_MS);
+                    *until = timer(RETIRE_DELAY_MS);
                 } else {
                     self.start_closing();
                 }
@@ -329,7 +329,7 @@ impl Handler {
 
 impl ConnectionHandler for Handler {
     type FromBehaviour = Infallible;
-    type ToBehaviour = FromHandler;
+    type ToBehaviour = HandlerEvent;
     type InboundProtocol = Accept;
     type OutboundProtocol = OpenUpgrade;
     type InboundOpenInfo = ();
@@ -374,7 +374,7 @@ impl ConnectionHandler for Handler {
         }
         if let Some((substream, opening)) = self.next_to_open() {
             let protocol = SubstreamProtocol::new(ReadyUpgrade::new(substream), opening)
-                .with_timeout(Duration::from_millis(LANES_MS_MAX));
+                .with_timeout(Duration::from_millis(OPEN_LANES_MS_MAX));
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
         if let Poll::Ready(event) = self.poll_stage(cx) {

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn default_routes_come_first_and_bridges_after_a_vpn() {
+    fn addresses_are_announced_in_the_order_default_route_vpn_bridge_loopback() {
         let bridge = |ip| InterfaceAddress { is_bridge: true, ..interface(ip) };
         let host = Host {
             defaults: ["192.168.122.1", "2001:db8:7::bad"].map(|ip| ip.parse().unwrap()).into(),

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_delays_only_its_sender() {
+    fn a_flood_of_frames_does_not_delay_frames_of_other_peers() {
         let (frames, mut inbox, [quiet, flood], _events) = connected();
         let now = Moment::from_millis(10_000);
         for _ in 0..10 {
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn queues_are_bounded_for_each_peer_and_for_all() {
+    fn frame_queues_are_bounded_per_peer_and_in_total() {
         let (frames, mut inbox, peers, _events) = connected::<80>();
         assert_eq!(fill(&frames, &peers[0], Lane::Gossip, 100), INBOX_FRAMES_MAX);
         let large = INBOX_PEER_BYTES_MAX;
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_frames_come_before_the_disconnection() {
+    fn a_peers_last_frames_are_delivered_before_its_disconnected_event() {
         let (frames, mut inbox, [one, other], events) = connected();
         frames.put(&other, Lane::Gossip, vec![1]);
         frames.put(&one, Lane::Bulk, vec![1]);

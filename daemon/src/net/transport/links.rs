@@ -9,7 +9,7 @@ use super::connection::{CloseMode, Connection, Peer};
 use super::exchange::Handshake;
 use super::frame::{TRUNCATED, is_timeout};
 use super::inbox::QueuedEvent;
-use super::{DisconnectReason, NetEvent, Path, SIMULTANEOUS_MS};
+use super::{DisconnectReason, NetEvent, Path, SIMULTANEOUS_DIAL_WINDOW_MS};
 use chinwag_base::NodeId;
 use chinwag_base::limits::CONNECTIONS_PER_PEER_MAX;
 use libp2p::swarm::{ConnectionError, ConnectionId};
@@ -150,7 +150,7 @@ impl Links {
         let by_smaller = |link: &Link| link.path.dialled == (me < peer.id());
         let better = |a: &&Link, b: &&Link| {
             let apart = a.established.max(b.established) - a.established.min(b.established);
-            let is_simultaneous = apart < Duration::from_millis(SIMULTANEOUS_MS);
+            let is_simultaneous = apart < Duration::from_millis(SIMULTANEOUS_DIAL_WINDOW_MS);
             let rank = |link: &Link| {
                 let stays = link.connection.close_mode() == CloseMode::Open;
                 (stays, link.path.is_direct(), is_simultaneous && by_smaller(link), link.established)

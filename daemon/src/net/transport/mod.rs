@@ -9,7 +9,7 @@
 //!
 //! - **Admission** ([`admission`]) is a step of the transport: on a connection's first substream both sides send their
 //!   grants. The swarm only learns of admitted connections, so no behaviour handles an unauthenticated peer.
-//! - **Lanes** (`lanes`): each connection has three long-lived substreams, one per [`Lane`], opened by the dialler. Frames
+//! - **Lanes** (`handler`): each connection has three long-lived substreams, one per [`Lane`], opened by the dialler. Frames
 //!   have a length prefix, so a probe takes one round trip and never waits behind data.
 //! - **Sending** puts a frame into a queue, from which the connection's task writes it. The queues are bounded; the lane
 //!   determines what happens when one is full.
@@ -26,6 +26,7 @@ mod base;
 mod clocks;
 mod close_timeout;
 mod connection;
+mod connection_manager;
 mod dialling;
 mod event;
 pub(crate) mod exchange;
@@ -33,7 +34,6 @@ pub(crate) mod frame;
 mod handler;
 mod host;
 mod inbox;
-mod lanes;
 mod links;
 mod listening;
 mod redeem;
@@ -77,15 +77,15 @@ const DIAL_MS_MAX: u64 = 5_000;
 /// The delay between dials to different addresses of one peer.
 const DIAL_STAGGER_MS: u64 = 250;
 /// Timeout for opening the lanes of an admitted connection.
-const LANES_MS_MAX: u64 = 5_000;
+const OPEN_LANES_MS_MAX: u64 = 5_000;
 /// Delay before a replaced connection closes, so that the other end can finish opening the new one.
-const RETIRE_MS: u64 = 1_000;
+const RETIRE_DELAY_MS: u64 = 1_000;
 /// Timeout for a retired connection to deliver its last frames: a few megabytes on a slow line.
 const DRAIN_MS_MAX: u64 = 30_000;
 /// Timeout for a graceful close: queued frames are written, and the peer reads them and closes.
 const CLOSE_MS_MAX: u64 = 500;
 /// Connections established within this time of each other count as dialled at the same time.
-const SIMULTANEOUS_MS: u64 = 2 * DIAL_MS_MAX;
+const SIMULTANEOUS_DIAL_WINDOW_MS: u64 = 2 * DIAL_MS_MAX;
 /// QUIC's idle timeout. QUIC reports no resets, so the timeout must not be much longer than SWIM's suspicion timeout.
 const QUIC_IDLE_MS_MAX: u32 = 8_000;
 /// Interval of QUIC keep-alives: short enough that an idle connection survives the loss of one.

@@ -6,7 +6,7 @@ use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
 use super::auth::connect;
 use super::base::base_transport;
-use super::dialling::{dial_order, most_informative};
+use super::dialling::{dial_order, most_informative_failure};
 use super::exchange::{self, Hello};
 use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
@@ -61,7 +61,10 @@ pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Resu
     let attempts = async {
         let mut delays = RETRY_AFTER_MS.into_iter();
         loop {
-            match (first_answer(keypair, &invite.addresses, limit, request).await, delays.next()) {
+            match (
+                first_answer_from_addresses(keypair, &invite.addresses, limit, request).await,
+                delays.next(),
+            ) {
                 (Err(RedeemError::Failed(DialFailure::Reset)), Some(ms)) => {
                     sleep(Duration::from_millis(ms)).await
                 }
@@ -105,7 +108,7 @@ pub async fn identify(
     limit: Duration,
 ) -> Result<NodeId, RedeemError> {
     let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
-    first_answer(keypair, addresses, limit, request).await.map(|(node, _)| node)
+    first_answer_from_addresses(keypair, addresses, limit, request).await.map(|(node, _)| node)
 }
 
 async fn close(mut muxer: StreamMuxerBox) {
@@ -116,7 +119,7 @@ async fn close(mut muxer: StreamMuxerBox) {
 /// Connects to the addresses, each a little later than the one before it, and returns the first answer to `request`. Another node
 /// may have taken over an address of the inviter. A refusal proves the inviter only if it shows that the node knows the invite;
 /// after any other refusal the remaining addresses are still tried.
-async fn first_answer<'a, T>(
+async fn first_answer_from_addresses<'a, T>(
     keypair: &Keypair,
     addresses: &[Address],
     limit: Duration,
@@ -149,7 +152,7 @@ async fn first_answer<'a, T>(
             };
             failures.push((Some(address), failure));
         }
-        Err(most_informative(&failures, &[]).into())
+        Err(most_informative_failure(&failures, &[]).into())
     };
     timeout(limit, first).await.unwrap_or(Err(DialFailure::TimedOut.into()))
 }

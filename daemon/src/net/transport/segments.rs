@@ -25,15 +25,15 @@ use tokio::net::TcpSocket;
 const SEGMENT_BYTES_MAX: u32 = 1_188;
 
 /// libp2p's TCP transport with a small maximum segment size on dials.
-pub(super) struct SmallSegments(Tcp);
+pub(super) struct SmallSegmentTcp(Tcp);
 
-impl SmallSegments {
+impl SmallSegmentTcp {
     pub(super) fn new() -> Self {
-        SmallSegments(Tcp::new(libp2p::tcp::Config::new().nodelay(true)))
+        SmallSegmentTcp(Tcp::new(libp2p::tcp::Config::new().nodelay(true)))
     }
 }
 
-impl Transport for SmallSegments {
+impl Transport for SmallSegmentTcp {
     type Output = TcpStream;
     type Error = io::Error;
     type ListenerUpgrade = <Tcp as Transport>::ListenerUpgrade;
@@ -82,7 +82,7 @@ mod tests {
 
     #[tokio::test]
     async fn both_ends_disable_nagles_algorithm() {
-        let mut listener = SmallSegments::new().boxed();
+        let mut listener = SmallSegmentTcp::new().boxed();
         listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
         let address = listener.select_next_some().await.into_new_address().unwrap();
         let dialled = connect(from_multiaddr(&address).unwrap().socket).await.unwrap();

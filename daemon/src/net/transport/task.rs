@@ -3,9 +3,9 @@
 use super::address::{from_multiaddr, through, to_multiaddr, to_node};
 use super::auth::{AuthTransport, Shared};
 use super::base::{libp2p_keypair, transport_with_circuits};
+use super::connection_manager::ConnectionManager;
 use super::host::Host;
 use super::inbox::{EventSender, FrameSender};
-use super::lanes::Lanes;
 use super::listening::Listening;
 use super::{AGENT, CLOSE_MS_MAX, ConnectedPeers, NetEvent, NetworkConfig, NetworkError, STREAMS_MAX, relay};
 use crate::net::kad;
@@ -39,7 +39,7 @@ pub(super) enum Command {
 
 #[derive(NetworkBehaviour)]
 struct Behaviour {
-    lanes: Lanes,
+    connections: ConnectionManager,
     identify: identify::Behaviour,
     kad: kad::NoDialKad,
 }
@@ -70,12 +70,18 @@ impl Task {
     ) -> Result<Self, NetworkError> {
         let keypair = libp2p_keypair(&config.keypair)?;
         let (relay, circuits) = relay::new(&connected_peers, config.relays);
-        let lanes = Lanes::new(config.keypair.id(), shared.clone(), connected_peers.clone(), frames, relay);
+        let connections = ConnectionManager::new(
+            config.keypair.id(),
+            shared.clone(),
+            connected_peers.clone(),
+            frames,
+            relay,
+        );
         let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
             .with_agent_version(AGENT.to_owned())
             .with_cache_size(0);
         let kad = kad::members(keypair.public().to_peer_id(), config.blobs.clone());
-        let behaviour = Behaviour { lanes, identify: identify::Behaviour::new(identify), kad };
+        let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
         let transport =
             AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
         let dials =
@@ -104,15 +110,15 @@ impl Task {
         let all: Vec<Address> = self.listening.addresses().collect();
         self.host.refresh(&all);
         let announced = self.host.to_announce(&all);
-        let lanes = &mut self.swarm.behaviour_mut().lanes;
+        let connections = &mut self.swarm.behaviour_mut().connections;
         let after = routable(&all);
-        let before = routable(&lanes.replace_own_addresses(all));
-        before.difference(&after).for_each(|lost| lanes.lose_address(lost.socket.ip()));
+        let before = routable(&connections.replace_own_addresses(all));
+        before.difference(&after).for_each(|lost| connections.lose_address(lost.socket.ip()));
         if before != after && Instant::now() >= self.starting_until {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
         // `Listening` is emitted after the disconnects that the change of addresses has caused.
-        lanes.emit((NetEvent::Listening(announced), None));
+        connections.emit((NetEvent::Listening(announced), None));
     }
 
     /// Runs until shutdown, or until all handles or the inbox are dropped.
@@ -124,15 +130,17 @@ impl Task {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event).await,
                 command = commands.recv() => match command {
-                    Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().lanes.dial(peer, &addresses),
-                    Some(Command::DialThrough(peer, relays)) => self.swarm.behaviour_mut().lanes.dial_through(peer, &relays),
+                    Some(Command::Dial(peer, addresses)) => self.swarm.behaviour_mut().connections.dial(peer, &addresses),
+                    Some(Command::DialThrough(peer, relays)) => {
+                        self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
+                    }
                     Some(Command::FindBlob(hash, reply)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, hash, reply),
                     Some(Command::Shutdown(stopped)) => break Some(stopped),
                     None => break None,
                 },
                 () = sleep_until(self.move_due.unwrap_or(self.starting_until)), if self.move_due.is_some() => {
                     self.move_due = None;
-                    self.swarm.behaviour_mut().lanes.report_move();
+                    self.swarm.behaviour_mut().connections.report_move();
                 }
                 _ = heartbeat.tick() => progress.begin(TASK_STUCK_MS),
                 () = events.closed() => break None,
@@ -147,7 +155,7 @@ impl Task {
 
     async fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         if let Some(why) = Listening::failure(&event) {
-            self.swarm.behaviour_mut().lanes.emit((NetEvent::ListenerFailed(why), None));
+            self.swarm.behaviour_mut().connections.emit((NetEvent::ListenerFailed(why), None));
         }
         if self.listening.on_swarm_event(&event) {
             self.report_listening();
@@ -156,7 +164,7 @@ impl Task {
             SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => {
                 self.lookups.on_event(&mut self.swarm.behaviour_mut().kad, event);
             }
-            SwarmEvent::Behaviour(BehaviourEvent::Lanes(queued)) => {
+            SwarmEvent::Behaviour(BehaviourEvent::Connections(queued)) => {
                 match &queued.0 {
                     NetEvent::Connected { peer, path, .. } => {
                         // Kademlia needs an address for its table, and never dials it.
@@ -178,7 +186,7 @@ impl Task {
                 let observed = from_multiaddr(&info.observed_addr);
                 tracing::debug!(peer = %peer_id, agent = info.agent_version.escape_debug().to_string(), ?observed, "identified");
                 if let Some((by, at)) = to_node(&peer_id).zip(observed)
-                    && let Some(link) = self.swarm.behaviour().lanes.link(&by, connection_id)
+                    && let Some(link) = self.swarm.behaviour().connections.link(&by, connection_id)
                     && link.path().route == Route::Internet
                 {
                     let _closed = self.events.send((NetEvent::AddressObserved { by, at }, None)).await;
@@ -197,7 +205,7 @@ impl Task {
             tokio::select! {
                 event = self.swarm.select_next_some() => {
                     // The driver may have stopped reading the inbox, so this must not block.
-                    if let SwarmEvent::Behaviour(BehaviourEvent::Lanes(queued)) = event {
+                    if let SwarmEvent::Behaviour(BehaviourEvent::Connections(queued)) = event {
                         let _full = self.events.try_send(queued);
                     }
                 }

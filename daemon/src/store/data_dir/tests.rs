@@ -61,7 +61,7 @@ fn setting_the_store_aside_is_atomic_and_reversible() {
 }
 
 #[test]
-fn the_lost_key_of_a_member_is_not_replaced() {
+fn a_members_missing_identity_key_is_an_error_and_is_not_regenerated() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();

@@ -24,7 +24,7 @@ impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> Pieces for T {}
 
 /// The result of reading the table of cells.
 #[derive(Default)]
-pub(super) struct Scanned {
+pub(super) struct ScannedCells {
     /// The cells whose pieces are all intact.
     pub(super) cells: CellStoreBuilder,
     /// The damaged pieces.
@@ -45,7 +45,7 @@ pub(super) struct BadPiece {
 }
 
 /// Reads every piece of every cell.
-pub(super) fn scan(table: &impl Pieces) -> Result<Scanned, redb::Error> {
+pub(super) fn scan(table: &impl Pieces) -> Result<ScannedCells, redb::Error> {
     let mut scanned = scan_except(table, &BTreeSet::new())?;
     for BadPiece { raw_key, inner_key, .. } in &scanned.bad {
         scanned.keys.insert(raw_key.clone());
@@ -60,7 +60,7 @@ pub(super) fn scan(table: &impl Pieces) -> Result<Scanned, redb::Error> {
 }
 
 /// Reads all cells except those with the `excluded` keys.
-fn scan_except(table: &impl Pieces, excluded: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
+fn scan_except(table: &impl Pieces, excluded: &BTreeSet<String>) -> Result<ScannedCells, redb::Error> {
     let source = Mutex::new(Source { pieces: table.iter()?, lookahead: None });
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
@@ -72,7 +72,8 @@ fn scan_except(table: &impl Pieces, excluded: &BTreeSet<String>) -> Result<Scann
             .collect();
         let mut scanned = work()?;
         for other in others {
-            let Scanned { cells, bad, .. } = other.join().unwrap_or_else(|e| std::panic::resume_unwind(e))?;
+            let ScannedCells { cells, bad, .. } =
+                other.join().unwrap_or_else(|e| std::panic::resume_unwind(e))?;
             scanned.cells.append(cells);
             scanned.bad.extend(bad);
         }
@@ -91,8 +92,8 @@ struct Source<'a> {
 
 impl Source<'_> {
     /// Runs one loader thread: takes batches of rows from `source` and decodes them, until no rows are left.
-    fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<String>) -> Result<Scanned, redb::Error> {
-        let (mut scanned, mut batch) = (Scanned::default(), Batch::default());
+    fn scan(source: &Mutex<Source<'_>>, excluded: &BTreeSet<String>) -> Result<ScannedCells, redb::Error> {
+        let (mut scanned, mut batch) = (ScannedCells::default(), Batch::default());
         loop {
             batch.clear();
             // Poisoned only if redb has panicked on corrupt pages, which fails the whole scan.

@@ -90,7 +90,7 @@ fn read(
     let mut recovered = Recovered::default();
     if let Some(pieces) = table(txn, CHECKPOINT)? {
         counts.checkpoint_rows = pieces.len()?;
-        bad.extend(bad_copies(&pieces)?);
+        bad.extend(damaged_metadata_copies(&pieces)?);
         recovered.checkpoint = read_head(&pieces)?.with(CellStoreBuilder::default());
         counts.unrepaired = recovered.checkpoint.damaged.len() as u64;
     }
@@ -124,7 +124,7 @@ fn read(
 }
 
 /// Checks both copies of the checkpoint's metadata. A start reads only the first intact one.
-fn bad_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
+fn damaged_metadata_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
     let mut bad = Vec::new();
     if table.is_empty()? {
         return Ok(bad);

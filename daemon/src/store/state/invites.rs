@@ -45,8 +45,8 @@ impl OpenInvite {
     /// Whether the invite is valid at `now`. An invite created in the future, while the clock was ahead, is not valid.
     fn is_open(&self, now: WallTime) -> bool {
         /// How far a time service may set the clock back without invalidating new invites.
-        const SET_BACK_MS_MAX: u64 = 60_000;
-        self.created <= now.plus_ms(SET_BACK_MS_MAX) && now <= self.not_after
+        const CLOCK_STEP_BACK_MS_MAX: u64 = 60_000;
+        self.created <= now.plus_ms(CLOCK_STEP_BACK_MS_MAX) && now <= self.not_after
     }
 }
 

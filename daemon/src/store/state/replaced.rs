@@ -28,13 +28,13 @@ pub(crate) fn file_name(at: WallTime) -> String {
 
 /// The backup lines that were appended for one batch, so that they can be removed if the batch fails.
 #[derive(Debug)]
-pub(super) struct Saved {
+pub(super) struct SavedLines {
     path: PathBuf,
     /// The file's length before the lines were appended.
     end: u64,
 }
 
-impl Saved {
+impl SavedLines {
     /// Removes the lines again, because the batch has failed: the values are still there, and the next try saves them again.
     pub(super) fn undo(self) {
         // If this fails, the extra lines are harmless.
@@ -46,11 +46,16 @@ impl Saved {
 ///
 /// # Errors
 /// If a write fails or the limit is reached. The files are unchanged then.
-pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<Saved, String> {
+pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<SavedLines, String> {
     save_within(dir, replaced, now, REPLACED_BYTES_MAX)
 }
 
-fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64) -> Result<Saved, String> {
+fn save_within(
+    dir: &Path,
+    replaced: &[Replaced],
+    now: WallTime,
+    bytes_max: u64,
+) -> Result<SavedLines, String> {
     let path = dir.join(file_name(now));
     let failed = |error: std::io::Error| format!("cannot save deleted values in {}: {error}", path.display());
     let used_bytes: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
@@ -71,7 +76,7 @@ fn save_within(dir: &Path, replaced: &[Replaced], now: WallTime, bytes_max: u64)
         ));
     }
     sync_dir(dir).map_err(failed)?;
-    Ok(Saved { path, end })
+    Ok(SavedLines { path, end })
 }
 
 /// Appends lines at offset `end`. Returns false if the deleted values exceed `budget`. Overwritten values beyond
@@ -213,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_over_the_limit_saves_nothing() {
+    fn a_batch_over_the_backup_size_limit_saves_no_values() {
         let dir = tempfile::tempdir().unwrap();
         save_within(dir.path(), &[counter("n", 7)], NOON, 200).unwrap();
         let many: Vec<Replaced> = (0..10).map(|n| counter("m", n)).collect();

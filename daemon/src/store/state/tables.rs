@@ -4,7 +4,7 @@
 //! sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log becomes [`Row::Lost`],
 //! which marks the state as incomplete.
 
-use super::cells::{BadPiece, Pieces, Scanned, scan};
+use super::cells::{BadPiece, Pieces, ScannedCells, scan};
 use super::database::ReadError;
 use super::rows::{Checksummed as _, to_row};
 use super::{BadRow, CELLS, CHECKPOINT, QUARANTINE, ROWS, journal};
@@ -205,7 +205,7 @@ fn read_cells(
     bad_rows: &mut Vec<BadRow>,
 ) -> Result<CellStoreBuilder, ReadError> {
     let mut table = txn.open_table(CELLS)?;
-    let Scanned { cells, bad, keys } = scan(&table)?;
+    let ScannedCells { cells, bad, keys } = scan(&table)?;
     let mut quarantine = txn.open_table(QUARANTINE)?;
     for BadPiece { raw_key, index, row, why, .. } in bad {
         let at = [b"cells", raw_key.as_bytes(), &index.to_be_bytes()].concat();

@@ -144,7 +144,7 @@ async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
 }
 
 #[test]
-fn another_format_is_refused_and_no_byte_changes() {
+fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
     for (format, expected) in [(FORMAT + 1, "newer chinwagd"), (FORMAT - 1, "older chinwagd")] {
         let (_dir, path) = temp_store();
         drop(open(&path, NOW, 1).unwrap());
@@ -166,7 +166,7 @@ fn another_format_is_refused_and_no_byte_changes() {
 }
 
 #[test]
-fn a_foreign_file_is_refused_and_unchanged() {
+fn a_file_that_is_not_a_chinwag_store_is_refused_and_left_unchanged() {
     let (dir, path) = temp_store();
     let text = b"this is not a database at all, but somebody's letter".repeat(200);
     std::fs::write(&path, &text).unwrap();
@@ -401,7 +401,7 @@ fn corrupt(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u
 
 /// Corrupts one piece of a cell and the first copy of the metadata. Only that cell is lost.
 #[tokio::test]
-async fn a_damaged_cell_is_marked_and_metadata_survives_in_its_copy() {
+async fn a_damaged_cell_is_marked_and_damaged_metadata_is_read_from_its_second_copy() {
     let (_dir, path) = temp_store();
     let mut replica = complex_replica();
     let whole = replica.checkpoint();
@@ -426,7 +426,7 @@ async fn a_damaged_cell_is_marked_and_metadata_survives_in_its_copy() {
 }
 
 #[tokio::test]
-async fn a_misplaced_cell_marks_both_keys_as_damaged() {
+async fn a_cell_stored_under_the_wrong_key_marks_both_keys_as_damaged() {
     let (_dir, path) = temp_store();
     write_checkpoint(open(&path, NOW, 1).unwrap().store, complex_replica().checkpoint(), 0).await;
     alter(&path, |txn| {
@@ -627,7 +627,7 @@ async fn compaction_shrinks_the_file_and_loses_nothing() {
 }
 
 /// Writes a checkpoint to a new store, then starts the writer thread on a disk with these faults.
-async fn on_a_faulty_disk(
+async fn start_writer_on_faulty_disk(
     path: &Path,
     faults: &Arc<Faults>,
 ) -> (Storage, std::thread::JoinHandle<()>, mpsc::UnboundedReceiver<StorageEvent>) {
@@ -639,7 +639,7 @@ async fn on_a_faulty_disk(
 async fn compaction_on_a_full_disk_fails_without_losing_data() {
     let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
-    let (storage, thread, mut stored) = on_a_faulty_disk(&path, &faults).await;
+    let (storage, thread, mut stored) = start_writer_on_faulty_disk(&path, &faults).await;
     faults.is_full.store(true, std::sync::atomic::Ordering::SeqCst);
     let (reply, answer) = tokio::sync::oneshot::channel();
     storage.compact(0, reply);
@@ -660,7 +660,7 @@ async fn compaction_on_a_full_disk_fails_without_losing_data() {
 async fn examine_returns_an_error_if_the_disk_is_unreadable() {
     let (_dir, path) = temp_store();
     let faults = Arc::new(Faults::default());
-    let (storage, thread, mut stored) = on_a_faulty_disk(&path, &faults).await;
+    let (storage, thread, mut stored) = start_writer_on_faulty_disk(&path, &faults).await;
     storage.snapshot();
     let Some(StorageEvent::Snapshot(Ok(snapshot))) = stored.recv().await else { panic!("a snapshot") };
     faults.reads.store(usize::MAX, std::sync::atomic::Ordering::SeqCst);
@@ -675,7 +675,8 @@ async fn examine_returns_an_error_if_the_disk_is_unreadable() {
 async fn a_hanging_write_is_reported_as_stuck() {
     let dir = tempfile::tempdir().unwrap();
     let faults = Arc::new(Faults::default());
-    let (storage, thread, mut stored) = on_a_faulty_disk(&dir.path().join("store.redb"), &faults).await;
+    let (storage, thread, mut stored) =
+        start_writer_on_faulty_disk(&dir.path().join("store.redb"), &faults).await;
     let soon = || Instant::now() + Duration::from_millis(COMMIT_STUCK_MS + 1_000);
     assert_eq!(storage.progress().stuck_at(soon()), None, "an idle disk is healthy");
     {

@@ -2,7 +2,7 @@
 
 use super::database::{META, is_disk_full, open_database};
 use super::invites::{self, JoinerProof, RedeemOutcome};
-use super::replaced::Saved;
+use super::replaced::SavedLines;
 use super::storage::{Job, StorageEvent};
 use super::{
     CACHE_BYTES, CommitMetrics, Compacted, FORMAT, INVITES, Snapshot, Store, acknowledged, journal, replaced,
@@ -78,7 +78,7 @@ impl Writer {
     }
 
     /// Handles the part of a job that precedes the commit. Returns the job if it needs a commit.
-    fn prepare(&self, job: Job, all_saved: &mut Vec<Saved>) -> Option<Job> {
+    fn prepare(&self, job: Job, all_saved: &mut Vec<SavedLines>) -> Option<Job> {
         match job {
             // An unauthenticated peer must not be able to cause an fsync.
             Job::Redeem { proof, reply, .. } if matches!(self.is_invite_known(&proof), Ok(false)) => {
@@ -113,14 +113,14 @@ impl Writer {
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
-    fn write(&mut self, jobs: Vec<Job>, saved: Vec<Saved>) -> Result<(), String> {
+    fn write(&mut self, jobs: Vec<Job>, saved: Vec<SavedLines>) -> Result<(), String> {
         let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
         let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
         match result {
             Ok(()) => self.record_metrics(&jobs, started.elapsed()),
-            Err(_) => saved.into_iter().rev().for_each(Saved::undo),
+            Err(_) => saved.into_iter().rev().for_each(SavedLines::undo),
         }
         for job in jobs {
             let result = result.clone();

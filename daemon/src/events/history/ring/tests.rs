@@ -86,7 +86,7 @@ fn a_clock_step_back_clears_only_future_seconds() {
 }
 
 #[test]
-fn a_client_gets_a_delta_unless_the_rows_changed_or_it_is_too_old() {
+fn a_client_gets_a_delta_unless_the_rows_changed_or_its_last_second_left_the_ring() {
     let mut ring = ring();
     for second in 0..10 {
         ring.sample(at(f64::from(second)), [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)]);
@@ -106,7 +106,7 @@ fn a_client_gets_a_delta_unless_the_rows_changed_or_it_is_too_old() {
 }
 
 #[test]
-fn faulty_and_connected_members_get_rows_first() {
+fn a_full_history_prefers_rows_for_faulty_and_connected_members() {
     let mut ring = ring();
     let rows = HISTORY_ROWS_MAX as u64;
     let all = |mark: fn(u64) -> MemberHealth| {
@@ -203,12 +203,12 @@ fn minutes_are_restored_from_the_file_except_damaged_ones() {
     assert!(file::read(&path, id(0)).unwrap_err().contains("checksum"));
     std::fs::write(&path, &bytes[..last]).unwrap();
     assert!(file::read(&path, id(0)).unwrap_err().contains("size"));
-    assert_eq!(file::read(&dir.path().join("none"), id(0)), Ok(file::Recorded::default()));
+    assert_eq!(file::read(&dir.path().join("none"), id(0)), Ok(file::HistoryFileContent::default()));
 }
 
 proptest! {
     #[test]
-    fn a_minute_is_the_maximum_of_its_seconds(
+    fn the_health_mark_of_a_minute_is_the_worst_mark_of_its_seconds(
         steps in prop::collection::vec((1_u64..5_000, 0_u64..6, any::<u8>(), any::<bool>()), 1..400),
     ) {
         let mut ring = ring();

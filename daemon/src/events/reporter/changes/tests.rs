@@ -65,17 +65,17 @@ fn shown(replica: &Replica) -> Leaves {
 }
 
 /// A replica, and a client's mirror of it.
-struct Watched {
+struct WatchedReplica {
     replica: Replica,
     feed: ChangeFeed,
     mirror: Leaves,
 }
 
-impl Watched {
+impl WatchedReplica {
     fn new(seed: u8) -> Self {
         let node = Keypair::from_secret([seed; 32]).id();
         let replica = Replica::new(ReplicaId { node, generation: Generation::new(1) });
-        Watched { replica, feed: ChangeFeed::default(), mirror: Leaves::new() }
+        WatchedReplica { replica, feed: ChangeFeed::default(), mirror: Leaves::new() }
     }
 
     fn assert_mirrors(&mut self, changes: Vec<chinwag_crdt::Change>) -> Result<(), TestCaseError> {
@@ -108,7 +108,7 @@ fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
     let key: Key = "k".parse().unwrap();
     let add =
         |element: &str| Op::Add { key: key.clone(), element: CellValue::new(element.as_bytes()).unwrap() };
-    let [mut ours, mut theirs] = [1, 2].map(Watched::new);
+    let [mut ours, mut theirs] = [1, 2].map(WatchedReplica::new);
     ours.replica.stage_local(&[add("old")], NOW).unwrap();
     let old = (*ours.replica.staged()[0]).clone();
     let changes = ours.replica.commit();
@@ -126,9 +126,9 @@ fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
 
 /// The increment's change doesn't mention the hidden register that it removes.
 #[test]
-fn a_hidden_value_added_and_removed_in_one_commit_is_not_mirrored() {
+fn a_watcher_does_not_keep_a_lease_hidden_value_added_and_removed_in_one_commit() {
     let key: Key = "k".parse().unwrap();
-    let [mut ours, mut absent, mut other] = [1, 2, 3].map(Watched::new);
+    let [mut ours, mut absent, mut other] = [1, 2, 3].map(WatchedReplica::new);
     let set = Op::Set { key: key.clone(), value: CellValue::new(&b"a"[..]).unwrap() };
     absent.replica.stage_local(&[Op::Leased { term: Term::Ephemeral, op: Box::new(set) }], NOW).unwrap();
     other.replica.stage_local(&[Op::Increment { key: key.clone(), by: 1 }], NOW).unwrap();
@@ -200,7 +200,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn a_mirror_built_from_changes_equals_the_replica(steps in prop::collection::vec(step(), 1..60)) {
-        let mut daemons = [1, 2, 3].map(Watched::new);
+        let mut daemons = [1, 2, 3].map(WatchedReplica::new);
         let mut entries: Vec<Entry> = Vec::new();
         for step in steps {
             match step {

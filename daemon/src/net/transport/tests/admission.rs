@@ -38,7 +38,7 @@ async fn a_grant_for_another_overlay_or_key_is_refused() {
 }
 
 #[tokio::test]
-async fn the_dialler_checks_the_listener_too() {
+async fn the_dialler_refuses_a_listener_with_an_invalid_grant() {
     let borrowed = grant_for(key(3).id());
     let listener = Node::start_with(1, FakeAdmission::of(borrowed), &[TCP]).await;
     let mut dialler = Node::start(2, &[]).await;
@@ -49,7 +49,7 @@ async fn the_dialler_checks_the_listener_too() {
 }
 
 #[tokio::test]
-async fn a_dial_reports_another_peer_at_the_address() {
+async fn a_dial_fails_with_wrong_peer_if_another_node_answers() {
     let listener = Node::start(1, &[TCP]).await;
     let mut dialler = Node::start(2, &[]).await;
     let wanted = key(3).id();
@@ -79,7 +79,7 @@ fn why(result: Result<Redeemed, RedeemError>) -> RefusalReason {
 }
 
 #[tokio::test]
-async fn an_invite_is_redeemed_by_one_key() {
+async fn an_invite_can_be_redeemed_repeatedly_but_only_by_its_first_key() {
     for listen in [TCP, QUIC] {
         let mut inviter = Node::start(1, &[listen]).await;
         inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
@@ -100,7 +100,7 @@ async fn an_invite_is_redeemed_by_one_key() {
 }
 
 #[tokio::test]
-async fn redeem_distinguishes_expired_unknown_and_unreachable() {
+async fn redeem_distinguishes_an_expired_invite_an_unknown_invite_and_an_unreachable_inviter() {
     let inviter = Node::start(1, &[TCP]).await;
     inviter.admission.invite(secret(5), chinwag_base::WallTime::from_unix_ms(1));
     assert_eq!(why(redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await), RefusalReason::InviteExpired);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-fn ends(events: &[NetEvent]) -> Vec<&NetEvent> {
+fn connection_events(events: &[NetEvent]) -> Vec<&NetEvent> {
     let reported = |event: &&NetEvent| {
         matches!(
             event,
@@ -43,11 +43,11 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
             while frames.len() < 150 {
                 match node.next().await {
                     NetEvent::Frame { bytes, .. } => assert!(frames.insert(bytes), "none comes twice"),
-                    other => assert!(ends(std::slice::from_ref(&other)).is_empty(), "{other:?}"),
+                    other => assert!(connection_events(std::slice::from_ref(&other)).is_empty(), "{other:?}"),
                 }
             }
             let later = node.during(1_250).await;
-            assert!(ends(&later).is_empty(), "{later:?}");
+            assert!(connection_events(&later).is_empty(), "{later:?}");
         };
         tokio::join!(send, receive(&mut a), receive(&mut b));
         assert_eq!(network_a.shared.connections(), 1);
@@ -60,7 +60,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
 }
 
 /// Starts a node in its own runtime. Dropping the runtime closes its sockets without a goodbye.
-async fn killable(seed: u8, listen: &[&str]) -> (tokio::runtime::Runtime, Node) {
+async fn start_killable(seed: u8, listen: &[&str]) -> (tokio::runtime::Runtime, Node) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let admission = FakeAdmission::of(grant_for(key(seed).id()));
     let node =
@@ -77,7 +77,7 @@ async fn kill(runtime: tokio::runtime::Runtime) {
 async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
     let mut a = Node::start(1, &[TCP]).await;
     let [tcp, quic] = both_transports(fixed_port());
-    let (runtime, mut b) = killable(2, &[&tcp, &quic]).await;
+    let (runtime, mut b) = start_killable(2, &[&tcp, &quic]).await;
     let b_id = b.id;
     let addresses = b.addresses.clone();
     connect(&mut a, &mut b).await;
@@ -94,7 +94,7 @@ async fn a_killed_tcp_peer_causes_a_reset_and_refused_dials() {
 #[tokio::test]
 async fn a_restarted_peer_replaces_its_old_connection() {
     let mut a = Node::start(1, &[QUIC]).await;
-    let (runtime, mut b) = killable(2, &[QUIC]).await;
+    let (runtime, mut b) = start_killable(2, &[QUIC]).await;
     let b_id = b.id;
     connect(&mut a, &mut b).await;
     // The node dies silently, which QUIC notices only after its idle timeout.
@@ -205,11 +205,11 @@ async fn tcp_is_preferred_on_loopback() {
     a.until_connected(b.id).await;
     // A dial to a connected peer has no effect.
     b.dial(&a);
-    assert_eq!(ends(&b.during(300).await), Vec::<&NetEvent>::new());
+    assert_eq!(connection_events(&b.during(300).await), Vec::<&NetEvent>::new());
 }
 
 #[tokio::test]
-async fn a_dial_to_own_or_no_addresses_fails() {
+async fn a_dial_fails_if_it_has_no_addresses_or_only_the_nodes_own() {
     let mut node = Node::start(1, &[TCP]).await;
     let own = node.addresses.clone();
     for (peer, addresses) in [(key(2).id(), own.clone()), (key(2).id(), vec![]), (node.id, own)] {
@@ -222,7 +222,7 @@ async fn a_dial_to_own_or_no_addresses_fails() {
 async fn keep_alives_prevent_the_quic_idle_timeout() {
     let (mut a, mut b) = pair(QUIC).await;
     fast_forward(12_000).await;
-    assert_eq!(ends(&a.during(1).await), Vec::<&NetEvent>::new());
+    assert_eq!(connection_events(&a.during(1).await), Vec::<&NetEvent>::new());
     a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
     b.frame().await;
 }
@@ -234,7 +234,7 @@ async fn an_idle_connection_stays_open() {
     let stays = async |listen| {
         let (mut a, mut b) = pair(listen).await;
         // The wait is longer than the idle timeouts of QUIC and of the swarm.
-        assert_eq!(ends(&a.during(12_000).await), Vec::<&NetEvent>::new());
+        assert_eq!(connection_events(&a.during(12_000).await), Vec::<&NetEvent>::new());
         a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
         b.frame().await;
     };
@@ -244,7 +244,7 @@ async fn an_idle_connection_stays_open() {
 #[tokio::test]
 async fn a_killed_quic_peer_times_out() {
     let mut a = Node::start(1, &[]).await;
-    let (runtime, mut b) = killable(2, &[QUIC]).await;
+    let (runtime, mut b) = start_killable(2, &[QUIC]).await;
     let b_id = b.id;
     connect(&mut a, &mut b).await;
     kill(runtime).await;

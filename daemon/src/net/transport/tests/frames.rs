@@ -44,7 +44,7 @@ async fn three_nodes_exchange_frames() {
 }
 
 #[tokio::test]
-async fn a_probe_waits_for_no_timer() {
+async fn probe_round_trips_complete_while_the_clock_is_paused() {
     let (mut a, mut b) = pair(TCP).await;
     tokio::time::pause();
     // A paused clock doesn't advance while a blocking task runs.
@@ -117,7 +117,7 @@ fn disconnected(event: &NetEvent) -> Option<DisconnectReason> {
 }
 
 /// Sends `bytes` on each lane, closes the lane if `close`, and checks the disconnect reason.
-async fn misbehaves(listen: &str, bytes: &[u8], close: bool, expected: &'static str) {
+async fn assert_disconnected_for_violation(listen: &str, bytes: &[u8], close: bool, expected: &'static str) {
     for lane in Lane::ALL {
         let mut node = Node::start(1, &[listen]).await;
         let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
@@ -144,8 +144,14 @@ async fn misbehaves(listen: &str, bytes: &[u8], close: bool, expected: &'static 
 #[tokio::test]
 async fn an_oversized_or_truncated_frame_ends_the_connection() {
     for listen in [TCP, QUIC] {
-        misbehaves(listen, &[0xff; 4], false, "it announced a frame above its lane's limit").await;
-        misbehaves(listen, &[0, 0, 0, 9, 1, 2], true, "a frame was cut short").await;
+        assert_disconnected_for_violation(
+            listen,
+            &[0xff; 4],
+            false,
+            "it announced a frame above its lane's limit",
+        )
+        .await;
+        assert_disconnected_for_violation(listen, &[0, 0, 0, 9, 1, 2], true, "a frame was cut short").await;
     }
 }
 

@@ -18,9 +18,9 @@ async fn node(seed: u8, blobs: Arc<dyn BlobStore>) -> Node {
 }
 
 /// A dishonest blob store that returns the same blob for every key.
-struct Liar;
+struct WrongBlobStore;
 
-impl BlobStore for Liar {
+impl BlobStore for WrongBlobStore {
     fn get(&self, _key: &RecordKey) -> Option<Record> {
         Some(Record::blob(*b"a lie", key(1).id(), clock::wall()))
     }
@@ -32,7 +32,7 @@ impl BlobStore for Liar {
 async fn a_lookup_finds_a_blob_of_a_connected_member() {
     let mut ada = node(1, MemoryBlobStore::with_blobs(&[b"ada's"])).await;
     let mut bob = node(2, MemoryBlobStore::with_blobs(&[b"bob's"])).await;
-    let mut eve = node(3, Arc::new(Liar)).await;
+    let mut eve = node(3, Arc::new(WrongBlobStore)).await;
     connect(&mut ada, &mut bob).await;
     connect(&mut ada, &mut eve).await;
 

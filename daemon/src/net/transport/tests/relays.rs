@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 /// Starts two nodes, and a third that is connected to both and can relay between them.
-async fn triple(listen: &str) -> (Node, Node, Node) {
+async fn pair_with_relay(listen: &str) -> (Node, Node, Node) {
     let (mut a, mut relay) = pair(listen).await;
     let mut b = Node::start(3, &[listen]).await;
     connect(&mut b, &mut relay).await;
@@ -59,9 +59,9 @@ async fn until_connections(node: &Node, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relay_carries_frames_and_its_end_is_reported() {
+async fn a_relay_carries_frames_and_its_shutdown_disconnects_the_relayed_peers() {
     for listen in [TCP, QUIC] {
-        let (mut a, mut b, mut relay) = triple(listen).await;
+        let (mut a, mut b, mut relay) = pair_with_relay(listen).await;
         connect_through(&mut a, &mut b, &[&relay]).await;
         let (start_time, count) = (Instant::now(), if cfg!(debug_assertions) { 128 } else { 4_096 });
         tokio::join!(send(a.network.clone(), b.id, count), receive(&mut b, count));
@@ -79,7 +79,7 @@ async fn a_relay_carries_frames_and_its_end_is_reported() {
 #[tokio::test]
 async fn a_direct_connection_takes_over_without_losing_a_frame() {
     let takes_over = async |listen| {
-        let (mut a, mut b, relay) = triple(listen).await;
+        let (mut a, mut b, relay) = pair_with_relay(listen).await;
         connect_through(&mut a, &mut b, &[&relay]).await;
         // Neither end reads, so frames wait in queues and in the circuit for longer than a goodbye may take.
         tokio::join!(send(a.network.clone(), b.id, 100), send(b.network.clone(), a.id, 100));
@@ -97,8 +97,8 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
 }
 
 #[tokio::test]
-async fn relays_are_tried_in_turn_and_another_one_replaces_the_first() {
-    let (mut a, mut b, relay) = triple(TCP).await;
+async fn relays_are_tried_in_order_and_a_dial_through_a_new_relay_replaces_the_old_circuit() {
+    let (mut a, mut b, relay) = pair_with_relay(TCP).await;
     let admission = FakeAdmission::of(grant_for(key(4).id()));
     let mut unwilling =
         Node::start_as(NetworkConfig { relays: false, ..config(4, admission.clone(), &[TCP]) }, admission)
@@ -114,7 +114,7 @@ async fn relays_are_tried_in_turn_and_another_one_replaces_the_first() {
 
 #[tokio::test]
 async fn the_ends_of_a_circuit_check_each_others_grants() {
-    let (mut a, mut b, relay) = triple(TCP).await;
+    let (mut a, mut b, relay) = pair_with_relay(TCP).await;
     b.admission.evicted.lock().unwrap().push(a.id);
     a.network.dial_through(b.id, vec![relay.id]);
     assert!(matches!(b.next().await, NetEvent::Refused { peer, .. } if peer == Some(a.id)));
@@ -148,7 +148,7 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
 }
 
 #[tokio::test]
-async fn a_circuit_outlives_the_retirement_of_its_connection_to_the_relay() {
+async fn a_replaced_connection_to_a_relay_stays_open_until_its_circuit_ends() {
     let (target, relay) = pair(TCP).await;
     let mut first = RawPeer::admitted(8, relay.addresses[0]).await;
     let mut lanes = first.lanes().await;

@@ -42,7 +42,7 @@ fn plain_swarm(kind: Kind) -> Swarm<identify::Behaviour> {
 }
 
 #[tokio::test]
-async fn a_plain_libp2p_program_negotiates_nothing() {
+async fn a_plain_libp2p_program_is_refused_before_it_negotiates_any_protocol() {
     for listen in [TCP, QUIC] {
         let mut node = Node::start(1, &[listen]).await;
         let mut swarm = plain_swarm(node.addresses[0].transport);
@@ -84,7 +84,7 @@ async fn a_dial_to_a_plain_libp2p_program_fails() {
 }
 
 #[tokio::test]
-async fn random_bytes_get_no_answer() {
+async fn a_malformed_hello_is_refused_without_an_answer() {
     let mut node = Node::start(1, &[TCP]).await;
     for (seed, bytes) in [(2u8, vec![0; 64]), (3, vec![0xff; 64]), (4, vec![0, 0, 0, 3, 1, 2, 3])] {
         let mut raw = RawPeer::connect(seed, node.addresses[0]).await;
@@ -172,7 +172,7 @@ async fn garbage_on_the_port_does_not_block_members() {
 }
 
 #[tokio::test]
-async fn a_full_admission_queue_refuses_until_it_drains() {
+async fn a_full_admission_queue_refuses_connections_until_slots_are_freed() {
     let mut node = Node::start(1, &[TCP]).await;
     let mut waiting = Vec::new();
     for _ in 0..ADMISSIONS_MAX + 4 {

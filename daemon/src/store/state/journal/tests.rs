@@ -72,7 +72,7 @@ fn a_torn_batch_is_read_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_flipped_bit_costs_only_the_rows_of_its_block() {
+fn a_flipped_bit_loses_only_the_rows_of_its_journal_block() {
     let all = rows(&entries(6));
     let blocks = blocks(ID, &all);
     for index in 0..2 {
@@ -90,7 +90,7 @@ fn a_flipped_bit_costs_only_the_rows_of_its_block() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(earlier: u8, first in prop_oneof![0..9_u64, u64::MAX - 9..], noise: Vec<u8>) {
+    fn parsing_arbitrary_journal_bytes_never_panics(earlier: u8, first in prop_oneof![0..9_u64, u64::MAX - 9..], noise: Vec<u8>) {
         let batch = Batch { id: ID, earlier: earlier.into(), first, rows: vec![Row::TransferCompleted; 3].into() };
         let bytes = [&batch.to_block()[..], &ID.to_le_bytes(), &noise].concat();
         for len in 0..=bytes.len() {
@@ -133,7 +133,7 @@ fn a_damaged_block_is_reported_once_and_quarantined() {
 }
 
 #[test]
-fn rows_that_are_lost_with_the_end_of_the_journal_are_reported_once() {
+fn rows_lost_from_a_truncated_or_deleted_journal_are_reported_once() {
     let len = blocks(ID, &rows(&entries(1)))[0].len();
     let keep_one_block = |then: Vec<u8>| {
         move |journal: &Path| {
@@ -174,7 +174,7 @@ async fn a_commit_restores_the_rows_of_a_deleted_or_truncated_journal() {
 }
 
 #[test]
-fn one_damaged_copy_of_the_id_loses_nothing() {
+fn no_rows_are_lost_if_one_copy_of_the_journal_id_is_damaged() {
     for name in ID_NAMES {
         let (_dir, path) = temp_store();
         append_and_crash(&path, 1, &rows(&entries(3)));
@@ -209,7 +209,7 @@ async fn a_commit_takes_one_fsync_until_the_journal_is_full() {
 }
 
 #[tokio::test]
-async fn a_checkpoint_keeps_the_rows_after_its_cut() {
+async fn a_checkpoint_keeps_the_log_rows_after_its_truncation_position() {
     let (_dir, path) = temp_store();
     let all = rows(&entries(5));
     append_and_crash(&path, 1, &all);

@@ -8,7 +8,7 @@ use super::address::{from_multiaddr, relay_of, through, to_multiaddr, to_node, t
 use super::auth::Shared;
 use super::connection::Connection;
 use super::dialling::{dial_order, failure_of};
-use super::handler::{FromHandler, Handler};
+use super::handler::{Handler, HandlerEvent};
 use super::inbox::{FrameSender, QueuedEvent};
 use super::links::{Link, Links};
 use super::relay::Relay;
@@ -40,7 +40,7 @@ enum Dial {
 }
 
 /// The swarm behaviour that tracks the dials and connections of all peers, and reports connects and disconnects to the driver.
-pub(super) struct Lanes {
+pub(super) struct ConnectionManager {
     me: NodeId,
     shared: Arc<Shared>,
     connected_peers: ConnectedPeers,
@@ -58,7 +58,7 @@ pub(super) struct Lanes {
     waker: Option<Waker>,
 }
 
-impl Lanes {
+impl ConnectionManager {
     pub(super) fn new(
         me: NodeId,
         shared: Arc<Shared>,
@@ -67,7 +67,7 @@ impl Lanes {
         relay: Relay,
     ) -> Self {
         let (own, peers, dials, last_ips, relay_dials, actions, waker) = Default::default();
-        Lanes {
+        ConnectionManager {
             me,
             shared,
             connected_peers,
@@ -310,7 +310,7 @@ impl Lanes {
     }
 }
 
-impl NetworkBehaviour for Lanes {
+impl NetworkBehaviour for ConnectionManager {
     type ConnectionHandler = Handler;
     type ToSwarm = QueuedEvent;
 
@@ -352,10 +352,10 @@ impl NetworkBehaviour for Lanes {
         }
     }
 
-    fn on_connection_handler_event(&mut self, peer_id: PeerId, id: ConnectionId, event: FromHandler) {
+    fn on_connection_handler_event(&mut self, peer_id: PeerId, id: ConnectionId, event: HandlerEvent) {
         match event {
-            FromHandler::Ready => self.ready(peer_id, id),
-            FromHandler::Done => self.close(peer_id, id),
+            HandlerEvent::Ready => self.ready(peer_id, id),
+            HandlerEvent::Done => self.close(peer_id, id),
         }
     }
 
