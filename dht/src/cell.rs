@@ -41,7 +41,7 @@ use std::collections::BTreeMap;
 /// Puts that started within this time of each other count as concurrent.
 const CONCURRENT_WINDOW_MS: u64 = 250;
 
-/// A register or a set; after concurrent puts of different kinds, both, until one is deleted.
+/// A register or a set. After concurrent puts of different kinds, the cell contains both kinds until it is deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 pub struct Cell {
     items: BTreeMap<Dot, Item>,
@@ -55,10 +55,10 @@ impl Cell {
         Cell { items: BTreeMap::new(), removals: Removals::new() }
     }
 
-    /// The change that `edit` makes to this cell as the write `dot`, to be kept until `expires`. It isn't signed yet.
+    /// Returns the unsigned change that `edit` makes to this cell as the write `dot`. The new item expires at `expires`.
     ///
     /// # Errors
-    /// [`CellError`], also for deletes and removals of missing values.
+    /// [`CellError`] if the edit doesn't fit the cell, which includes a delete or removal of a missing value.
     pub fn plan(
         &self,
         edit: &Edit,
@@ -70,7 +70,7 @@ impl Cell {
             Edit::Set(value) => {
                 self.expect_kind(Kind::Register)?;
                 let mut seen = self.context();
-                // A new put has seen all earlier puts of the same writer, arrived or not.
+                // A put replaces all earlier puts of the same writer, even those that haven't arrived here.
                 seen.insert_up_to(dot);
                 seen.remove(dot);
                 (Some(Payload::Value(hlc, value.clone())), seen)
@@ -100,7 +100,7 @@ impl Cell {
         Ok(Cell { items: items.into_iter().collect(), removals: Removals::of(removed, dot.replica.node) })
     }
 
-    /// All removed dots and those of this element; `None` if the element is missing.
+    /// Returns the cell's removed dots together with the dots of `element`; `None` if the cell doesn't contain `element`.
     fn removed_with(&self, element: &Payload) -> Option<CausalContext> {
         let mut dots =
             self.items.iter().filter(|(_, item)| item.payload == *element).map(|(dot, _)| *dot).peekable();
@@ -113,12 +113,12 @@ impl Cell {
     /// Joins another cell into this one.
     ///
     /// # Errors
-    /// [`CellError::Full`]; the cell is as it was.
+    /// [`CellError::Full`] if the result is too large. The cell is then unchanged.
     pub fn join(&mut self, other: &Cell) -> Result<(), CellError> {
         let mut joined = self.clone();
         joined.removals.join(&other.removals);
         for (dot, theirs) in &other.items {
-            // A dot names one write. If a malicious member gave it two contents, owners must still agree.
+            // A dot names one write. If a malicious member gave one dot two contents, owners must still agree.
             let ours = joined.items.entry(*dot).or_insert_with(|| theirs.clone());
             if theirs < ours {
                 *ours = theirs.clone();
@@ -139,20 +139,20 @@ impl Cell {
         }
     }
 
-    /// Whether it exceeds the limit for client puts, which ignores signatures. Cells joined by owners may be larger
+    /// Whether the cell exceeds the limit for client puts, which ignores signatures. Cells joined by owners may be larger
     /// ([`JOINED_CELL_BYTES_MAX`]).
     pub fn is_too_large(&self) -> bool {
         self.items.len() > CELL_ITEMS_MAX || self.unsigned_weight() > RECORD_BYTES_MAX
     }
 
-    /// The tombstone of an expired cell: its removals, so that an older value on another owner can't return. `None` if it has
-    /// replaced nothing.
+    /// Returns the tombstone of an expired cell: only its removals, so that an older value on another owner can't
+    /// return. `None` if the cell has no removals.
     pub fn to_tombstone(&self) -> Option<Cell> {
         let has_replaced = !self.removals.is_empty();
         has_replaced.then(|| Cell { items: BTreeMap::new(), removals: self.removals.clone() })
     }
 
-    /// Whether it adds elements to a set.
+    /// Whether the cell adds elements to a set.
     pub fn adds_elements(&self) -> bool {
         self.items.values().any(|item| matches!(item.payload, Payload::Element(_)))
     }
@@ -163,7 +163,7 @@ impl Cell {
         joined.join(other).is_ok() && joined == *self
     }
 
-    /// Whether it has a live item that `change` has neither created nor seen, which its writer therefore didn't know.
+    /// Whether this cell has a live item that the writer of `change` had neither created nor seen.
     pub fn has_unseen_by(&self, change: &Cell) -> bool {
         let seen = change.context();
         self.items.keys().any(|dot| !seen.contains(*dot))
@@ -209,23 +209,23 @@ impl Cell {
         }
     }
 
-    /// Whether it contains nothing, not even a removal.
+    /// Whether the cell contains nothing, not even a removal.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty() && self.removals.is_empty()
     }
 
-    /// Whether nothing is live: a tombstone, unless it is empty.
+    /// Whether the cell has no live item. Such a cell is a tombstone, unless it has no removal either.
     pub fn is_deleted(&self) -> bool {
         self.items.is_empty()
     }
 
-    /// When its last live item expires. `None` for never, and for a tombstone.
+    /// When the cell's last live item expires. `None` if an item never expires, or the cell is a tombstone.
     pub fn expires(&self) -> Option<WallTime> {
         let ends = self.items.values().map(|item| item.expires);
         ends.reduce(|a, b| a.zip(b).map(|(a, b)| a.max(b))).flatten()
     }
 
-    /// The dots that it has seen: live and removed ones.
+    /// The dots that the cell has seen: live and removed ones.
     pub fn context(&self) -> CausalContext {
         let mut seen = self.removals.dots();
         self.items.keys().for_each(|dot| seen.insert(*dot));

@@ -1,4 +1,4 @@
-//! The context that every part receives: time, settings, ids for requests, and the queue of outputs.
+//! The context that every part of the DHT receives: time, settings, ids for requests, and the queue of outputs.
 
 use crate::distance::Id;
 use crate::event::Event;
@@ -25,9 +25,9 @@ pub(crate) enum LoadPurpose {
     PeerGet { from: NodeId, rpc: RpcId },
     /// To answer a get that this node coordinates.
     LocalGet(AttemptId),
-    /// To hand it off to another owner.
+    /// To hand the blob off to another owner.
     HandOff { to: NodeId },
-    /// To check it against its hash.
+    /// To check the blob against its hash.
     Scrub,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// `uptime` is the latest that the recovered index entries mention.
+    /// `uptime` is the latest uptime recorded in the recovered index entries.
     pub(crate) fn new(
         config: Config,
         replica: ReplicaId,
@@ -104,7 +104,7 @@ impl Context {
         self.wall = (wall, self.now);
     }
 
-    /// When the wall clock will show `wall`, if it isn't set meanwhile.
+    /// Returns the monotonic time at which the wall clock will show `wall`, assuming that the clock isn't set meanwhile.
     pub(crate) fn moment_of(&self, wall: WallTime) -> Moment {
         let (reading, at) = self.wall;
         at + Duration::from_millis(wall.unix_ms().saturating_sub(reading.unix_ms()))
@@ -118,7 +118,7 @@ impl Context {
         self.uptime
     }
 
-    /// Continues from the uptime of an earlier process, unless ours is later.
+    /// Continues from the uptime of an earlier process, unless this process's uptime is later.
     pub(crate) fn resume_uptime(&mut self, uptime: Uptime) {
         self.uptime = UptimeClock::new(self.now, uptime.max(self.uptime()));
     }

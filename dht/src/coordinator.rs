@@ -36,7 +36,7 @@ use writer::CellWriter;
 
 /// Time that an operation waits for late owners after its client was answered.
 const LINGER: Duration = Duration::from_secs(3);
-/// Delay before a member is asked again whose bulk lane was full.
+/// Delay before a request is repeated that wasn't sent because the bulk lane to the member was full.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -246,8 +246,8 @@ impl Coordinator {
         }
     }
 
-    /// Lowers the default quorums of open operations if fewer members are online than they had owners. They would otherwise
-    /// time out, although the same request would succeed now.
+    /// Lowers the default quorums of open operations to a majority of the owners that are still online. These
+    /// operations would otherwise time out, although the same request would succeed now.
     pub(crate) fn lower_quorums(&mut self, cx: &Context, members: &Members) {
         let majority = cx.config().owners.min(members.placement().len()) / 2 + 1;
         for (number, operation) in &mut self.open {
@@ -277,7 +277,7 @@ impl Coordinator {
 
 /// Steps.
 impl Coordinator {
-    /// Runs the scheduled steps until one needs this node's store. Call it after every input, until it returns `None`.
+    /// Runs the scheduled steps until a step needs this node's store. Call this after every input, until it returns `None`.
     pub(crate) fn poll(&mut self, cx: &mut Context, members: &Members) -> Option<LocalRequest> {
         loop {
             match self.steps.pop()? {
@@ -292,7 +292,8 @@ impl Coordinator {
         }
     }
 
-    /// Asks the next member in the ranking, and another one if that one is unreachable or suspected.
+    /// Sends the request to the next member in the ranking. If that member is unreachable or suspected, also asks the
+    /// one after it.
     fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let Some(node) = operation.next_member() else { return };
@@ -356,7 +357,7 @@ impl Coordinator {
             return;
         };
         self.rpcs.remove(&rpc);
-        // A late member has a stand-in already.
+        // If the member was already late, a stand-in has been asked in its place.
         if was_on_time && operation.attempts().is_current(attempt.index) && !operation.is_answered() {
             self.steps.push(Step::AskNext(attempt.operation));
         }
@@ -403,7 +404,7 @@ impl Coordinator {
         }
     }
 
-    /// Delivers the result. The operation stays open for the remaining answers.
+    /// Sends the result to the client, or stores a repaired blob. The operation stays open for the remaining answers.
     fn finish(
         &mut self,
         cx: &mut Context,

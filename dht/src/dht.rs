@@ -1,4 +1,4 @@
-//! The composition: routes each input to a part, and the results of one part to the next.
+//! The top-level [`Dht`]: routes each input to the coordinator, the owner or the hand-off, and passes results between them.
 
 use crate::context::{Context, LoadPurpose};
 use crate::coordinator::{Coordinator, LocalRequest};
@@ -58,7 +58,7 @@ impl Dht {
         self
     }
 
-    /// The times to store for the next process.
+    /// Returns this node's uptime and the members' last sync times, which the driver stores for the next process.
     pub fn ages(&self, now: Moment) -> Ages {
         self.owner.ages(&self.cx, now)
     }
@@ -88,15 +88,16 @@ impl Dht {
         self.hand_off.pending()
     }
 
-    /// Number of records on this node that no other member has confirmed to hold durably since [`Input::Leaving`]; without that
-    /// input, all records. At 0 the node may leave. It rises again when the owners change.
+    /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`]; before that
+    /// input, all records. The node may leave at 0, but the number rises again when the owners change.
     pub fn sole_copies(&self) -> usize {
         self.hand_off.sole_copies(&self.members, self.owner.store())
     }
 
     /// Members that may hold records and can't be asked as owners: the offline ones, and those that are leaving.
     ///
-    /// Records are placed among the online members, so any member may have stored any record while the others were off.
+    /// Records are placed among the online members, so any member may have stored any record while the other members
+    /// were offline.
     pub fn absent_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.absent_holders()
     }

@@ -15,7 +15,7 @@ pub(crate) const ID_BITS: u32 = 256;
 pub struct Id([u8; 32]);
 
 impl Id {
-    /// The position of `preimage`.
+    /// Hashes `preimage` to its position in the id space.
     pub fn hash(preimage: &[u8]) -> Self {
         Id(Sha256::digest(preimage).into())
     }

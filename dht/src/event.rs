@@ -19,7 +19,7 @@ pub enum Event {
     Damaged {
         /// The blob.
         key: RecordKey,
-        /// The fault.
+        /// A description of the damage.
         why: String,
     },
     /// A damaged blob was repaired.
@@ -27,12 +27,12 @@ pub enum Event {
         /// The blob.
         key: RecordKey,
     },
-    /// No other owner had a damaged blob's bytes. Later comparisons of the owners may still find them.
+    /// No other owner could supply the bytes of a damaged blob. A later comparison between owners may still restore the blob.
     Irreparable {
         /// The blob.
         key: RecordKey,
     },
-    /// A read found owners with an outdated record, and sent them the merged one.
+    /// A read found owners with an outdated record, and sent them the merged record.
     ReadRepaired {
         /// The record.
         key: RecordKey,

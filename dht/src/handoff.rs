@@ -37,11 +37,11 @@ use std::time::Duration;
 use strays::Strays;
 use sums::{Sum, Sums};
 
-/// Owners that receive records at the same time; others wait.
+/// Maximum number of owners that this node hands records off to at the same time. Further owners are queued.
 const SESSIONS_MAX: usize = 4;
 /// Pause of the hand-off to an owner that refused records because of a full disk or quota.
 const FULL_BACKOFF: Duration = Duration::from_secs(30);
-/// A non-urgent difference is checked again after this time, because it may be a put in progress.
+/// Delay before a non-urgent difference of sums is checked again, because its cause may be a put in progress.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The content of a peer's [`Message::Compare`].
@@ -57,9 +57,9 @@ pub(crate) struct HandOff {
     sums: Sums,
     strays: Strays,
     compare_at: Moment,
-    /// Members with a different sum, and when to compare again.
+    /// Members whose digest sum differs from this node's, and when to compare again.
     recheck_at: BTreeMap<NodeId, Moment>,
-    /// Full members, and until when they receive nothing.
+    /// Members that refused records for lack of space, and until when the hand-off to each is paused.
     backoff_until: BTreeMap<NodeId, Moment>,
     /// Members that wait for a session, including those in back-off.
     queued: BTreeSet<NodeId>,
@@ -98,7 +98,7 @@ impl HandOff {
         durable + store.staged_records()
     }
 
-    /// Strays that every owner has held for a while.
+    /// Returns the strays that all their owners confirmed at least a grace period ago.
     pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
         // Before the recount, a stray may be a record that this node owns again. A departure may be cancelled.
         if self.sums.is_ready() && !members.is_leaving() {
@@ -119,7 +119,7 @@ impl HandOff {
 
     /// Announces that this node starts or cancels its departure.
     pub(crate) fn on_leaving_changed(&mut self, cx: &mut Context, members: &Members) {
-        // Also for a reader, which is in no placement: earlier confirmations are no longer fresh.
+        // Also needed for a reader, whose placement doesn't change: confirmations from before the departure must not count.
         self.on_placement_changed(cx, members);
         for peer in members.peers() {
             self.send_sum(cx, members, peer, false, false);
@@ -200,7 +200,8 @@ impl HandOff {
         self.sums.is_ready()
     }
 
-    /// Sends every connected member the sum of the records shared with it. The others receive it when they connect.
+    /// Sends every connected member the digest sum of the records shared with it. Unconnected members receive their sum
+    /// when they connect.
     fn send_all_sums(&self, cx: &mut Context, members: &Members, urgent: bool) {
         for member in self.sums.sharing_members() {
             members.request_connection(cx, member);
@@ -224,7 +225,7 @@ impl HandOff {
         from: NodeId,
         theirs: Comparison,
     ) -> bool {
-        // During a recount no answer is possible; a comparison follows afterwards.
+        // The sums are incomplete during a recount. This node sends its own comparison when the recount ends.
         if !self.sums.is_ready() {
             return false;
         }
@@ -247,13 +248,13 @@ impl HandOff {
 
 /// Offers and records.
 impl HandOff {
-    /// Repeats the comparisons that are due, ends idle sessions, and continues the others.
+    /// Repeats the comparisons that are due, ends idle sessions, and continues the other sessions.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let now = cx.now();
         let due: Vec<NodeId> =
             self.recheck_at.iter().filter(|(_, at)| **at <= now).map(|(peer, _)| *peer).collect();
         for peer in due {
-            // Stays in the list: the answer decides.
+            // The peer stays in `recheck_at`, so that a differing sum from it starts a session at once.
             self.recheck_at.insert(peer, now + cx.config().compare_every);
             self.send_sum(cx, members, peer, false, false);
             // Sums don't cover strays, so no answer would resume their hand-off.
@@ -266,14 +267,15 @@ impl HandOff {
         self.run_sessions(cx, members, store);
     }
 
-    /// The next member to get a session. A member that has one waits until it ends, and then receives later changes.
+    /// Returns the next queued member for which a session can start. A member with a running session stays queued until
+    /// that session ends.
     fn next_in_queue(&self) -> Option<NodeId> {
         let is_ready =
             |peer: &&NodeId| !self.sessions.contains_key(peer) && !self.backoff_until.contains_key(peer);
         if self.sessions.len() < SESSIONS_MAX { self.queued.iter().find(is_ready).copied() } else { None }
     }
 
-    /// Starts queued sessions, and continues all of them.
+    /// Starts sessions for queued members, and advances all running sessions.
     fn run_sessions(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         if !self.sums.is_ready() {
             return;
@@ -362,8 +364,7 @@ impl HandOff {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
             Some(PutOutcome::RecordRefused) => {}
-            // The owner stays in the queue, because a comparison meanwhile would change nothing, and the next one may be too
-            // late.
+            // Keep the owner queued, so that the hand-off resumes after the back-off and doesn't depend on a later comparison.
             Some(PutOutcome::OwnerFull) => {
                 self.sessions.remove(&from);
                 self.queued.insert(from);

@@ -11,11 +11,11 @@ use std::sync::Arc;
 /// The content of an index entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// The cell.
+    /// A cell, which is kept in the index in full.
     Cell(Cell),
     /// A blob whose bytes are on disk.
     Blob {
-        /// Its length in bytes.
+        /// The blob's length in bytes.
         len: u32,
     },
 }
@@ -29,12 +29,12 @@ pub struct IndexEntry {
     pub body: Body,
     /// See [`Record::publisher`].
     pub publisher: NodeId,
-    /// Whether it uses the publisher's quota. A blob that another owner has handed off doesn't: it has no signature, so that owner
-    /// could name any member.
+    /// Whether the entry counts towards the publisher's quota. A handed-off blob doesn't, because it has no signature
+    /// and the sending owner could name any publisher.
     pub is_charged: bool,
-    /// When it is hidden.
+    /// The wall-clock time at which the entry expires and is hidden; `None` for never.
     pub expires: Option<WallTime>,
-    /// The time that it is kept for if it is hidden or a tombstone.
+    /// How long the entry is kept at least, even if it is hidden or a tombstone.
     pub retention: Retention,
 }
 
@@ -43,7 +43,7 @@ pub struct IndexEntry {
 pub struct Retention {
     /// When the content arrived.
     pub since: Uptime,
-    /// The duration from then on.
+    /// How long after `since` the entry is kept.
     pub ttl_ms: u64,
 }
 
@@ -59,7 +59,7 @@ impl Retention {
 }
 
 impl IndexEntry {
-    /// Splits a record into its row and a blob's bytes.
+    /// Splits a record into its index entry and a blob's bytes.
     pub fn of(record: ValidRecord) -> (Self, Option<Arc<[u8]>>) {
         let Record { key, content, publisher, expires, ttl_ms } = record.into_record();
         let (body, blob) = match content {
@@ -79,7 +79,7 @@ impl IndexEntry {
         )
     }
 
-    /// The record, given a blob's bytes; `None` if they are needed and missing.
+    /// Rebuilds the record from this entry and `blob`; `None` if the entry is a blob and `blob` is `None`.
     pub fn to_record(&self, blob: Option<Arc<[u8]>>) -> Option<Record> {
         let content = match &self.body {
             Body::Cell(cell) => Content::Cell(cell.clone()),
@@ -89,7 +89,7 @@ impl IndexEntry {
         Some(Record { key: self.key.clone(), content, publisher, expires, ttl_ms })
     }
 
-    /// The cell, if it is one.
+    /// The entry's cell; `None` for a blob.
     pub fn cell(&self) -> Option<&Cell> {
         match &self.body {
             Body::Cell(cell) => Some(cell),
@@ -97,13 +97,13 @@ impl IndexEntry {
         }
     }
 
-    /// Whether it is a tombstone.
+    /// Whether the entry is a tombstone.
     pub fn is_tombstone(&self) -> bool {
         self.cell().is_some_and(Cell::is_deleted)
     }
 
-    /// Signs the unsigned parts as this node. Returns whether there were any, as in an entry that was stored before this node
-    /// joined its overlay.
+    /// Signs the cell's unsigned items and removals, which were stored before this node joined its overlay. Returns
+    /// whether any signature was added.
     pub(crate) fn sign(&mut self, signer: &Signer) -> bool {
         let (RecordKey::Cell(key), Body::Cell(cell)) = (&self.key, &mut self.body) else { return false };
         let is_new = cell.sign(key, signer);
@@ -111,10 +111,10 @@ impl IndexEntry {
         is_new
     }
 
-    /// Joins a row of the same key, which has just arrived, into this one. The retention covers every remaining value.
+    /// Joins a newly received entry of the same key into this entry. The resulting retention covers every remaining value.
     ///
     /// # Errors
-    /// If the cell would be too large; the row is unchanged.
+    /// If the cell would be too large; the entry is unchanged.
     pub fn join(&mut self, other: &IndexEntry) -> Result<(), CellError> {
         let longer = std::cmp::max_by_key(other.retention, self.retention, |retention| retention.end());
         match (&mut self.body, &other.body) {
@@ -135,7 +135,7 @@ impl IndexEntry {
                 };
                 (self.expires, self.publisher) = (mine.expires(), mine.publisher());
             }
-            // The later expiry wins, and none is the latest.
+            // For a blob, the later expiry wins, and "never" is later than any time.
             _ => {
                 if self.expires.is_some() && self.expires != other.expires {
                     self.retention = longer;
@@ -153,12 +153,12 @@ impl IndexEntry {
         Digest::of("chinwag dht record", &codec::encode(&(&self.key, &self.body, self.expires)))
     }
 
-    /// Its size in memory.
+    /// The entry's size in memory.
     pub fn memory_bytes(&self) -> usize {
         RECORD_OVERHEAD_BYTES + self.cell().map_or(0, Cell::weight)
     }
 
-    /// Its size on disk besides the row.
+    /// The size of the blob's bytes on disk; 0 for a cell.
     pub fn blob_bytes(&self) -> usize {
         match self.body {
             Body::Cell(_) => 0,
@@ -194,7 +194,7 @@ mod tests {
     use chinwag_base::{Core, Moment, Value};
     use chinwag_crdt::{Dot, Hlc, Verifier};
 
-    /// The entries that a node rewrites after it has recovered these.
+    /// Returns the entries that node `n` writes to disk again after it has recovered `rows`.
     fn rewritten(n: u8, rows: Vec<IndexEntry>) -> Vec<IndexEntry> {
         let mut dht = Dht::new(Config::default(), replica(n), signer(n).clone(), rows, 1, Moment::ZERO);
         dht.handle(Moment::ZERO, Input::Wall(NOW));

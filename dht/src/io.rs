@@ -13,11 +13,11 @@ use std::time::Duration;
 
 pub use chinwag_base::RequestId;
 
-/// A group commit, numbered by the core.
+/// The id of a group commit, assigned by the DHT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(pub u64);
 
-/// A read of a blob's bytes, numbered by the core.
+/// The id of a disk read of a blob's bytes, assigned by the DHT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LoadId(pub u64);
 
@@ -46,18 +46,18 @@ impl Default for Config {
     }
 }
 
-/// A member, as the DHT needs it.
+/// A member of the overlay, with the properties that the DHT uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub node: NodeId,
-    /// Whether it is online, which includes suspects. Only online members are owners and count in quorums.
+    /// Whether the member is online, which includes suspects. Only online members are owners and count in quorums.
     pub alive: bool,
-    /// Whether it is suspected: another member is then asked at the same time.
+    /// Whether the member is suspected. If so, a stand-in is asked at the same time.
     pub suspect: bool,
-    /// Its role. A reader's records are refused, whichever peer sends them.
+    /// The member's role. A reader's records are refused, whichever peer sends them.
     pub role: Role,
-    /// Its round-trip time as measured by the membership.
+    /// The member's round-trip time as measured by the membership.
     pub rtt: Option<Duration>,
 }
 
@@ -77,18 +77,18 @@ pub enum Input {
     PeerUp {
         /// The peer.
         peer: NodeId,
-        /// Its role. Used until membership reports the peer as a member.
+        /// The peer's role. Used until membership reports the peer as a member.
         role: Role,
     },
     /// The role of a connected peer has changed.
     PeerRole {
         /// The peer.
         peer: NodeId,
-        /// Its new role.
+        /// The peer's new role.
         role: Role,
     },
-    /// The nodes that may write, or once could, by a grant in the access list. If one of them is a reader now, its earlier writes are
-    /// still accepted from peers that may write.
+    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes are still
+    /// accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
     /// The last connection to a peer closed; open requests to it stay unanswered.
     PeerDown {
@@ -112,13 +112,13 @@ pub enum Input {
         /// Nodes that are no longer members.
         removed: Vec<NodeId>,
     },
-    /// Whether the members given so far are all members; true until this input says otherwise. While it is false, no tombstone counts as
-    /// seen by all members.
+    /// Whether the member list is complete; assumed until this input says otherwise. While the list is incomplete, no
+    /// tombstone counts as seen by all members.
     MembersKnown(bool),
-    /// Starts (`true`) or cancels (`false`) the hand-off before this node leaves permanently: it stops being an owner, and sends
-    /// all its records to their next owners. It deletes none. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
+    /// Starts (`true`) or cancels (`false`) the hand-off before a permanent leave: this node stops being an owner, and
+    /// copies all its records to their next owners. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
     Leaving(bool),
-    /// Round-trip times measured elsewhere.
+    /// Round-trip times of peers, as measured by membership.
     RoundTrips(Vec<(NodeId, Duration)>),
     /// A wall-clock reading. The monotonic clock extrapolates in between.
     Wall(WallTime),
@@ -133,7 +133,7 @@ pub enum Input {
     },
     /// The client disconnected.
     Cancel {
-        /// Its request id.
+        /// The client's request id.
         request: RequestId,
     },
     /// A batch is durable.
@@ -152,7 +152,7 @@ pub enum Input {
     Loaded {
         /// The read.
         load: LoadId,
-        /// The bytes, or the read error.
+        /// The blob's bytes, or the read error.
         blob: Result<Option<Arc<[u8]>>, String>,
     },
 }
@@ -166,18 +166,18 @@ pub enum RecordOp {
         key: Key,
         /// The change.
         edit: Edit,
-        /// Its expiry; `None` for never.
+        /// When the new value expires; `None` for never.
         expires: Option<WallTime>,
-        /// Number of owners that must hold it durably before the reply; `None` for a majority.
+        /// Number of owners that must store the record durably before the reply; `None` for a majority.
         quorum: Option<usize>,
     },
     /// Store a blob under its hash.
     PutBlob {
-        /// Its bytes.
+        /// The blob's bytes.
         bytes: Arc<[u8]>,
-        /// Its expiry; `None` for never.
+        /// The blob's expiry; `None` for never.
         expires: Option<WallTime>,
-        /// Number of owners that must hold it durably before the reply; `None` for a majority.
+        /// Number of owners that must store the record durably before the reply; `None` for a majority.
         quorum: Option<usize>,
     },
     /// Read a record.
@@ -225,7 +225,7 @@ pub enum Output {
     },
     /// Answer a client.
     Reply {
-        /// Its request id.
+        /// The client's request id.
         request: RequestId,
         /// The answer.
         reply: Reply,
@@ -241,8 +241,8 @@ pub struct Reply {
     pub result: Result<Outcome, DhtError>,
     /// The members asked, in order.
     pub trace: Vec<Attempt>,
-    /// If the request found no record or element: the members that may hold it and couldn't be asked. The miss is definite
-    /// only if this is empty.
+    /// If the request found no record or element: the members that may have the record and didn't answer. "Not found"
+    /// is certain only if this list is empty.
     pub unasked: Vec<NodeId>,
 }
 
@@ -253,14 +253,14 @@ pub enum Outcome {
     Stored {
         /// The record's key.
         key: RecordKey,
-        /// Number of members that hold it durably so far, including stand-ins.
+        /// Number of members that have stored the record durably so far, including stand-ins.
         holders: usize,
         /// Number of owners.
         owners: usize,
     },
     /// The merged record of the owners; `None` if nothing is live. See [`Reply::unasked`].
     Found(Option<Record>),
-    /// The trace lists the holders.
+    /// A find has finished. [`Reply::trace`] lists the members that have the record.
     Traced,
 }
 
@@ -269,36 +269,36 @@ pub enum Outcome {
 pub struct Attempt {
     /// The member, which may be this node.
     pub node: NodeId,
-    /// Its rank by distance. Ranks below the number of owners are owners.
+    /// The member's rank by distance. Ranks below the number of owners are owners.
     pub rank: usize,
-    /// When it was asked, since the start of the request.
+    /// When the member was asked, since the start of the request.
     pub after: Duration,
-    /// Duration until its answer; `None` without one.
+    /// Time from the request to the member's answer; `None` if the member hasn't answered.
     pub took: Option<Duration>,
-    /// Its answer.
+    /// The member's answer.
     pub verdict: Verdict,
 }
 
-/// A member's answer, or its absence.
+/// The status of a request to one member: the member's answer, or why there is none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// No answer yet.
     Waiting,
-    /// No answer within its RTO, so another member was asked as well.
+    /// The member didn't answer within its RTO, so another member was asked as well.
     Late,
-    /// There is no connection to it.
+    /// There is no connection to the member.
     Unreachable,
-    /// It holds the put durably.
+    /// The member has stored the put durably.
     Stored,
-    /// It holds the record.
+    /// The member has the record.
     Holds,
-    /// It holds an outdated record; the read has sent it the merged one.
+    /// The member has an outdated record, and is sent the merged record (read repair).
     Stale,
-    /// It holds a tombstone.
+    /// The member has a tombstone for the record.
     Deleted,
-    /// It holds nothing.
+    /// The member has no copy of the record.
     Absent,
-    /// It refused.
+    /// The member refused the request.
     Refused(Refusal),
 }
 
@@ -330,10 +330,10 @@ pub enum DhtError {
         /// Number of answers needed.
         needed: usize,
     },
-    /// So many owners refused that the others can't form a quorum.
+    /// So many owners refused that the remaining owners can't form a quorum.
     #[error("the owners refused: {why}")]
     Refused {
-        /// The reason of one of them.
+        /// The reason that the first refusing owner gave.
         why: Refusal,
     },
     /// The record is invalid. Nothing was done.

@@ -1,4 +1,4 @@
-//! The members and connected peers, their roles, and the placement that results from them. The other parts only read this.
+//! The members and connected peers, their roles, and the resulting placement. The other parts of the DHT only read this state.
 
 use crate::context::Context;
 use crate::distance::Id;
@@ -12,9 +12,9 @@ use std::time::Duration;
 /// A connected peer.
 #[derive(Debug, Clone, Default)]
 struct Peer {
-    /// Its role by the grant that admission has verified.
+    /// The peer's role, from the grant that was verified at admission.
     role: Role,
-    /// Whether it has announced on this connection that it is leaving.
+    /// Whether the peer has announced on this connection that it is leaving.
     is_leaving: bool,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Members {
 
 /// Changes.
 impl Members {
-    /// This node alone.
+    /// Creates the member list with this node as the only member.
     pub(crate) fn new(me: NodeId, owners_per_record: usize) -> Self {
         let alone = Member { node: me, alive: true, suspect: false, role: Role::Member, rtt: None };
         Members {
@@ -103,7 +103,8 @@ impl Members {
         self.update_placement(node, could_own)
     }
 
-    /// Returns whether the placement has changed. Computing a position takes a hash, so unchanged members are skipped.
+    /// Adds `node` to the placement or removes it if its ability to own records has changed. Returns whether the
+    /// placement has changed.
     fn update_placement(&mut self, node: NodeId, could_own: bool) -> bool {
         match (could_own, self.can_own(&node)) {
             (false, true) => self.placement.insert(node),
@@ -167,7 +168,8 @@ impl Members {
         self.ids().filter(|node| !self.is_reader(node) && !self.can_own(node))
     }
 
-    /// Requests a connection to a possible owner, unless there is one. In a full mesh it is being dialled already.
+    /// Requests a connection to a member that can own records, unless it is connected. In a full mesh, membership dials
+    /// it anyway.
     pub(crate) fn request_connection(&self, cx: &mut Context, peer: NodeId) {
         if !self.is_connected(&peer) && self.can_own(&peer) {
             cx.output(Output::Connect { peer });
@@ -175,7 +177,7 @@ impl Members {
     }
 }
 
-/// Write permissions. They apply to the author of each part of a record, whichever peer sends it.
+/// Write permissions. They apply to the author of each item and removal, whichever peer sends the record.
 impl Members {
     pub(crate) fn is_reader(&self, node: &NodeId) -> bool {
         self.role_of(node) == Some(Role::Reader)
@@ -187,7 +189,8 @@ impl Members {
         member.or_else(|| self.peers.get(node).map(|peer| peer.role))
     }
 
-    /// Whether a part that `author` has signed is accepted from `peer`. All decisions about an author's rights are made here.
+    /// Whether an item or removal that `author` has signed is accepted from `peer`. All decisions about an author's
+    /// rights are made here.
     ///
     /// Most unknown authors are former members, whose values stay valid, or new ones, whose record hasn't arrived. Their values
     /// are accepted from peers that may write themselves, and so are those of a reader that once could write.
@@ -199,7 +202,8 @@ impl Members {
         }
     }
 
-    /// A peer's record without the parts whose authors may not write; `None` if nothing is left. A blob has no author.
+    /// Removes the items and removals whose authors may not write from a peer's record; `None` if nothing is left.
+    /// Blobs pass unchanged.
     pub(crate) fn strip_unauthorized(&self, mut record: Record, from: &NodeId) -> Option<Record> {
         if let Content::Cell(cell) = &mut record.content {
             cell.retain(|author| self.may_write(author, from));

@@ -20,7 +20,7 @@ pub enum Message {
         rpc: RpcId,
         /// A record, or a change of a cell.
         record: Record,
-        /// Whether an owner forwards it in a hand-off or read repair; otherwise its publisher sends it.
+        /// Whether an owner forwards the record in a hand-off or read repair. Otherwise the sender is the record's publisher.
         forwarded: bool,
     },
     /// The result of a `Put`.
@@ -36,7 +36,7 @@ pub enum Message {
         rpc: RpcId,
         /// The record's key.
         key: RecordKey,
-        /// Whether the bytes are needed.
+        /// Whether the whole record or only its digest is requested.
         want: Want,
     },
     /// The answer to a `Get`.
@@ -46,7 +46,7 @@ pub enum Message {
         /// The record, if any.
         result: GetResult,
     },
-    /// The sum over all records that sender and receiver both own. A receiver with another sum offers its records.
+    /// The digest sum of all records that both sender and receiver own. A receiver with a different sum offers its records.
     Compare {
         /// Number of records.
         records: u64,
@@ -55,14 +55,14 @@ pub enum Message {
         /// Whether the membership has just changed. Otherwise a difference may be a put in progress, and is checked
         /// again first.
         urgent: bool,
-        /// Whether this answers a comparison that differed; then it isn't answered again.
+        /// Whether this message answers a `Compare` with a different sum. Such an answer isn't answered again.
         answer: bool,
         /// Whether the sender is leaving, and therefore no owner.
         leaving: bool,
         /// Whether the sender may hold records that its sums don't cover.
         strays: bool,
     },
-    /// Offers records.
+    /// Offers records by id and digest. Answered by [`Message::Missing`].
     Offer {
         /// Repeated in the reply.
         rpc: RpcId,
@@ -71,17 +71,17 @@ pub enum Message {
         /// Whether the sender is leaving. Repeated here, because a full lane may have dropped its `Compare`.
         leaving: bool,
     },
-    /// Requests offered records that are missing.
+    /// Requests the offered records that the sender lacks or has in another version.
     Missing {
-        /// The offer.
+        /// The id of the offer.
         rpc: RpcId,
-        /// Positions in the offer, ascending.
+        /// Indices of the requested records in the offer, ascending.
         positions: Vec<u16>,
     },
 }
 
 impl Message {
-    /// The record that it carries, if any.
+    /// The record that the message carries, if any.
     pub fn record(&self) -> Option<&Record> {
         match self {
             Message::Put { record, .. }
@@ -95,24 +95,25 @@ impl Message {
 /// The result of a put.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum PutResult {
-    /// Durable, and the cell contains nothing that the put hadn't seen.
+    /// The put is durable, and the owner's cell contains nothing that the put hadn't seen.
     Durable,
-    /// Durable, but the cell contains more: here is all of it. The writer may want to replace that too.
+    /// The put is durable, but the owner's cell has values that the put hadn't seen. Contains the whole cell, so that
+    /// the writer can replace those values too.
     Merged(Record),
-    /// Refused.
+    /// The owner refused the put.
     Refused(Refusal),
 }
 
 /// Why an owner refuses a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The record is invalid or doesn't fit. As text, because the versions of two members may differ.
+    /// The record is invalid or exceeds a limit. The reason is text, because the two members may run different versions.
     #[error("{0}")]
     Record(Text),
     /// Too many pending disk operations.
     #[error("its disk is busy")]
     Busy,
-    /// Its disk failed.
+    /// The owner's disk failed.
     #[error("its disk refused: {0}")]
     Disk(Text),
     /// The sender's role is reader.
@@ -121,7 +122,7 @@ pub enum Refusal {
     /// The record names another publisher than its sender.
     #[error("a record is put by its publisher")]
     Publisher,
-    /// It is leaving the overlay, and would take the record with it.
+    /// The owner is leaving the overlay, and would take the record with it.
     #[error("it is leaving the overlay")]
     Leaving,
 }
@@ -161,7 +162,7 @@ impl<'de> Deserialize<'de> for Text {
 pub enum Want {
     /// The whole record.
     Record,
-    /// Its digest, without a blob's bytes.
+    /// The record's digest, without a blob's bytes.
     Digest,
 }
 

@@ -83,7 +83,7 @@ impl Owner {
 
 /// Puts and deletions.
 impl Owner {
-    /// Checks a peer's put, and stages or refuses it.
+    /// Checks a peer's put, and stages or refuses the record.
     pub(crate) fn on_put(
         &mut self,
         cx: &mut Context,
@@ -110,8 +110,8 @@ impl Owner {
         cx.send(from, Message::PutReply { rpc, result: PutResult::Refused(refusal) });
     }
 
-    /// Stages a record for the next batch. A put that is refused or changes nothing is acknowledged at once; then this returns
-    /// the result of [`Owner::acknowledge`].
+    /// Stages a record for the next batch. If the put is refused or changes nothing, acknowledges it at once and
+    /// returns the result of [`Owner::acknowledge`].
     pub(crate) fn put(
         &mut self,
         cx: &mut Context,
@@ -120,9 +120,9 @@ impl Owner {
         source: PutSource,
     ) -> Option<(AttemptId, PutResult)> {
         let (id, delta) = (record.key.id(), record.content.cell().cloned());
-        // The waiter keeps a copy of the delta besides the store's.
+        // Counted twice, because the waiting put and the store each keep a copy of the change.
         let bytes = 2 * record.content.len();
-        // A repair restores a copy that a leaving node must still hand off.
+        // A leaving node accepts only blob repairs, which restore a copy that it must still hand off.
         let result = if members.is_leaving() && !matches!(source, PutSource::BlobRepair) {
             Err(Refusal::Leaving)
         } else if self.commits.is_full() {
@@ -161,7 +161,7 @@ impl Owner {
         None
     }
 
-    /// Stages the deletion of records that this node doesn't own and all their owners hold.
+    /// Stages the deletion of records that this node doesn't own and that all their owners have confirmed.
     pub(crate) fn delete_strays(&mut self, cx: &mut Context, mut strays: Vec<Id>) {
         strays.retain(|id| self.store.stage_delete(*id));
         if !strays.is_empty() {
@@ -170,7 +170,7 @@ impl Owner {
         strays.into_iter().for_each(|id| self.commits.enqueue(id));
     }
 
-    /// Writes the next batch if the disk is free.
+    /// Writes the next batch, unless a batch is being written.
     pub(crate) fn commit(&mut self, cx: &mut Context) {
         self.commits.write_batch(cx, &self.store);
     }
@@ -209,7 +209,7 @@ impl Owner {
         purpose: LoadPurpose,
     ) -> Option<GetResult> {
         let Some(entry) = self.store.get(&id, cx.wall()) else { return Some(GetResult::Absent) };
-        // A tombstone is small, and a find shows it as such.
+        // A tombstone is sent whole: it is small, and a find must be able to report the record as deleted.
         if want == Want::Digest && !entry.is_tombstone() {
             return Some(GetResult::Digest(entry.digest()));
         }
@@ -230,7 +230,7 @@ impl Owner {
         id: Id,
         blob: Result<Option<Arc<[u8]>>, String>,
     ) -> (GetResult, Option<DamagedBlob>) {
-        // It may have expired meanwhile, or another read found it damaged.
+        // The record may have expired meanwhile, or another read found it damaged.
         let Some(entry) = self.store.get(&id, cx.wall()).cloned() else { return (GetResult::Absent, None) };
         match blob.map(|blob| verify_blob(&entry, blob)) {
             // A read error says nothing about the bytes: the next read may succeed.
@@ -261,7 +261,7 @@ impl Owner {
     }
 }
 
-/// The record, if the bytes match its hash.
+/// Returns the blob's record if `blob` matches the hash in the entry's key, and otherwise describes the damage.
 fn verify_blob(entry: &IndexEntry, blob: Option<Arc<[u8]>>) -> Result<Record, String> {
     let bytes = blob.ok_or("its bytes are not on the disk")?;
     match entry.key {

@@ -81,7 +81,7 @@ impl Placement {
 }
 
 impl FromIterator<NodeId> for Placement {
-    /// The placement of these members without duplicates; only the first [`MEMBERS_MAX`] are used.
+    /// Builds the placement of these members, ignoring duplicates and all but the first [`MEMBERS_MAX`].
     fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> Self {
         let mut members: Vec<_> =
             nodes.into_iter().take(MEMBERS_MAX).map(|node| (Id::of_node(&node), node)).collect();
@@ -127,7 +127,7 @@ mod tests {
         RecordKey::Cell(text.parse().unwrap())
     }
 
-    /// The reference implementation.
+    /// The reference implementation: sorts all members by their XOR distance to `key`.
     fn sorted_by_distance(key: &RecordKey, mut members: Vec<NodeId>) -> Vec<NodeId> {
         let key = key.id();
         members.sort_by_key(|node| {

@@ -59,7 +59,8 @@ impl RecordKey {
         }
     }
 
-    /// Parses a key; `None` if it isn't one of ours. The inverse of [`RecordKey::to_bytes`]: each key has one spelling,
+    /// Parses a key; `None` if the key isn't a chinwag record key. The inverse of [`RecordKey::to_bytes`]: each key has
+    /// one spelling,
     /// so upper-case digits are invalid.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         if let Some(name) = bytes.strip_prefix(CELL_PREFIX) {
@@ -110,11 +111,11 @@ pub struct Record {
     pub key: RecordKey,
     /// The content.
     pub content: Content,
-    /// The member whose quota it uses: of a blob the one that put it, of a cell see [`Cell::publisher`].
+    /// The member whose quota the record uses: for a blob, the member that put it; for a cell, see [`Cell::publisher`].
     pub publisher: NodeId,
-    /// When each holder hides it, by its own wall clock; `None` for never, and for a tombstone.
+    /// When each holder hides the record, by its own wall clock; `None` for never, and for a tombstone.
     pub expires: Option<WallTime>,
-    /// For how long the receiver keeps it at least, whatever its wall clock says.
+    /// The minimum time for which the receiver keeps the record, regardless of its wall clock.
     pub ttl_ms: u64,
 }
 
@@ -133,7 +134,7 @@ pub enum RecordError {
     /// The value exceeds the size limit.
     #[error("a record has at most {RECORD_BYTES_MAX} bytes, this one has {len}")]
     TooLarge {
-        /// Its length in bytes.
+        /// The value's length in bytes.
         len: usize,
     },
     /// The cell contains nothing.
@@ -142,7 +143,7 @@ pub enum RecordError {
     /// The record has expired.
     #[error("the record has expired {since_ms} ms ago")]
     Expired {
-        /// Time since its expiry.
+        /// Time since the record's expiry.
         since_ms: u64,
     },
 }
@@ -164,7 +165,7 @@ impl Record {
         Record { key: RecordKey::Cell(key), content: Content::Cell(cell), publisher, expires, ttl_ms }
     }
 
-    /// Changes the expiry of a blob. A cell has its own.
+    /// Sets the expiry of a blob. Has no effect on a cell, whose expiry follows from its items.
     pub fn until(mut self, expires: Option<WallTime>, now: WallTime) -> Self {
         if let Content::Blob(_) = self.content {
             (self.expires, self.ttl_ms) = (expires, ms_until(expires, now));
@@ -172,12 +173,13 @@ impl Record {
         self
     }
 
-    /// Whether it is a tombstone.
+    /// Whether the record is a tombstone.
     pub fn is_tombstone(&self) -> bool {
         self.content.cell().is_some_and(Cell::is_deleted)
     }
 
-    /// Whether the members named in a cell have signed their parts for this key and overlay. A blob has no signatures.
+    /// Whether the members named in a cell have signed their items and removals for this key and overlay. A blob has no
+    /// signatures.
     pub fn verify(&self, verifier: &Verifier, overlay: OverlayId) -> bool {
         match (&self.key, &self.content) {
             (RecordKey::Cell(key), Content::Cell(cell)) => cell.verify(key, verifier, overlay),
@@ -186,10 +188,10 @@ impl Record {
         }
     }
 
-    /// Checks the record at time `now`, cheapest first.
+    /// Checks the record's kind, size, expiry at `now` and hash. The cheapest checks run first.
     ///
     /// # Errors
-    /// The first of [`RecordError`] that holds.
+    /// The first [`RecordError`] that applies.
     pub fn validate(mut self, now: WallTime) -> Result<ValidRecord, RecordError> {
         match (&self.key, &self.content) {
             (RecordKey::Blob(_), Content::Blob(_)) => {}
@@ -225,18 +227,18 @@ impl Record {
     }
 }
 
-/// Zero without an expiry.
+/// Milliseconds from `now` until `expires`; 0 if there is no expiry.
 fn ms_until(expires: Option<WallTime>, now: WallTime) -> u64 {
     expires.map_or(0, |expires| expires.unix_ms().saturating_sub(now.unix_ms()))
 }
 
 impl Content {
-    /// The cell, if it is one.
+    /// The cell; `None` for a blob.
     pub fn cell(&self) -> Option<&Cell> {
         if let Content::Cell(cell) = self { Some(cell) } else { None }
     }
 
-    /// Its length in bytes, approximate for a cell.
+    /// The content's length in bytes, approximate for a cell.
     pub fn len(&self) -> usize {
         match self {
             Content::Blob(bytes) => bytes.len(),
@@ -244,7 +246,7 @@ impl Content {
         }
     }
 
-    /// Whether it is empty.
+    /// Whether the content is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -344,8 +346,8 @@ mod tests {
     }
 
     proptest! {
-        /// Bytes from a peer, or a real record with one byte changed, give an error or a record that is encoded as
-        /// itself.
+        /// Decoding arbitrary bytes, or a real record with one byte changed, either fails or gives a record that
+        /// survives a round trip.
         #[test]
         fn arbitrary_bytes_round_trip_or_are_refused(
             noise in proptest::collection::vec(prop_oneof![any::<u8>(), 0..4_u8], 0..150),

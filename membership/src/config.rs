@@ -60,7 +60,7 @@ impl Profile {
 /// Settings of a membership. [`Config::new`] gives the defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// The overlay; records of others are refused.
+    /// The overlay's id. Records of other overlays are refused.
     pub overlay: OverlayId,
     /// The timings of the failure detector.
     pub profile: Profile,
@@ -108,7 +108,7 @@ pub struct Identity {
     pub name: Name,
     /// Generation of this process; higher than any earlier one.
     pub generation: Generation,
-    /// Known listen addresses. [`crate::Input::Addresses`] changes them.
+    /// Known listen addresses. [`crate::Input::Addresses`] changes the list.
     pub addresses: Vec<Address>,
     /// Tags, for people and tools.
     pub tags: Tags,

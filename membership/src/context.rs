@@ -1,4 +1,4 @@
-//! The context of every part: time, settings, random numbers, timers, connections and outputs.
+//! The context that every part of the membership receives: time, settings, random numbers, timers, connections and outputs.
 //!
 //! A part never calls another part. It reports an [`Effect`], which [`Membership`](crate::Membership) routes to the
 //! parts that it concerns. Outputs queue up behind pending effects, so they leave in the order in which they were
@@ -19,7 +19,7 @@ use rand_chacha::ChaCha8Rng;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A finding or a request of one part that concerns other parts.
+/// A result or a request that one part of the membership passes to other parts.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Ping this member, or dial it if it isn't connected.
@@ -28,9 +28,9 @@ pub(crate) enum Effect {
     Ping(NodeId),
     /// Send this member our belief about it, so that it can refute. The state overrides the one in our view.
     SendBelief(NodeId, Option<State>),
-    /// Dial this member regardless of its back-off.
+    /// Dial this member at once, ignoring its back-off.
     Dial(NodeId),
-    /// Dial this member in place of a running dial.
+    /// Dial this member again, replacing any running dial to it.
     RestartDial(NodeId),
     /// Connect to this member and keep the connection, also in a partial mesh.
     KeepConnected(NodeId),
@@ -43,11 +43,11 @@ pub(crate) enum Effect {
     Confirmed(NodeId),
     /// The detector declares a member suspect or down, by its own evidence or by a claim that it has confirmed.
     Verdict { id: NodeId, state: State, by: NodeId, phi: f64 },
-    /// A member has been silent for so long that it is down, although too few indirect probers exist.
+    /// A member has been silent for so long that it counts as down, although too few indirect probers exist.
     SilenceTimeout { id: NodeId, silent: Duration, phi: f64 },
     /// This process didn't run, or received no frame, for this long.
     Stalled(Duration),
-    /// A relay is back. Until now the members behind it had no way to answer.
+    /// A relay is connected again. Until now, the members behind the relay had no way to answer.
     RelayRestored,
 
     /// Our belief about this member has changed, and must be broadcast.
@@ -66,18 +66,18 @@ pub(crate) enum Effect {
     AddressChanged(NodeId),
     /// The view has accepted a peer's claim that this member is suspect.
     Suspected(NodeId),
-    /// A peer claims that a connected member is down. The detector must check that.
+    /// A peer claims that a connected member is down. The detector must check the claim.
     DownClaimed(NodeId, PendingClaim),
-    /// A member is down. `was_down`: it already counted as down, without a verdict.
+    /// A member is down. `was_down`: the member already counted as down, without a verdict.
     Down { id: NodeId, was_down: bool },
     /// No grant admits this member any more.
     Removed(NodeId),
-    /// This node may have to show another grant.
+    /// This node's rights may have changed, so its record may need another grant.
     OwnAccessChanged,
     /// The view now has all members.
     ViewCompleted,
 
-    /// An output that waits for the effects before it.
+    /// An output that is queued behind earlier effects, to keep the order of outputs.
     Output(Output),
 }
 
@@ -156,7 +156,7 @@ impl Context {
         self.timers.set(timer, at);
     }
 
-    /// Sets a timer, unless it expires earlier already.
+    /// Sets a timer, unless it is already set to an earlier time.
     pub(crate) fn set_timer_earlier(&mut self, timer: Timer, at: Moment) {
         self.timers.set_earlier(timer, at);
     }

@@ -10,29 +10,29 @@ pub enum Event {
     Alive {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
-        /// Its generation.
+        /// The member's generation.
         generation: Generation,
-        /// Its incarnation.
+        /// The member's incarnation.
         incarnation: Incarnation,
     },
     /// The tags of an online member changed.
     Tagged {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
-        /// Its tags.
+        /// The member's tags.
         tags: Tags,
     },
     /// A member doesn't answer us, and at least one indirect prober couldn't reach it either.
     Suspect {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
-        /// Its incarnation.
+        /// The member's incarnation.
         incarnation: Incarnation,
         /// The member that raised the suspicion; may be this node.
         by: NodeId,
@@ -43,9 +43,9 @@ pub enum Event {
     Down {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
-        /// Its incarnation.
+        /// The member's incarnation.
         incarnation: Incarnation,
         /// The member that reached the verdict; may be this node.
         by: NodeId,
@@ -58,42 +58,42 @@ pub enum Event {
     Stopped {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
     },
     /// A member, or this node, has left the overlay permanently.
     Left {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
     },
-    /// A guest's grant has expired by this node's clock. It is a member again if an admin prolongs it.
+    /// A guest's grant has expired by this node's clock. The guest is a member again if an admin extends the grant.
     Expired {
         /// The guest.
         id: NodeId,
-        /// Its name.
+        /// The guest's name.
         name: Name,
     },
-    /// This node, or a member that was known, has another role.
+    /// The role of this node, or of a known member, has changed.
     Granted {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
-        /// Its new role.
+        /// The member's new role.
         role: Role,
     },
     /// A member, or this node, is evicted from the overlay.
     Evicted {
         /// The member.
         id: NodeId,
-        /// Its name.
+        /// The member's name.
         name: Name,
-        /// The admin, or the overlay's root.
+        /// The signer of the eviction: an admin, or the overlay's root.
         by: NodeId,
     },
-    /// This node was suspected or declared down, and refuted it.
+    /// This node was suspected or declared down, and refuted the accusation.
     SelfRefuted {
         /// Our new incarnation.
         incarnation: Incarnation,
@@ -107,26 +107,26 @@ pub enum Event {
     NameConflict {
         /// The name.
         name: Name,
-        /// One of the two.
+        /// One of the two members with this name.
         first: NodeId,
-        /// The other one.
+        /// The other member with this name.
         second: NodeId,
     },
-    /// Another live process has our key, and a higher generation. One of the two must stop.
+    /// Another live process has our key, and a higher generation. One of the two processes must stop.
     Conflict {
-        /// Its generation.
+        /// The other process's generation.
         generation: Generation,
     },
-    /// Peers remember a higher generation from an earlier process with our key, and ignore this one: the data
-    /// directory was restored after that process had run with its clock ahead, or our clock is behind.
-    /// The node must restart above it.
+    /// Peers ignore this process, because they remember a higher generation with our key: our clock is behind, or the
+    /// data directory was restored after a run with the clock ahead. The node must restart with a generation above the
+    /// remembered one.
     Outdated {
         /// The remembered generation.
         generation: Generation,
     },
     /// A member's record was refused.
     RecordRefused {
-        /// The peer that sent it; this node if it came from disk.
+        /// The peer that sent the record; this node if the record came from disk.
         from: NodeId,
         /// The member that the record describes.
         about: NodeId,

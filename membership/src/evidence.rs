@@ -17,7 +17,7 @@ pub enum Evidence {
         /// The timeout.
         rto: Duration,
     },
-    /// Its connection to this node broke.
+    /// The member's connection to this node broke.
     ConnectionLost,
     /// A dial failed.
     DialFailed(DialFailure),
@@ -30,23 +30,23 @@ pub enum Evidence {
         /// A sign of life, silence, or a refused connection.
         result: ProbeResult,
     },
-    /// A peer claims that it is down. We are connected to it, so we check first.
+    /// A peer claims that the member is down. This node is connected to the member, so it checks the claim first.
     DownClaimed {
         /// The claimant.
         by: NodeId,
         /// Phi of the claimed verdict.
         phi: f64,
     },
-    /// It became suspect or down, by our own evidence or by an accepted claim.
+    /// The member became suspect or down, by our own evidence or by an accepted claim.
     Accused {
         /// Suspect or down.
         state: State,
         /// The member that reached the verdict.
         by: NodeId,
-        /// Its phi.
+        /// Phi of the accusation.
         phi: f64,
     },
-    /// Silent for so long that this node alone considers it down, because too few indirect probers exist.
+    /// The member was silent for so long that this node alone considers it down, because too few indirect probers exist.
     SilenceTimeout {
         /// Duration of the silence.
         silent: Duration,
@@ -55,18 +55,18 @@ pub enum Evidence {
     LocalStall,
     /// No member answered this node, as if its network had failed, so the evidence collected until then was discarded.
     LocalOutage,
-    /// A frame from it arrived during the investigation.
+    /// A frame from the member arrived during the investigation.
     FrameReceived,
-    /// It announced itself as alive at this incarnation: joined, returned, or refuted an accusation.
+    /// The member announced itself as alive at this incarnation: joined, returned, or refuted an accusation.
     Alive(Incarnation),
-    /// Another member confirms that it is alive.
+    /// Another member confirms that the member is alive.
     ConfirmedByPeer,
-    /// Its daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. It is still a member.
     Stopped,
 }
 
 impl Evidence {
-    /// Whether this ends a round: later repetitions of earlier evidence are listed separately.
+    /// Whether this evidence ends a round of probing. Later repetitions of earlier evidence are then listed separately.
     fn ends_round(&self) -> bool {
         !matches!(
             self,

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// An input of [`Membership`](crate::Membership).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The deadline has passed. Only this runs timers, so after a stall the driver should pass the queued frames first.
+    /// The deadline has passed. Only this input runs timers, so after a stall the driver should pass the queued frames first.
     Tick,
     /// A frame from a member that the transport has authenticated and admitted.
     Message {
@@ -31,7 +31,8 @@ pub enum Input {
         /// The member.
         peer: NodeId,
     },
-    /// The route of a connection: after `Connected`, and when another connection takes over. [`Route::Local`] until then.
+    /// The route of a peer's connection, reported after `Connected` and when another connection takes over. The default
+    /// is [`Route::Local`].
     Route {
         /// The member.
         peer: NodeId,
@@ -54,8 +55,8 @@ pub enum Input {
         /// The cause.
         why: DialFailure,
     },
-    /// Another protocol has a frame for this member. In an overlay too large for a full mesh it is dialled, and the
-    /// connection is kept for a while.
+    /// Another protocol has a frame for this member. In an overlay too large for a full mesh, the member is dialled and
+    /// the connection is kept for a while.
     ConnectionNeeded {
         /// The member.
         peer: NodeId,
@@ -68,14 +69,14 @@ pub enum Input {
     Seed {
         /// The peer.
         peer: NodeId,
-        /// Its addresses.
+        /// The peer's addresses.
         addresses: Vec<Address>,
     },
     /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
     Rendezvous {
         /// The member.
         peer: NodeId,
-        /// Its addresses.
+        /// The member's addresses.
         addresses: Vec<Address>,
     },
     /// The driver measured that this process didn't run.
@@ -88,13 +89,13 @@ pub enum Input {
         /// Request id, repeated in the answer.
         request: RequestId,
     },
-    /// The wall clock, about once a second: the membership of a guest ends by it.
+    /// A reading of the wall clock, about once a second. It decides when the grants of guests expire.
     Wall(WallTime),
     /// Access changes that were signed on this node, or that a peer showed when it refused us.
     AccessChanges(Vec<Arc<AccessChange>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
-        /// Its serial number.
+        /// The snapshot's serial number.
         serial: u64,
     },
     /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
@@ -108,14 +109,14 @@ pub enum Input {
 /// The cause of the end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DisconnectCause {
-    /// The peer reset it; its process may be dead.
+    /// The peer reset the connection; the peer's process may be dead.
     Reset,
-    /// The peer closed it. Its process may be dead, because the kernel closes the connections of a killed process.
+    /// The peer closed the connection. Its process may be dead, because the kernel closes the connections of a killed process.
     Closed,
-    /// It timed out.
+    /// The connection timed out.
     TimedOut,
-    /// This node closed it: on [`Output::Close`], over a limit, or in favour of another connection to the same peer. Or it
-    /// went through a relay, so that its end proves nothing about the peer.
+    /// This node closed the connection: on [`Output::Close`], over a limit, or in favour of another connection to the
+    /// same peer. Also used for a relayed connection, whose end proves nothing about the peer.
     Local,
 }
 
@@ -137,7 +138,7 @@ pub enum DialFailure {
 pub struct ReachResult {
     /// Members that were alive or suspect at the time of the query, without this node.
     pub asked: BTreeSet<NodeId>,
-    /// The reports in id order, ours included, each with its delay.
+    /// The reports in id order, including this node's, each with the time that it took to arrive.
     pub reports: Vec<(ReachReport, Duration)>,
     /// Time until the last answer, or until the query timed out.
     pub after: Duration,
@@ -167,10 +168,10 @@ pub enum Output {
     Dial {
         /// The member.
         peer: NodeId,
-        /// Its addresses, best first.
+        /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
-    /// Open a connection through the first of these relays that reaches the member, in place of a relayed one that exists.
+    /// Open a connection through the first of these relays that reaches the member, replacing any relayed connection.
     /// Answered by `Connected`, or not at all.
     DialThrough {
         /// The member.
@@ -186,12 +187,12 @@ pub enum Output {
     /// Store this snapshot atomically in place of the previous one, then answer with `Stored`. A snapshot that still waits for the
     /// disk may be skipped.
     Store {
-        /// Its serial number.
+        /// The snapshot's serial number.
         serial: u64,
         /// The members and the access list.
         members: Arc<StoredMembers>,
     },
-    /// These access changes are new. The access list has changed, and with it the peers that may connect.
+    /// These access changes were added to the access list, so the set of peers that may connect may have changed.
     AccessChanged(Vec<Arc<AccessChange>>),
     /// The answer to a client's request.
     Reply {

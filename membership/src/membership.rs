@@ -1,4 +1,4 @@
-//! The composition: routes inputs, timers and the parts' effects to the parts.
+//! The top-level [`Membership`]: routes inputs, timers and effects to the detector, the view, dissemination and the dialer.
 
 use crate::config::{Config, Identity};
 use crate::connect::connections::Route;
@@ -33,7 +33,7 @@ use std::time::Duration;
 
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The members of an overlay, as one node believes them. See the crate documentation for the algorithm and the order of
+/// The members of an overlay, as one node sees them. See the crate documentation for the algorithm and the order of
 /// calls.
 ///
 /// Each part owns its state and knows no other part. This type passes inputs to them, and routes the effects that they
@@ -56,11 +56,11 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// A membership with this node and the `stored` members. These are dialled, and count as down until they answer,
-    /// unless they were stopped. `seed` seeds the random choices.
+    /// Creates a membership with this node and the `stored` members, which are dialled and, unless stopped, count as
+    /// down until they answer. `seed` seeds the random choices.
     pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
         let id = me.keypair.id();
-        // Only the founder is rightly alone at its first start.
+        // A node without stored members has a partial view, unless it is the overlay's founder.
         let is_partial = stored.is_partial || stored.members.is_empty() && !me.grant.is_by_root();
         let access = Access::new(me.grant, &stored.access_changes);
         me.grant = access.own_grant().clone();
@@ -275,7 +275,7 @@ impl Membership {
         }
     }
 
-    /// Lets the parts follow the changes of the view, once per input.
+    /// Runs after each input: updates subjects and topology to match the view, and schedules pushes and dials.
     fn settle(&mut self) {
         self.apply_effects();
         let Membership { cx, view, .. } = self;
@@ -300,7 +300,7 @@ impl Membership {
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         self.nat.prune(cx, view);
-        // The reports of a reach query return over any connection.
+        // Keep all connections during a reach query, because its reports may return over any of them.
         self.mesh.close_unused(cx, view, |peer| !self.reach.is_empty() || self.detector.needs(peer));
         cx.set_timer(Timer::Housekeeping, cx.now() + HOUSEKEEPING_INTERVAL);
     }
@@ -336,7 +336,7 @@ impl Membership {
         self.access_sync.on_disconnected(&peer);
         let confirms_claim = self.detector.on_disconnected(&mut self.cx, &self.view, peer, reason);
         self.apply_effects();
-        // A verdict has planned the next dial already.
+        // If the disconnect confirmed a claim, marking the member down has already planned the next dial.
         if !confirms_claim {
             self.dialer.on_disconnected(&mut self.cx, &self.view, peer);
         }
@@ -410,7 +410,7 @@ impl Membership {
         }
     }
 
-    /// Sends a ping to a connected peer. `state` overrides our belief about it.
+    /// Sends a ping to a connected peer. `state` replaces the peer's state in the belief that the ping carries.
     fn ping(&mut self, to: NodeId, purpose: Purpose, state: Option<State>) {
         if !self.cx.is_connected(&to) {
             return;
@@ -495,7 +495,7 @@ impl Membership {
         self.view_sync.on_hello(&mut self.cx, &self.view, from, hello, self.broadcasts.is_active(&self.view));
     }
 
-    /// Merges a peer's access changes. Its own leave first waits for the disk.
+    /// Merges a peer's access changes. The peer's own leave is merged only after it is stored on disk.
     fn on_access_changes(&mut self, from: NodeId, changes: Vec<Arc<AccessChange>>) {
         let (mut own, others): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|change| change.is_leave() && change.node() == from);
@@ -577,7 +577,7 @@ impl Membership {
         self.view.digest()
     }
 
-    /// Whether the last snapshot is durable. It has the whole access list, because access changes are stored at once.
+    /// Whether the last snapshot is durable. That snapshot has the whole access list, because access changes are stored at once.
     pub fn is_stored(&self) -> bool {
         self.snapshots.is_durable()
     }
@@ -595,7 +595,7 @@ impl Membership {
         self.cx.is_connected(peer)
     }
 
-    /// Whether this node dials a member without a request from another protocol.
+    /// Whether this node dials `peer` by itself, even if no other protocol needs the connection.
     pub fn should_dial(&self, peer: &NodeId) -> bool {
         self.view.should_dial(peer)
     }
@@ -648,12 +648,12 @@ impl Membership {
         self.view.access().admits(record.grant())
     }
 
-    /// The current role of the node that has shown this verified grant; `None` if it is no member.
+    /// The current role of the node that presented the verified grant `shown`; `None` if the node is no member.
     pub fn role(&self, shown: &Grant) -> Option<Role> {
         self.view.access().role(shown)
     }
 
-    /// The former members that are out only because their grants have expired by this node's clock.
+    /// The former members that are excluded only because their grants have expired by this node's clock.
     pub fn expired_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.view.former().filter(|record| self.view.access().has_expired(record.grant())).map(|r| r.id())
     }
@@ -673,7 +673,7 @@ impl Membership {
         self.leaves.is_leaving_too(peer)
     }
 
-    /// Signs this node's leave. It has no effect until it is passed to [`Input::Leave`], or to [`Input::AccessChanges`] to
+    /// Signs this node's leave. The leave has no effect until it is passed to [`Input::Leave`], or to [`Input::AccessChanges`] to
     /// leave without a peer's confirmation.
     pub fn sign_leave(&self, at: WallTime) -> Arc<AccessChange> {
         self.local.sign_leave(at)

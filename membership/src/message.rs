@@ -60,12 +60,12 @@ pub enum Message {
     },
 }
 
-/// A hole-punch request. It has no addresses: only those of a signed record are dialled.
+/// A hole-punch request. It carries no addresses, because only the addresses in a signed record are dialled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HolePunch {
     /// The member that is dialling.
     pub from: NodeId,
-    /// The member that should dial it too.
+    /// The member that should dial `from` at the same time.
     pub to: NodeId,
 }
 
@@ -74,7 +74,7 @@ pub struct HolePunch {
 pub enum Purpose {
     /// An observer's regular ping: the ack schedules the next one.
     Observe,
-    /// Any other ping.
+    /// A ping outside the regular schedule, for example in an investigation.
     Check,
 }
 
@@ -145,7 +145,7 @@ pub enum ProbeResult {
 pub enum Update {
     /// A member's signed record.
     Record(Arc<Record>),
-    /// A reference to a record that the receiver may have; if not, it requests it.
+    /// A reference to a member's record. A receiver that lacks the record requests it.
     Version(MemberVersion),
     /// An accusation of a member.
     Claim(Claim),
@@ -153,7 +153,7 @@ pub enum Update {
     Offline(Arc<Record>),
 }
 
-/// A belief about a member, without its proof.
+/// A belief about a member, without the signed record or the claim that supports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberVersion {
     /// The member.
@@ -162,14 +162,14 @@ pub struct MemberVersion {
     pub version: Version,
 }
 
-/// An accusation. It is accepted only at the incarnation that the receiver has a record of.
+/// An accusation that a member is suspect or down. The receiver accepts it only for the incarnation whose record it has.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Claim {
     /// The accused.
     pub id: NodeId,
-    /// Its generation.
+    /// The member's generation.
     pub generation: Generation,
-    /// Its incarnation.
+    /// The member's incarnation.
     pub incarnation: Incarnation,
     /// Suspect or down.
     pub verdict: Verdict,
@@ -209,9 +209,9 @@ pub struct Hello {
     pub record: Arc<Record>,
     /// Digest of the sender's view and access list.
     pub digest: Digest,
-    /// Digest of the sender's access list. If it differs, each side sends the other its access changes.
+    /// Digest of the sender's access list. If the receiver's digest differs, each side sends the other its access changes.
     pub access_list: Digest,
-    /// Whether the sender knows no other live member, or may lack members; it is then sent the whole view.
+    /// Whether the sender knows no other live member, or may lack members; the sender is then sent the whole view.
     pub newcomer: bool,
 }
 
@@ -237,7 +237,7 @@ pub struct Parts {
     pub members: Vec<MemberVersion>,
 }
 
-/// A reach query: asks all members which others they hear.
+/// A reach query: asks all members which peers they receive frames from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReachQuery {
     /// The member that started the query.
@@ -257,20 +257,20 @@ pub struct ReachReply {
     pub report: ReachReport,
 }
 
-/// The members that one member hears.
+/// One member's report on which peers it receives frames from.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReachReport {
-    /// Its author.
+    /// The report's author.
     pub by: NodeId,
-    /// Number of members that it hears.
+    /// Number of members that the author receives frames from.
     pub heard: u32,
-    /// Members that it should hear but doesn't.
+    /// Members that the author expects frames from, but receives none.
     pub unreachable: Vec<UnreachablePeer>,
-    /// Number of further such members that didn't fit, not counting those that are down.
+    /// Number of further unreachable members that didn't fit into the report, not counting members that are down.
     pub more: u32,
 }
 
-/// A member that another member doesn't hear.
+/// A member from which the author of a reach report receives no frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreachablePeer {
     /// The member.
@@ -287,7 +287,7 @@ pub enum UnreachableReason {
     Silent,
     /// Dialling failed.
     Unconnected,
-    /// It is down.
+    /// The member is down.
     Down,
 }
 
@@ -313,7 +313,7 @@ impl Update {
         }
     }
 
-    /// Upper bound of its encoded size in bytes.
+    /// Upper bound of the update's encoded size in bytes.
     pub fn weight(&self) -> usize {
         match self {
             Update::Record(record) | Update::Offline(record) => 1 + record.weight(),
@@ -357,7 +357,7 @@ impl Message {
         }
     }
 
-    /// Upper bound of its encoded size in bytes.
+    /// Upper bound of the message's encoded size in bytes.
     pub fn weight(&self) -> usize {
         let weight = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
         match self {
@@ -380,7 +380,7 @@ impl Message {
         }
     }
 
-    /// Whether its lists are within the limits of a frame.
+    /// Whether the message's lists are within the limits of a frame.
     pub(crate) fn is_within_bounds(&self) -> bool {
         match self {
             Message::Ping(Ping { updates, .. })

@@ -38,14 +38,14 @@ pub(crate) enum Timer {
     Snapshot,
     /// Close unused connections, and advertise a shorter stall time.
     Housekeeping,
-    /// The shutdown announcements have had time to leave.
+    /// The shutdown announcements have had time to be sent, so the process may exit.
     Shutdown,
 }
 
 pub(crate) type Timers = PriorityMap<Timer, Moment>;
 
 impl Timers {
-    /// Sets a timer, unless it expires earlier already.
+    /// Sets a timer, unless it is already set to an earlier time.
     pub(crate) fn set_earlier(&mut self, timer: Timer, at: Moment) {
         if self.get(&timer).is_none_or(|old| at < old) {
             self.set(timer, at);

@@ -12,7 +12,7 @@ use chinwag_crdt::Dot;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use std::collections::BTreeMap;
 
-/// The first and the last counter, inclusive.
+/// A range of consecutive dot counters: the first and the last, inclusive.
 type Run = (u64, u64);
 
 /// A set of dots.
@@ -21,12 +21,12 @@ type Run = (u64, u64);
 pub struct CausalContext(BTreeMap<ReplicaId, Vec<Run>>);
 
 impl CausalContext {
-    /// No dots.
+    /// Creates an empty set of dots.
     pub const fn new() -> Self {
         CausalContext(BTreeMap::new())
     }
 
-    /// Whether it contains the dot.
+    /// Whether the set contains the dot.
     pub fn contains(&self, dot: Dot) -> bool {
         let Some(runs) = self.0.get(&dot.replica) else { return false };
         let after = runs.partition_point(|(first, _)| *first <= dot.counter);
@@ -58,7 +58,7 @@ impl CausalContext {
         }
     }
 
-    /// Whether it contains all dots of another context.
+    /// Whether the set contains all dots of another context.
     pub fn includes(&self, other: &CausalContext) -> bool {
         other.0.iter().all(|(replica, runs)| {
             let Some(ours) = self.0.get(replica) else { return false };
@@ -95,7 +95,7 @@ impl CausalContext {
         self.0.len() * REPLICA_BYTES + self.runs() * size_of::<Run>()
     }
 
-    /// Whether it is empty.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

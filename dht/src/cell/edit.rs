@@ -13,14 +13,14 @@ pub enum Edit {
     Add(Value),
     /// Removes an element from a set.
     Remove(Value),
-    /// Deletes everything seen.
+    /// Deletes all values and elements that the writer has seen.
     Delete,
 }
 
 /// Why an edit or a join is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CellError {
-    /// The cell has another kind.
+    /// The edit is for a register and the cell is a set, or the reverse.
     #[error("the record is a {is}, not a {wanted}")]
     WrongKind {
         /// The actual kind.
@@ -31,13 +31,13 @@ pub enum CellError {
     /// There is nothing to delete.
     #[error("there is no such record")]
     NoSuchRecord,
-    /// The element to remove is not in it.
+    /// The element to remove is not in the set.
     #[error("there is no such element")]
     NoSuchElement,
-    /// An element over the limit.
+    /// The element to add exceeds the size limit.
     #[error("an element of a set has at most {ELEMENT_BYTES_MAX} bytes, this one has {len}")]
     ElementTooLong {
-        /// Its length.
+        /// The element's length in bytes.
         len: usize,
     },
     /// The cell would exceed its size limit.

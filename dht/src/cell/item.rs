@@ -4,16 +4,16 @@ use chinwag_base::{NodeId, Signature, Value, WallTime};
 use chinwag_crdt::{Dot, Hlc, Kind, UNSIGNED};
 use serde::{Deserialize, Serialize};
 
-/// The content of one live dot. The order decides between two contents of one dot: the one that the dot's own node has signed
-/// comes first.
+/// The content of one live dot. If two items have the same dot, the lesser item wins, and an item signed by the dot's
+/// own node sorts first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Item {
-    /// The member that has signed it; `None` if it is the dot's own node.
+    /// The member that signed the item; `None` if that is the node named in the item's dot.
     signer: Option<Box<NodeId>>,
     /// The value or element.
     pub(super) payload: Payload,
-    /// The expiry that its writer has chosen; `None` for never. The record is kept as long as any live item requires
-    /// it, so its expiry depends only on the items and not on their order of arrival.
+    /// The expiry that the item's writer chose; `None` for never. A record is kept as long as any live item requires,
+    /// so the record's expiry doesn't depend on the order in which items arrive.
     pub(super) expires: Option<WallTime>,
     pub(super) signature: Signature,
 }
@@ -33,12 +33,12 @@ impl Item {
         Item { signer: None, payload, expires, signature: UNSIGNED }
     }
 
-    /// The member that has signed it, given its dot.
+    /// Returns the member that signed this item, which is stored under `dot`.
     pub(super) fn signer(&self, dot: &Dot) -> NodeId {
         self.signer.as_deref().copied().unwrap_or(dot.replica.node)
     }
 
-    /// Names the member that has signed it. There is one form for each.
+    /// Sets the item's signer. The dot's own node is stored as `None`, so that each item has only one encoding.
     pub(super) fn set_signer(&mut self, dot: &Dot, signer: NodeId) {
         self.signer = (signer != dot.replica.node).then(|| Box::new(signer));
     }

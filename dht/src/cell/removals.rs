@@ -17,7 +17,7 @@ pub(super) struct Proof {
     pub(super) signature: Signature,
 }
 
-/// Removals, none of which includes another.
+/// A cell's signed removals. No removal is a subset of another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 #[serde(transparent)]
 pub(super) struct Removals(BTreeMap<CausalContext, Proof>);
@@ -27,7 +27,7 @@ impl Removals {
         Removals(BTreeMap::new())
     }
 
-    /// One removal that isn't signed yet, or none if there are no dots.
+    /// Creates a single unsigned removal of `dots`, or no removal if `dots` is empty.
     pub(super) fn of(dots: CausalContext, signer: NodeId) -> Self {
         let mut removals = Removals::new();
         removals.insert(&dots, Proof { signer, signature: UNSIGNED });

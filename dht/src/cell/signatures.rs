@@ -1,4 +1,4 @@
-//! Signing the parts of a cell, and checking them.
+//! Signing and verifying the items and removals of a cell.
 
 use super::Cell;
 use super::item::Payload;
@@ -7,10 +7,10 @@ use chinwag_base::{Key, NodeId, OverlayId, ReplicaId, WallTime};
 use chinwag_crdt::{Dot, Signer, UNSIGNED, Verifier};
 use serde::Serialize;
 
-/// The domain of signed parts.
+/// The domain-separation string for signatures of items and removals.
 const DOMAIN: &str = "chinwag dht 1";
 
-/// The signed content. It includes the key, so that a part is valid in one cell only.
+/// The content that a signature covers. The key is included, so that an item or removal is valid in one cell only.
 #[derive(Serialize)]
 enum Signed<'a> {
     Item(&'a Key, &'a Dot, &'a Payload, Option<WallTime>),
@@ -18,8 +18,8 @@ enum Signed<'a> {
 }
 
 impl Cell {
-    /// Signs all parts that have no signature: a change of this node, or a cell that was stored before this node had joined
-    /// its overlay. Returns whether there were any.
+    /// Signs all unsigned items and removals, which come from a local change or were stored before this node joined its
+    /// overlay. Returns whether any signature was added.
     pub fn sign(&mut self, key: &Key, signer: &Signer) -> bool {
         let mut is_new = false;
         for (dot, item) in self.items.iter_mut().filter(|(_, item)| item.signature == UNSIGNED) {
@@ -36,7 +36,7 @@ impl Cell {
         is_new
     }
 
-    /// Whether each part was signed by the member that it names, for this key and overlay.
+    /// Whether each item and removal has a valid signature of its named signer, for this key and overlay.
     pub fn verify(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
         self.items.iter().all(|(dot, item)| {
             let content = Signed::Item(key, dot, &item.payload, item.expires);
@@ -47,7 +47,7 @@ impl Cell {
         })
     }
 
-    /// Drops the parts whose signers may not write.
+    /// Drops the items and removals whose signers may not write.
     pub(crate) fn retain(&mut self, may_write: impl Fn(&NodeId) -> bool) {
         self.items.retain(|dot, item| may_write(&item.signer(dot)));
         self.removals.retain(may_write);
@@ -58,8 +58,8 @@ impl Cell {
         self.items.get(dot).map(|item| item.signer(dot))
     }
 
-    /// The member whose quota it uses: the greatest id that has signed a live item, or a removal if nothing is live. Zeros for
-    /// an empty cell, which no owner accepts.
+    /// The member whose quota the cell uses: the greatest id that signed a live item, or a removal if no item is live.
+    /// All zeros for an empty cell, which no owner accepts.
     pub fn publisher(&self) -> NodeId {
         let items = self.items.iter().map(|(dot, item)| item.signer(dot)).max();
         let removals = || self.removals.iter().map(|(_, proof)| proof.signer).max();

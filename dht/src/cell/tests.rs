@@ -87,7 +87,7 @@ fn concurrent_values_beyond_a_records_size_are_refused_and_change_nothing() {
     let mut cell = full.clone();
     assert_eq!(cell.join(&put(14)), Err(CellError::Full));
     assert_eq!(cell, full);
-    // A write that has seen them frees the space.
+    // A write that has seen all concurrent values replaces them, and frees the space.
     let one = full.plan(&Edit::Set(value("small")), dot(9, 2), at(2), None).unwrap();
     assert_eq!(shown(&after(&full, &[&one])), ["small"]);
 }
@@ -100,7 +100,7 @@ fn verify(cell: &Cell, key: &str) -> bool {
     cell.verify(&key.parse().unwrap(), &Verifier::default(), OVERLAY)
 }
 
-/// A hostile owner changes a part, signs it itself, or takes one from elsewhere.
+/// A hostile owner alters an item or a removal, signs one with its own key, or copies one from another key or overlay.
 #[test]
 fn a_forged_value_or_removal_fails_verification() {
     let one = put(1, 1, "one");
@@ -159,7 +159,7 @@ fn later_writes_replace_the_removals_that_they_have_seen() {
         assert_eq!((register.items.len(), register.removals.len()), (1, 1));
         assert!(set.removals.len() <= 1 && set.items.len() <= 2);
     }
-    // Concurrent ones stay, until a write has seen all of them.
+    // Concurrent values stay in the cell until a write has seen all of them.
     let concurrent: Vec<Cell> = (6..9).map(|n| change(&register, &Edit::Set(value("y")), n, 1)).collect();
     let all = after(&register, &concurrent.iter().collect::<Vec<_>>());
     assert_eq!((all.items.len(), all.removals.len()), (3, 1), "their removals are equal");

@@ -7,7 +7,7 @@ use chinwag_base::{Moment, NodeId};
 
 #[derive(Debug)]
 struct Entry {
-    /// The part that the client sees.
+    /// The details of this request that the client sees in the reply's trace.
     trace: Attempt,
     sent_at: Moment,
     late_at: Moment,
@@ -17,7 +17,8 @@ struct Entry {
     holding: Option<Holding>,
 }
 
-/// An operation has up to two *rounds*, such as a get and then a put. Only the current one counts towards the quorum.
+/// The requests of one operation, in up to two *rounds*, such as a get and then a put. Only the current round counts
+/// towards the quorum.
 #[derive(Debug)]
 pub(super) struct Attempts {
     started_at: Moment,
@@ -52,7 +53,7 @@ impl Attempts {
         self.entries.len() - 1
     }
 
-    /// Returns the receiver.
+    /// Records that the request of attempt `index` was sent. Returns the member that it was sent to.
     pub(super) fn mark_sent(&mut self, index: usize, now: Moment, rpc: RpcId, late_at: Moment) -> NodeId {
         let entry = &mut self.entries[index];
         (entry.trace.verdict, entry.trace.after) = (Verdict::Waiting, now.since(self.started_at));
@@ -72,7 +73,8 @@ impl Attempts {
         (entry.rpc, entry.holding) = (None, holding);
     }
 
-    /// Returns the lost request, and whether the member wasn't late yet; `None` if no request was open.
+    /// Marks the member of attempt `index` as unreachable. Returns the lost request's id and whether the member was
+    /// still on time; `None` if no request was open.
     pub(super) fn mark_unreachable(&mut self, index: usize) -> Option<(RpcId, bool)> {
         let entry = &mut self.entries[index];
         let rpc = entry.rpc.take()?;
@@ -92,7 +94,7 @@ impl Attempts {
         late
     }
 
-    /// Marks the owners whose answer differs from the merged one.
+    /// Marks the owners whose answer differs from the merged record.
     pub(super) fn mark_stale(&mut self, merged: &Holding) {
         for entry in &mut self.entries {
             if entry.trace.rank < self.owners
@@ -173,7 +175,7 @@ impl Attempts {
         self.round().iter().filter(counts).count()
     }
 
-    /// Whether a member that isn't late yet has still to answer.
+    /// Whether the current round waits for a member that hasn't exceeded its RTO yet.
     pub(super) fn is_waiting(&self) -> bool {
         self.count(&Verdict::Waiting) > 0
     }

@@ -6,7 +6,7 @@ use crate::distance::Id;
 use chinwag_base::limits::{COUNTERS_MAX, SEEN_CELLS_MAX};
 use std::collections::BTreeMap;
 
-/// Larger cells aren't cached.
+/// Cells above this size aren't cached.
 const CELL_BYTES_MAX: usize = 8 * 1024;
 
 /// Cells by id, and the counters of this node's own dots.
@@ -42,13 +42,13 @@ impl CellCache {
         }
     }
 
-    /// The counter for this node's next dot for a key, until [`CellCache::consume_counter`] confirms it. Never one that the key has
-    /// had, and usually the next one, so that a context has few runs.
+    /// The counter of this node's next dot for a key; the same until [`CellCache::consume_counter`] is called. Counters
+    /// are never reused and usually consecutive, so that a causal context has few runs.
     pub(super) fn next_counter(&self, id: &Id) -> u64 {
         self.counters.get(&slot(id)).map_or(1, |last| last + 1)
     }
 
-    /// Confirms the use of the key's next counter.
+    /// Marks the key's next counter as used.
     pub(super) fn consume_counter(&mut self, id: &Id) {
         *self.counters.entry(slot(id)).or_default() += 1;
     }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 /// The RTO before the first measurement.
 const RTO_INITIAL: Duration = Duration::from_millis(250);
-/// A scheduler's time slice and an fsync on a fast disk.
+/// The shortest RTO: enough for a scheduler's time slice and an fsync on a fast disk.
 const RTO_MIN: Duration = Duration::from_millis(10);
 const RTO_MAX: Duration = Duration::from_secs(2);
 /// RFC 6298's G: minimum allowance for variance, so that the jitter of a steady peer doesn't count as late.
 const GRANULARITY: Duration = Duration::from_millis(5);
 
-/// Puts are measured separately, because they include the peer's disk.
+/// Round-trip estimates of one peer. Puts are measured separately from gets, because they include a write to the peer's disk.
 #[derive(Debug, Default)]
 struct PeerLatency {
     puts: RttEstimator,
@@ -26,7 +26,7 @@ struct PeerLatency {
 #[derive(Debug, Default)]
 pub(super) struct Latencies {
     peers: BTreeMap<NodeId, PeerLatency>,
-    /// Peers that have no hint yet.
+    /// Peers for which membership hasn't provided a round-trip time yet.
     unmeasured: BTreeSet<NodeId>,
 }
 
@@ -44,7 +44,7 @@ impl Latencies {
         self.unmeasured.remove(&peer);
     }
 
-    /// Uses an estimate from elsewhere as the first sample.
+    /// Uses a round-trip time measured by membership as the peer's first sample.
     pub(super) fn hint(&mut self, peer: NodeId, rtt: Duration) {
         if let Some(PeerLatency { puts, gets }) = self.peers.get_mut(&peer) {
             let unsampled = [puts, gets].into_iter().filter(|estimator| estimator.smoothed().is_none());

@@ -14,11 +14,11 @@ use chinwag_base::{Moment, NodeId, WallTime};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Members after the owners that are asked in place of owners that don't answer.
+/// Maximum number of stand-ins: members ranked after the owners, which are asked in place of owners that don't answer.
 const STAND_INS_MAX: usize = 4;
-/// Members after the owners that a find asks too, because they may have been owners recently.
+/// Number of members ranked after the owners that a find also asks, because they may have been owners recently.
 const FIND_EXTRA_MEMBERS: usize = 2;
-/// Short, because a person waits for it.
+/// Time limit of a find. It is short, because a person waits for the result.
 const FIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The receiver of an operation's result.
@@ -44,7 +44,7 @@ pub(super) enum Next {
 
 #[derive(Debug)]
 pub(super) struct Operation {
-    /// `None` once it is answered or cancelled.
+    /// The receiver of the result; `None` once the operation is answered or cancelled.
     origin: Option<Origin>,
     work: Work,
     id: Id,
@@ -56,9 +56,9 @@ pub(super) struct Operation {
     /// Whether the quorum is the default, a majority of the owners that are online.
     is_majority: bool,
     attempts: Attempts,
-    /// When to close, once the client was answered.
+    /// When the operation is closed; set once its client was answered.
     close_at: Option<Moment>,
-    /// Its share of the coordinator's memory limit.
+    /// The operation's share of the coordinator's memory limit.
     bytes: usize,
 }
 
@@ -134,7 +134,7 @@ impl Operation {
     /// Number of members that a round asks at once.
     pub(super) fn fan_out(&self) -> usize {
         match &self.work {
-            // Other owners follow if this one has nothing, or is late.
+            // A blob is requested from one owner at a time. The next owner is asked if the first lacks the blob or is late.
             Work::Get { key: RecordKey::Blob(_), .. } => 1,
             Work::Find { .. } => self.members_max(),
             Work::Get { .. } | Work::Put { .. } => self.owners,
@@ -157,14 +157,14 @@ impl Operation {
     }
 
     pub(super) fn next_member(&self) -> Option<NodeId> {
-        // An answered put has released its record.
+        // An answered put has released its record, so it can't be sent to further members.
         if self.is_answered() && self.work.is_put() {
             return None;
         }
         self.ranking[..self.members_max()].get(self.attempts.asked()).copied()
     }
 
-    /// Returns the index of the new attempt.
+    /// Records that `node` is asked, and returns the index of the new attempt.
     pub(super) fn add_attempt(
         &mut self,
         cx: &Context,
@@ -173,7 +173,7 @@ impl Operation {
         late_at: Moment,
         is_reachable: bool,
     ) -> usize {
-        // Not its index in the ranking, because a blob's owners are reordered.
+        // The rank isn't the node's index in `ranking`, because a get of a blob reorders the owners.
         let rank = members.placement().rank(&self.id, &node).unwrap_or(self.ranking.len());
         let verdict = if is_reachable { Verdict::Waiting } else { Verdict::Unreachable };
         self.attempts.add(cx.now(), node, rank, late_at, verdict)
@@ -182,7 +182,7 @@ impl Operation {
     pub(super) fn on_answer(&mut self, cx: &Context, index: usize, answer: Answer) {
         let (verdict, holding) = self.work.merge(self.id, answer, cx.wall());
         self.attempts.mark_answered(index, cx.now(), verdict, holding);
-        // Counted towards the limit, so that concurrent reads of large cells stay bounded.
+        // The answers count towards the memory limit, so that concurrent reads of large cells stay bounded.
         if !self.is_answered() {
             self.bytes = self.bytes.max(self.work.bytes(self.attempts.total()));
         }
@@ -191,7 +191,7 @@ impl Operation {
 
 /// Quorums.
 impl Operation {
-    /// Lowers a default quorum to `majority`. Returns whether it was higher.
+    /// Lowers a default quorum to `majority`. Returns whether the quorum has changed.
     pub(super) fn lower_quorum(&mut self, majority: usize) -> bool {
         let is_higher = self.is_majority && !self.is_answered() && self.quorum > majority;
         if is_higher {
@@ -209,7 +209,7 @@ impl Operation {
             Work::Put { .. } => self.advance_put(cx, writer),
             Work::Get { key: RecordKey::Blob(_), found, .. } => self.advance_blob_get(found.clone()),
             Work::Get { .. } => self.advance_cell_get(cx, writer),
-            // This node answers itself at once, before the others were asked.
+            // This node's own answer arrives before the other members are asked, so the find must keep waiting.
             Work::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
                 Next::Wait
             }
@@ -225,8 +225,8 @@ impl Operation {
         let Work::Put { record, retry, siblings } = &mut self.work else { return Next::Wait };
         let (key, siblings) = (record.key.clone(), std::mem::take(siblings));
         writer.observe(cx, &siblings);
-        // The owners had a value that this put hadn't seen: a new write with a higher timestamp replaces the older values
-        // and is the one shown.
+        // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher timestamp,
+        // which replaces the older values.
         if let (Some(edit), RecordKey::Cell(name), Some(delta)) = (retry.take(), &key, record.content.cell())
             && siblings.has_unseen_by(delta)
             && let Ok(record) = writer.write(cx, name, &siblings.older_than(delta), &edit)
@@ -313,7 +313,7 @@ impl Operation {
         let unasked = self.unasked(members, &result);
         self.close_at = Some(close_at);
         if let Work::Put { record, .. } = &mut self.work {
-            // Late answers only matter for the round-trip times.
+            // Release the record: late answers only matter for the round-trip times.
             record.content = Content::Cell(Cell::new());
             self.bytes = 0;
         }
@@ -321,7 +321,7 @@ impl Operation {
         Reply { result, trace: self.attempts.trace().cloned().collect(), unasked }
     }
 
-    /// If `result` is a miss: the members that may hold the record and haven't answered.
+    /// If `result` says "not found", returns the members that may have the record and haven't answered.
     fn unasked(&self, members: &Members, result: &Result<Outcome, DhtError>) -> Vec<NodeId> {
         let is_miss = match result {
             Ok(Outcome::Found(found)) => found.is_none(),
@@ -344,7 +344,7 @@ impl Operation {
         }
     }
 
-    /// The merged record of a get, and the owners that lack it; `None` if there are none.
+    /// Returns the merged record of a get and the owners that lack it; `None` if no owner needs a repair.
     pub(super) fn into_read_repair(mut self) -> Option<(Record, Vec<NodeId>)> {
         self.mark_stale();
         let Work::Get { found: Some(record), .. } = self.work else { return None };

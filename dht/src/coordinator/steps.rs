@@ -13,7 +13,7 @@ pub(crate) enum LocalRequest {
     Get { attempt: AttemptId, id: Id, want: Want },
 }
 
-/// A unit of work. The numbers are those of operations, which may have closed since.
+/// A queued action of the coordinator. Each `u64` is the number of an operation, which may have closed since.
 #[derive(Debug)]
 pub(super) enum Step {
     Local(Box<LocalRequest>),
@@ -33,7 +33,7 @@ pub(super) enum Step {
 /// are complete before the next one starts.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
-    /// Pushed since the last `pop`.
+    /// Steps pushed since the last `pop`.
     new: Vec<Step>,
     stack: Vec<Step>,
 }

@@ -11,7 +11,7 @@ use chinwag_base::WallTime;
 /// A client's edit of a cell, with the expiry of the new value.
 pub(super) type TimedEdit = (Edit, Option<WallTime>);
 
-/// The current round of an operation.
+/// The kind and the data of an operation's current round: a put, a get or a find.
 #[derive(Debug)]
 pub(super) enum Work {
     Put {
@@ -33,14 +33,14 @@ pub(super) enum Work {
     },
 }
 
-/// A member's answer.
+/// A member's answer to a put or a get.
 #[derive(Debug)]
 pub(super) enum Answer {
     Put(PutResult),
     Get(GetResult),
 }
 
-/// A member's copy of the record.
+/// The copy of the record that a member has reported in its answer to a get.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Holding {
     Nothing,
@@ -77,7 +77,7 @@ impl Work {
         matches!(self, Work::Find { .. })
     }
 
-    /// The message to each member that is asked.
+    /// Builds the request that is sent to each member in this round.
     pub(super) fn request(&self, rpc: RpcId) -> Message {
         match self {
             Work::Put { record, .. } => Message::Put { rpc, record: record.clone(), forwarded: false },
@@ -95,7 +95,8 @@ impl Work {
         }
     }
 
-    /// Merges an answer about the record `id`. Returns the member's verdict, and its copy if it has answered a get.
+    /// Merges a member's answer about the record `id` into this round. Returns the status for the trace, and the
+    /// member's copy of the record if it answered a get.
     pub(super) fn merge(&mut self, id: Id, answer: Answer, wall: WallTime) -> (Verdict, Option<Holding>) {
         match answer {
             Answer::Put(PutResult::Refused(why)) | Answer::Get(GetResult::Refused(why)) => {
@@ -107,7 +108,7 @@ impl Work {
                     && let Ok(record) = record.validate(wall)
                     && let Content::Cell(cell) = &record.content
                 {
-                    // Too large to join: then it isn't replaced and stays beside the new value.
+                    // If the owner's cell is too large to join, its values aren't replaced and stay beside the new value.
                     let _full = siblings.join(cell);
                 }
                 (Verdict::Stored, None)
@@ -127,10 +128,10 @@ impl Work {
                 (Ok(record), Work::Find { .. }) if record.key.id() == id && record.is_tombstone() => {
                     (Verdict::Deleted, Some(Holding::Nothing))
                 }
-                // It has just expired, by one clock or the other.
+                // The record has just expired by this node's clock, though not yet by the owner's.
                 (Err(RecordError::Expired { .. }), _) => (Verdict::Absent, Some(Holding::Nothing)),
                 (Err(why), _) => (Verdict::Refused(Refusal::Record(Text::new(why.to_string()))), None),
-                // Not the requested record.
+                // The member returned a different record than the requested one.
                 (Ok(_), _) => (Verdict::Absent, None),
             },
         }

@@ -30,7 +30,7 @@ impl Default for CellWriter {
 }
 
 impl CellWriter {
-    /// The first round of a client's operation, and the quorum that the client has chosen.
+    /// Returns the first round of a client's operation, and the quorum that the client has chosen.
     pub(super) fn plan(
         &mut self,
         cx: &Context,
@@ -68,7 +68,7 @@ impl CellWriter {
         Ok(Work::put(record, matches!(edit.0, Edit::Set(_)).then_some(edit)))
     }
 
-    /// A new write of `edit` to a cell, given its state `known`.
+    /// Builds the signed record that applies `edit` to the cell `key`, whose last known state is `known`.
     pub(super) fn write(
         &mut self,
         cx: &Context,

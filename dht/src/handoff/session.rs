@@ -20,7 +20,7 @@ const REFUSALS_MAX: usize = 16;
 
 /// The result of handing off one record.
 pub(super) enum PutOutcome {
-    /// The owner holds this version durably.
+    /// The owner has durably stored this version of the record.
     Stored(Id, Digest),
     /// The owner refused this record, and may accept others.
     RecordRefused,
@@ -31,7 +31,7 @@ pub(super) enum PutOutcome {
 #[derive(Debug)]
 pub(super) struct Session {
     peer: NodeId,
-    /// All records up to here were offered.
+    /// All records with an id up to this one have been offered.
     cursor: Option<Id>,
     offered_all: bool,
     /// The unanswered offer.
@@ -142,7 +142,7 @@ impl Session {
             && cx.can_load()
             && let Some(id) = self.missing.pop_front()
         {
-            // It may have expired since the offer.
+            // The record may have expired since the offer.
             let Some(entry) = store.get(&id, cx.wall()) else { continue };
             match entry.to_record(None) {
                 Some(record) => self.send_record(cx, store, id, record),
@@ -170,7 +170,7 @@ impl Session {
         cx.send(self.peer, Message::Put { rpc, record, forwarded: true });
     }
 
-    /// Returns `None` for an unknown `rpc`.
+    /// Handles the peer's reply to a handed-off record. Returns `None` if this session didn't send `rpc`.
     pub(super) fn on_put_reply(&mut self, now: Moment, rpc: RpcId, result: &PutResult) -> Option<PutOutcome> {
         let (id, digest) = self.sent.remove(&rpc)?;
         self.last_progress = now;

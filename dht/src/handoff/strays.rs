@@ -15,9 +15,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct Stray {
-    /// The owners that hold its current version.
+    /// The owners that have confirmed storing the stray's current version.
     confirmed_by: BTreeSet<NodeId>,
-    /// When the last owner confirmed it.
+    /// When the last owner confirmed the stray.
     completed_at: Option<Moment>,
 }
 
@@ -46,7 +46,7 @@ impl Strays {
         self.strays.values().filter(|stray| stray.confirmed_by.is_empty()).count()
     }
 
-    /// Adds a stray, or forgets the confirmations of a known one.
+    /// Adds a stray, or forgets the confirmations of a known stray.
     pub(super) fn reset(&mut self, id: Id) {
         self.strays.insert(id, Stray::default());
     }
@@ -69,7 +69,7 @@ impl Strays {
         digest: Digest,
         holder: NodeId,
     ) {
-        // The record may have changed since, and the holder then has the old version.
+        // Ignore the confirmation if the record has changed since, because the holder then has the old version.
         let Some(stray) = self.strays.get_mut(&id).filter(|_| store.digest(&id) == Some(digest)) else {
             return;
         };

@@ -49,7 +49,7 @@ impl Sums {
         self.sums.iter().filter(|(_, (records, _))| *records > 0).map(|(member, _)| *member)
     }
 
-    /// Whether the record is counted, so that a change of it must be applied to the sums.
+    /// Whether the sums already include the record `id`, so that a change of the record must be applied to them.
     pub(super) fn covers(&self, id: Id) -> bool {
         match self.state {
             State::Outdated { .. } => false,
@@ -82,7 +82,7 @@ impl Sums {
         }
     }
 
-    /// Returns whether it has reset the sums.
+    /// Resets the sums if a recount is due. Returns whether the recount has started.
     pub(super) fn start_recount_if_due(&mut self, now: Moment) -> bool {
         let is_due = matches!(self.state, State::Outdated { recount_at } if recount_at <= now);
         if is_due {
@@ -91,7 +91,7 @@ impl Sums {
         is_due
     }
 
-    /// Advances a running recount, and returns the records that the caller must add.
+    /// Advances a running recount by one slice of the store. Returns the records that the caller must add to the sums.
     pub(super) fn next_slice(&mut self, store: &Store) -> Option<Vec<DigestChange>> {
         let State::Recounting { cursor } = self.state else { return None };
         let records = store.after(cursor).take(SCAN_RECORDS_MAX);

@@ -105,7 +105,7 @@ impl Commits {
         self.bytes += bytes;
         let staged = store.staged(&id);
         let waiters = match &mut self.in_flight {
-            // Nothing new compared to the batch being written.
+            // The put adds nothing to the batch being written, so it only waits for that batch.
             Some(batch) if staged.is_some() && batch.changes.get(&id) == staged => &mut batch.waiters,
             _ => {
                 self.enqueue(id);
@@ -115,7 +115,7 @@ impl Commits {
         waiters.entry(id).or_default().push(Waiter { source, delta, bytes });
     }
 
-    /// If the disk is free, writes the staged records, up to the size limit of a batch.
+    /// Unless a batch is being written, writes the staged records, up to the size limit of a batch.
     pub(super) fn write_batch(&mut self, cx: &mut Context, store: &Store) {
         if self.in_flight.is_some() {
             return;
@@ -159,7 +159,7 @@ impl Commits {
     ) -> Vec<Completion> {
         let Some(batch) = self.finish(batch) else { return Vec::new() };
         for (id, change) in &batch.changes {
-            // Changes staged on top of it are written with the next batch, and include this one.
+            // If a later change was staged on top of the failed one, it includes the failed one and stays for the next batch.
             if store.staged(id) == Some(change) {
                 store.unstage(id);
             }

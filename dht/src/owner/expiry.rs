@@ -18,21 +18,22 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Records that are hidden, or deleted, in one step.
+/// Maximum number of records that are hidden, or deleted, in one expiry step.
 const RECORDS_PER_STEP: usize = 256;
-/// Minimum interval of these steps, so that a failing disk isn't retried constantly.
+/// Minimum interval of expiry steps, so that a failing disk isn't retried constantly.
 const STEP_EVERY: Duration = Duration::from_millis(100);
-/// Members that are dialled per comparison, because a tombstone waits for them.
+/// Maximum number of members dialled per regular comparison because a tombstone waits for them to sync.
 const DIALS_MAX: usize = 4;
 
-/// The times that the DHT carries from one process to the next. An outdated or missing copy only delays deletions.
+/// The uptime and the members' last sync times, which the DHT carries across restarts. An outdated or missing copy only
+/// delays deletions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ages {
     uptime: Uptime,
     synced: BTreeMap<NodeId, Uptime>,
 }
 
-/// The changes of the store in one step.
+/// The changes of the store in one expiry step.
 #[derive(Default)]
 pub(super) struct ExpiryStep {
     /// Records that were hidden or shown again.
@@ -45,7 +46,7 @@ pub(super) struct ExpiryStep {
 pub(super) struct Expiry {
     /// When each member was last in sync.
     synced: BTreeMap<NodeId, Uptime>,
-    /// Every member has been in sync since then.
+    /// The uptime since which every member has been in sync at least once.
     all_synced: Uptime,
     /// Whether the member list is complete.
     are_members_known: bool,
@@ -121,7 +122,7 @@ impl Expiry {
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
             step.toggled.push(store.track_digest(id, |store| store.toggle_hidden(id)));
         }
-        // A hidden record may be about to be shown again.
+        // Delete nothing while rows wait to be toggled: a hidden record may be about to be shown again.
         if store.deadlines().to_toggle(wall).next().is_some() {
             return step;
         }
@@ -137,7 +138,7 @@ impl Expiry {
         step
     }
 
-    /// Tombstones without a staged change that no longer wait for any member.
+    /// Returns the tombstones that all members have synced since their arrival, except those with a staged change.
     fn newly_synced<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = Id> + 'a {
         let synced = store.deadlines().unsynced().take_while(|(since, _)| *since < self.all_synced);
         synced.map(|(_, id)| id).filter(|id| store.staged(id).is_none())

@@ -88,7 +88,7 @@ pub enum PutError {
     PublisherBytes {
         /// The limit.
         bytes_max: usize,
-        /// The current size of its records.
+        /// The current size of the publisher's records.
         bytes: usize,
     },
     /// The cell would be too large.
@@ -124,14 +124,14 @@ impl Usage {
 /// The change of one record in a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// Stores this row, and a new blob's bytes.
+    /// Stores this index entry, and a new blob's bytes.
     Write {
-        /// The row.
+        /// The index entry.
         entry: Arc<IndexEntry>,
         /// The blob's bytes, unless they are already on disk.
         blob: Option<Arc<[u8]>>,
     },
-    /// Deletes the row and the blob's bytes.
+    /// Deletes the index entry and the blob's bytes.
     Delete,
 }
 
@@ -165,7 +165,7 @@ pub struct Store {
     uptime: Uptime,
     publishers: BTreeMap<NodeId, Usage>,
     all: Usage,
-    /// The rows among the staged changes.
+    /// The space used by the staged writes.
     all_staged: Usage,
 }
 
@@ -175,7 +175,7 @@ impl Store {
         Store { limits, ..Store::default() }
     }
 
-    /// The durable row, which may be a tombstone. Of an expired row, only its tombstone.
+    /// Returns the durable entry of `id`, which may be a tombstone. If the entry has expired, returns only its tombstone, if any.
     pub fn get(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         let row = self.rows.get(id)?;
         let shown = row.shown.as_ref().map(|(entry, _)| entry);
@@ -196,7 +196,7 @@ impl Store {
         }
     }
 
-    /// The row including staged changes.
+    /// Like [`Store::get`], but includes a staged change that isn't durable yet.
     pub fn newest(&self, id: &Id, now: WallTime) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
             Some(Change::Write { entry, .. }) => Some(entry).filter(|entry| !entry.has_expired(now)),
@@ -235,7 +235,7 @@ impl Store {
                 tombstone.join(&entry)?;
                 entry = tombstone;
             }
-            // The bytes are on disk, unless they are staged too.
+            // A known blob's bytes needn't be written again, unless they are still only staged.
             if !matches!(self.staged.get(&id), Some(Change::Write { blob: Some(_), .. })) {
                 blob = None;
             }
@@ -259,8 +259,8 @@ impl Store {
         drops
     }
 
-    /// Stages the remainder of a row whose retention has ended: a tombstone, or nothing. Returns false if another change is
-    /// staged for it.
+    /// Stages the replacement of a row whose retention has ended by its tombstone, or its deletion. Returns false if
+    /// another change is staged for the row.
     pub(super) fn stage_expiry(&mut self, id: Id) -> bool {
         match self.rows.get(&id).and_then(|row| row.entry.to_tombstone(self.uptime)) {
             Some(tombstone) => self.stage_row(id, tombstone),
@@ -330,7 +330,8 @@ impl Store {
         }
     }
 
-    /// Adds a row recovered from disk. Limits don't apply. `is_new` stages it, because it differs from the one on disk.
+    /// Adds a row recovered from disk, regardless of the limits. With `is_new`, the row differs from the disk's copy
+    /// and is staged too.
     pub fn recover(&mut self, entry: IndexEntry, is_new: bool) -> Id {
         let (id, entry) = (entry.key.id(), Arc::new(entry));
         self.remove(&id);
@@ -477,13 +478,13 @@ mod tests {
         let first = store.stage(record("k", put(1, 1, "one")), false, NOW).unwrap().unwrap();
         assert_eq!(store.get(&first, NOW), None);
         let in_flight = store.staged(&first).unwrap().clone();
-        // A second put arrives while the first is being written.
+        // A second put arrives while the first put is being written.
         store.stage(record("k", put(2, 1, "two")), false, NOW).unwrap().unwrap();
         store.apply(first, &in_flight);
         assert!(store.get(&first, NOW).unwrap().cell().unwrap().includes(&put(1, 1, "one")));
         let both = store.newest(&first, NOW).unwrap().cell().unwrap().clone();
         assert!(both.includes(&put(1, 1, "one")) && both.includes(&put(2, 1, "two")));
-        // The disk refuses it: as if it had never arrived.
+        // The disk refuses the second put, which leaves no trace in the store.
         store.unstage(&first);
         assert!(!store.newest(&first, NOW).unwrap().cell().unwrap().includes(&put(2, 1, "two")));
         assert_eq!(store.all_staged, Usage::default());

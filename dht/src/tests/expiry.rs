@@ -8,13 +8,13 @@ use chinwag_base::limits::{TOMBSTONE_TTL_MS, TOMBSTONE_TTL_MS_MAX};
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A world that is cheap to run for years.
+/// A world with rare comparisons and scrubs, so that simulating years is cheap.
 fn world_of(nodes: u8) -> World {
     let every = ms(6 * HOUR_MS);
     World::new(nodes, Config { compare_every: every, scrub_every: every, ..Config::default() }, 1)
 }
 
-/// Puts the cell `k` and a blob through node 1.
+/// Puts the cell `k` and a blob through node 1, both expiring after `ttl_ms`.
 fn put_both_for(world: &mut World, ttl_ms: u64) {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
     let cell =
@@ -28,7 +28,7 @@ fn rows(world: &mut World, n: u8) -> usize {
     world.disk(n).index.len()
 }
 
-/// Node 3 holds `k` and is off while it is deleted.
+/// Returns a world in which node 3 stored `k`, was stopped, and missed the deletion of `k`.
 fn delete_while_one_is_off() -> World {
     let mut world = world_of(3);
     world.put(1, "k", "hello");

@@ -138,7 +138,7 @@ fn a_refused_record_does_not_block_the_others() {
         };
         assert!(world.execute_op(1, op).0.result.is_ok());
     }
-    // By its clock some of them have expired.
+    // By node 2's clock, the records with an expiry have expired, so node 2 refuses them.
     world.restart(2);
     world.set_clock_offset(2, 2 * 3_600_000);
     world.run(ms(20_000));

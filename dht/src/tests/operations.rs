@@ -12,7 +12,7 @@ fn blob(bytes: &[u8]) -> RecordOp {
     RecordOp::PutBlob { bytes: bytes.into(), expires: None, quorum: None }
 }
 
-/// A member that doesn't own the key, and the owners.
+/// Returns a member that doesn't own `key`, and the owners of `key`.
 fn non_owner_and_owners(world: &World, key: &RecordKey) -> (u8, Vec<u8>) {
     let owners = world.owners(key);
     let non_owner = world.up().into_iter().find(|n| !owners.contains(n)).unwrap();
@@ -130,7 +130,7 @@ fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
     let stand_ins = reply.trace.iter().filter(|attempt| attempt.rank >= 5).count();
     assert!(late == 3 && stand_ins >= 1, "{:?}", reply.trace);
     assert_eq!(world.get(owners[4], "k"), ["hello"]);
-    // The owners resume: all records move to them, and the stand-ins delete theirs.
+    // The owners resume: all records move to them, and the stand-ins delete their copies.
     for owner in &owners[..3] {
         world.resume(*owner);
     }
@@ -140,7 +140,7 @@ fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
     assert!(world.owners_agree(&cell("k")));
 }
 
-/// Late owners hold the record; stand-ins never received it.
+/// The late owners have the record, and the stand-ins never received it.
 #[test]
 fn stand_ins_that_hold_nothing_do_not_outvote_owners_that_are_late() {
     let mut world = World::of(32);
@@ -235,7 +235,7 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
         damaged[500] ^= 1;
         disk.blobs.insert(key.id(), damaged.into());
     };
-    // A read through the damaged owner detects it, and still succeeds.
+    // A read through the damaged owner detects the damage, and still succeeds.
     flip(&mut world, 2);
     let (reply, _) = world.execute_op(2, RecordOp::Get { key: key.clone(), quorum: None });
     assert_eq!(values(&reply), ["1000 bytes"]);
@@ -302,7 +302,7 @@ fn a_find_lists_the_holders() {
     assert_eq!(holders, owners.iter().map(|n| node(*n)).collect::<Vec<_>>());
     assert_eq!(reply.trace.iter().map(|a| a.rank).collect::<Vec<_>>(), (0..7).collect::<Vec<_>>());
     assert!(reply.trace.iter().all(|a| a.took.is_some_and(|took| took <= ROUND_TRIP)));
-    // An owner that searches has its own answer at once, and still asks the others.
+    // An owner that runs a find has its own answer at once, and still asks the other members.
     let (reply, _) = world.execute_op(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(reply.trace.len(), 7);
     assert_eq!(reply.trace.iter().filter(|a| a.verdict == Verdict::Holds).count(), owners.len());

@@ -14,7 +14,7 @@ fn role(node: u8) -> Role {
     }
 }
 
-/// Node 1, connected to the member 2. Node 3 is a reader, and node 9 isn't known.
+/// Creates node 1's DHT, connected to member 2 and reader 3. Node 9 is unknown to it.
 fn owner() -> Dht {
     let mut dht = Dht::new(Config::default(), replica(1), signer(1).clone(), Vec::new(), 1, Moment::ZERO);
     let member = |n| Member { node: node(n), alive: true, suspect: false, role: role(n), rtt: None };
@@ -29,7 +29,7 @@ fn owner() -> Dht {
     dht
 }
 
-/// The outputs after this input. Batches are durable at once.
+/// Handles `input` and returns the outputs, confirming each batch as durable at once.
 fn outputs(dht: &mut Dht, input: Input) -> Vec<Output> {
     dht.handle(Moment::ZERO, input);
     let mut outputs = Vec::new();
@@ -46,7 +46,7 @@ fn record(cell: Cell) -> Record {
     Record::cell("k".parse().unwrap(), cell, NOW)
 }
 
-/// The values of the key after member `from` has handed this cell off.
+/// Returns the stored values of `k` after member `from` has handed `cell` off.
 fn values_after_put(dht: &mut Dht, from: u8, cell: Cell) -> BTreeSet<String> {
     let message = Message::Put { rpc: RpcId(1), record: record(cell), forwarded: true };
     outputs(dht, Input::Message { from: node(from), message });

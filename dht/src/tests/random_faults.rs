@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u8 = 7;
 
-/// Checks the final values of a key: an acknowledged put is present, or a later write has replaced it.
+/// Runs one random scenario, and checks that every acknowledged add survives. Returns the numbers of adds and crashes.
 fn check(seed: u64) -> (usize, usize) {
     let mut world = World::new(NODES, Config::default(), seed);
     world.loss = [0.0, 0.0, 0.03, 0.1][world.draw(4) as usize];

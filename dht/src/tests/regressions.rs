@@ -7,7 +7,7 @@ use crate::*;
 use chinwag_base::{Core, Digest, Moment, NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Sets a value that expires after that time.
+/// Builds a put of `text` that expires after `ttl_ms`.
 fn put_for(world: &World, key: &str, text: &str, ttl_ms: u64) -> RecordOp {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
     RecordOp::Put { key: key.parse().unwrap(), edit: Edit::Set(value(text)), expires, quorum: None }
@@ -43,7 +43,7 @@ fn an_expired_value_does_not_resurrect_the_value_it_replaced() {
     assert_eq!(world.get(2, "k"), [""; 0], "what was replaced stays replaced");
 }
 
-/// Node 1 alone, connected to node 2.
+/// Creates node 1's DHT, which knows no other member and is connected to node 2.
 fn dht(peer_may_write: bool) -> Dht {
     let identity = replica(1);
     let mut dht = Dht::new(Config::default(), identity, signer(1).clone(), Vec::new(), 1, Moment::ZERO);
@@ -55,7 +55,7 @@ fn dht(peer_may_write: bool) -> Dht {
     dht
 }
 
-/// The outputs after this input. Batches are durable at once.
+/// Handles `input` and returns the outputs, confirming each batch as durable at once.
 fn outputs(dht: &mut Dht, input: Input) -> Vec<Output> {
     dht.handle(Moment::ZERO, input);
     let mut outputs = Vec::new();
@@ -94,7 +94,7 @@ fn puts_of_one_key_while_the_disk_is_slow_are_bounded() {
 
 #[test]
 fn a_hand_off_from_a_reader_is_refused() {
-    // Its member record has not arrived: admission has verified its role.
+    // The reader's member record hasn't arrived, so its role is known only from admission.
     let mut dht = dht(false);
     let record = Record::cell("k".parse().unwrap(), testing::put(2, 1, "by a reader"), NOW);
     outputs(&mut dht, put_by(node(2), 1, record, true));
@@ -178,14 +178,14 @@ fn an_acknowledged_add_to_a_nearly_full_set_is_read() {
     assert!(world.owners_agree(&cell("k")), "{:?}", world.sent);
 }
 
-/// Node 1 and the owners of a record that it holds as a stray.
+/// Node 1 and the owners of a record that node 1 stores as a stray.
 struct StrayHarness {
     dht: Dht,
     /// The record's digest before and after a change.
     digests: [Digest; 2],
     /// The owners, and whether they have the change.
     changed: BTreeMap<NodeId, bool>,
-    /// Answers to offers, while they are delayed.
+    /// Answers to offers that the test withholds; `None` if answers are delivered at once.
     delayed: Option<Vec<Input>>,
     has_dropped: bool,
 }
@@ -311,7 +311,7 @@ fn adding_existing_elements_does_not_grow_a_set() {
     assert!(weight(&mut world) < before + before / 2, "{before} -> {} bytes", weight(&mut world));
 }
 
-/// The coordinator's own copy meets the quorum before it has asked all owners. The world checks each record that is sent.
+/// The coordinator's own copy satisfies the quorum before all owners were asked. `World` checks each record that is sent.
 #[test]
 fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
     let mut world = World::of(3);

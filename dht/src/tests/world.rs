@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Half a round trip.
+/// The one-way network latency.
 pub(super) const HOP: Duration = Duration::from_millis(25);
 /// Duration of a commit or a read.
 pub(super) const DISK: Duration = Duration::from_millis(1);
@@ -90,7 +90,7 @@ impl World {
         self.restart(self.disks.len() as u8);
     }
 
-    /// Starts a process on the node's disk; all nodes see it at once.
+    /// Starts a process on the node's disk; all other nodes connect to the node at once.
     pub(super) fn restart(&mut self, n: u8) {
         self.stopped.remove(&n);
         let generation = Generation::new(self.now().as_millis());
@@ -107,7 +107,8 @@ impl World {
         self.broadcast_members();
     }
 
-    /// kill -9: unwritten state is lost. All nodes notice at once, and remove it from their members unless it is stopped.
+    /// Kills the process, losing unwritten state. All nodes notice at once, and remove the node from their members
+    /// unless it was stopped.
     pub(super) fn kill(&mut self, n: u8) {
         self.hosts.stop(host(n));
         for other in self.up() {
@@ -142,7 +143,7 @@ impl World {
         self.handle(host(n), Input::Wall(wall));
     }
 
-    /// Breaks or restores the connection between two nodes, without a death verdict.
+    /// Breaks or restores the connection between two nodes, while both stay online members.
     pub(super) fn link(&mut self, a: u8, b: u8, up: bool) {
         for (at, peer) in [(a, b), (b, a)] {
             let peer = node(peer);
@@ -201,7 +202,7 @@ impl World {
         self.replies.remove(&request).map(|(_, reply)| reply)
     }
 
-    /// Sends a request and waits. Returns the reply and its duration.
+    /// Sends a request to node `n`, and waits for the reply. Returns the reply and the time that it took.
     pub(super) fn execute_op(&mut self, n: u8, op: RecordOp) -> (Reply, Duration) {
         let request = self.submit(n, op);
         let took = self.run_until(ms(6_000), "a reply", |world| world.replies.contains_key(&request));

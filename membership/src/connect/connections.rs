@@ -17,15 +17,15 @@ pub enum Route {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Connection {
     pub(crate) opened: Moment,
-    /// Whether this node opened it.
+    /// Whether this node opened the connection.
     pub(crate) is_outbound: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
     open: BTreeMap<NodeId, Connection>,
-    /// All routes but [`Route::Local`], so this is empty on one LAN. A route outlives its connection, because the next
-    /// one is likely to be the same.
+    /// All routes except [`Route::Local`], so the map is empty on one LAN. A route outlives its connection, because the
+    /// next connection is likely to take the same route.
     routes: BTreeMap<NodeId, Route>,
 }
 
@@ -34,7 +34,7 @@ impl Connections {
         self.open.insert(peer, Connection { opened, is_outbound });
     }
 
-    /// Notes the end of a connection. Returns whether there was one.
+    /// Removes the connection to `peer`. Returns whether a connection was open.
     pub(crate) fn remove(&mut self, peer: &NodeId) -> bool {
         self.open.remove(peer).is_some()
     }

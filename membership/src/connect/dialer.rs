@@ -25,15 +25,15 @@ const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a member that has been offline for [`Config::long_absence`](crate::Config::long_absence).
 const BACKOFF_ABSENT_MAX: Duration = Duration::from_secs(600);
-/// Concurrent dials to such members, so that they don't take the slots of members that may be back.
+/// Maximum concurrent dials to long-absent members, so that these dials don't take the slots of members that may be back.
 const ABSENT_DIALS_MAX: usize = 2;
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
 const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
-/// A dial without a result after this time has failed.
+/// A dial without a result after this time counts as failed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of peers that are known only from invites and discovery.
 const SEEDS_MAX: usize = 64;
-/// Concurrent dials for investigations and indirect probes, on top of the planned ones.
+/// Concurrent dials for investigations and indirect probes, on top of the planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +76,7 @@ impl Dialer {
         self.plans.remove(peer);
     }
 
-    /// Makes all plans due now, after an outage of the network or a stall of this process.
+    /// Makes all planned dials due now, after an outage of the network or a stall of this process.
     pub(crate) fn reset_backoffs(&mut self, cx: &Context) {
         let later: Vec<_> = self.plans.iter().filter(|(plan, _)| plan.due > cx.now()).collect();
         later.into_iter().for_each(|(_, peer)| self.plan_now(cx, peer));
@@ -134,14 +134,14 @@ impl Dialer {
         }
     }
 
-    /// Dials regardless of the plan.
+    /// Dials `peer` at once, ignoring its back-off.
     pub(crate) fn dial_now(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
         if self.running.len() < URGENT_DIALS_MAX {
             self.dial(cx, view, links, peer);
         }
     }
 
-    /// Dials in place of a running dial.
+    /// Dials `peer` again, replacing any running dial to it.
     pub(crate) fn restart(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
         if !view.has_stopped() {
             self.running.remove(&peer);
@@ -189,7 +189,7 @@ impl Dialer {
 
 /// Results.
 impl Dialer {
-    /// Ends the dial of a peer that has connected. Returns whether one was running.
+    /// Ends the dial of a peer that has connected. Returns whether a dial was running.
     pub(crate) fn on_connected(&mut self, peer: &NodeId) -> bool {
         self.drop_plan(peer);
         self.running.remove(peer).is_some()
@@ -197,7 +197,7 @@ impl Dialer {
 
     pub(crate) fn on_disconnected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         self.plan_redial(cx, view, peer);
-        // Most likely only its relay has failed.
+        // The peer was relayed, so most likely only the relay has failed.
         if cx.connections().last_relay(&peer).is_some() && view.is_online(&peer) && view.should_dial(&peer) {
             cx.effect(Effect::TraverseNat(peer));
         }
@@ -256,8 +256,8 @@ impl Dialer {
     }
 }
 
-/// Whether `address` is the outside of our own router, and the online member was connected on its inside. Most routers
-/// drop such a dial, and its timeout would hide that the member's host refuses connections.
+/// Whether `address` is the public address of our own router, while the online member was last connected over the LAN.
+/// Most routers drop such a dial, and the timeout would hide that the member's host refuses connections.
 fn is_hairpin(cx: &Context, view: &View, links: &Links, peer: &NodeId, address: &Address) -> bool {
     let has_private = |entry: &Entry| entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
     address.is_public()

@@ -16,11 +16,11 @@ use std::time::Duration;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum age of a connection before it may be closed as unused, so that the view exchange can finish.
 const GRACE: Duration = Duration::from_secs(5);
-/// Above this number, unused connections are closed at once, for example for newcomers that know only our address.
+/// Above this number of connections, unused ones are closed at once, to make room for newcomers that know only our address.
 const HIGH_WATERMARK: usize = CONNECTIONS_MAX / 2;
-/// The minimum age above [`HIGH_WATERMARK`]: enough to send a view.
+/// The minimum age of a connection before it is closed above [`HIGH_WATERMARK`]: enough to send a view.
 const GRACE_ABOVE_WATERMARK: Duration = Duration::from_millis(400);
-/// Connections closed per housekeeping run.
+/// Maximum number of connections closed per housekeeping run.
 const CLOSES_PER_RUN_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Mesh {
 }
 
 impl Mesh {
-    /// Dials a member, and keeps its connection for a while. In a full mesh it is being dialled already.
+    /// In a partial mesh, dials a member and keeps the connection for a while. In a full mesh, all members are dialled anyway.
     pub(crate) fn keep_connected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if view.has_partial_mesh() && view.is_online(&peer) && peer != cx.me() {
             self.last_needed.insert(peer, cx.now());

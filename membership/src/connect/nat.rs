@@ -27,7 +27,7 @@ use std::time::Duration;
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Interval of dials through relays while a direct dial of an online member runs.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of best relays that are tried. One more is chosen at random, in case those refuse.
+/// Number of best-ranked relays that are tried. One more relay is chosen at random, in case the best ones refuse.
 const RELAYS: usize = 2;
 /// Interval of the checks of relayed connections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,15 +35,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const RELAY_IDLE_MAX: Duration = Duration::from_millis(750);
 /// Time after a ping's timeout at which a relayed connection is replaced. A congested link delays pings by less.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
-/// If another relay hasn't reached a peer for this long, the failure of its last relay no longer explains its silence.
+/// If no other relay has reached a peer for this long, the failure of the peer's last relay no longer explains the
+/// peer's silence.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Seconds between hole-punch requests to one peer. The last interval repeats.
 const PUNCH_INTERVALS_S: [u64; 4] = [5, 30, 120, 600];
-/// Dials that peers can cause are counted over this time. A NAT stays open for longer than this after a dial.
+/// The window of the rate limits for dials that peers can trigger. A NAT mapping stays open for longer than this after a dial.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
 /// Dials per window in answer to hole-punch requests, so that a member can't aim this node's packets at a host.
 const PUNCH_DIALS_MAX: u32 = 8;
-/// Dials per window for new addresses of one member, for the same reason. One move changes a record twice.
+/// Dials per window to new addresses of one member, so that it can't aim this node's packets at a host. One move
+/// changes a member's record twice.
 const NEW_ADDRESS_DIALS_MAX: u32 = 4;
 
 /// The attempts to connect directly to peers behind NATs. Empty in an overlay on one LAN.
@@ -61,12 +63,12 @@ struct Traversal {
     next_punch: Moment,
     punch_dials: RateLimit,
     new_address_dials: RateLimit,
-    /// Time since which its relayed connection is silent or closed.
+    /// Time since which the peer's relayed connection is silent or closed.
     failing_since: Option<Moment>,
 }
 
 impl Traversal {
-    /// Notes whether the relayed connection is failing, and returns for how long it has been.
+    /// Records whether the relayed connection is failing, and returns for how long it has been failing.
     fn failing_for(&mut self, now: Moment, is_failing: bool) -> Duration {
         let since = self.failing_since.filter(|_| is_failing).unwrap_or(now);
         self.failing_since = is_failing.then_some(since);
@@ -114,7 +116,7 @@ impl NatTraversal {
             cx.effect(Effect::RelayRestored);
         }
         if route == Route::Internet {
-            // It may be the first member that can relay.
+            // This peer may be the first member that can relay, so retry NAT traversal for the running dials.
             dialling.into_iter().for_each(|peer| schedule(cx, peer));
         }
     }
@@ -159,7 +161,7 @@ impl NatTraversal {
         cx.output(Output::DialThrough { peer, relays });
     }
 
-    /// Dials a member whose record has a new public address. A running dial has the old ones.
+    /// Dials a member whose record has a new public address. A running dial is restarted, because it uses the old addresses.
     pub(crate) fn on_address_changed(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if !view.should_dial(&peer) || cx.connections().is_direct(&peer) {
             return;
@@ -189,7 +191,7 @@ impl NatTraversal {
             let is_failing = links.is_overdue(&relay) || links.is_overdue(&peer);
             if self.traversal(peer).failing_for(cx.now(), is_failing) >= RELAY_TIMEOUT {
                 let mut relays = choose_relays(cx, view, links, peer);
-                // The connection is closed first, so only for a relay that the peer should reach too.
+                // Dialling through another relay closes the current connection, so use only relays that the peer can reach too.
                 relays.retain(|other| *other != relay && view.is_publicly_reachable(other));
                 if !relays.is_empty() {
                     cx.output(Output::DialThrough { peer, relays });
@@ -223,7 +225,7 @@ impl NatTraversal {
             return;
         }
         traversal.next_punch = cx.now() + Duration::from_secs(PUNCH_INTERVALS_S[traversal.punches]);
-        // Only a passing fault keeps a publicly reachable peer relayed, so its intervals stay short.
+        // Only a temporary fault keeps a publicly reachable peer relayed, so its intervals stay short.
         let last = if view.is_publicly_reachable(&peer) { 1 } else { PUNCH_INTERVALS_S.len() - 1 };
         traversal.punches = (traversal.punches + 1).min(last);
         let request = HolePunch { from: cx.me(), to: peer };

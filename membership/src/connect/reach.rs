@@ -47,11 +47,11 @@ struct TrackedQuery {
     query: ReachQuery,
     started: Moment,
     next_ping: Moment,
-    /// The peers from which it arrived, in order. Empty for our own query.
+    /// The peers from which the query arrived, in order. Empty for our own query.
     via: Vec<NodeId>,
     /// Number of expected peers heard since the start.
     heard: u32,
-    /// Expected peers not heard yet. Empty once reported.
+    /// Expected peers from which no frame has arrived yet. Empty once this node's report is sent.
     silent: BTreeSet<NodeId>,
     /// Our report, once sent.
     report: Option<ReachReport>,
@@ -133,7 +133,7 @@ impl ReachQueries {
         }
     }
 
-    /// Notes a frame from this peer for all open queries.
+    /// Records a frame from `peer` in all open queries, so that the peer counts as heard.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         let mut is_complete = false;
         for tracked in self.0.iter_mut().filter(|tracked| tracked.report.is_none()) {
@@ -145,7 +145,7 @@ impl ReachQueries {
         }
     }
 
-    /// Pings the silent peers again, and runs the deadlines of all queries.
+    /// Pings the silent peers again, and sends the reports that are due.
     pub(crate) fn on_timer(&mut self, cx: &mut Context, view: &View) {
         let mut silent = BTreeSet::new();
         for tracked in self.0.iter_mut().filter(|t| t.report.is_none() && t.next_ping <= cx.now()) {
@@ -180,7 +180,7 @@ impl ReachQueries {
         }
         let mut silent: BTreeSet<NodeId> =
             view.online_peers().filter(|id| should_hear(cx, view, id)).collect();
-        // The sender has just been heard.
+        // The peer that forwarded the query counts as heard.
         let heard = u32::from(via.is_some_and(|via| silent.remove(&via)));
         // Unconnected peers are dialled only now, because each failure postpones the next planned dial.
         silent.iter().for_each(|peer| cx.effect(Effect::Probe(*peer, Purpose::Check)));
@@ -250,7 +250,7 @@ impl ReachQueries {
     }
 }
 
-/// Whether a frame from this member is expected: not if it is offline, or if its unused connection was closed.
+/// Whether this node expects frames from a member. It doesn't if the member is offline, or their unused connection was closed.
 fn should_hear(cx: &Context, view: &View, id: &NodeId) -> bool {
     view.is_online(id) && (cx.is_connected(id) || view.should_dial(id))
 }

@@ -20,7 +20,7 @@ use chinwag_base::NodeId;
 /// probe and its reply.
 const CHECK_BEFORE_RTOS: u32 = 2;
 
-/// A claim that a member is down, kept until our own evidence confirms or contradicts it.
+/// A claim that a member is down, kept until our own evidence confirms or contradicts the claim.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingClaim {
     pub(crate) by: NodeId,

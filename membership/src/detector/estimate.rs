@@ -10,9 +10,9 @@
 use chinwag_base::{Moment, RttEstimator};
 use std::time::Duration;
 
-/// A shorter timeout would measure the scheduler of a busy machine.
+/// Lower bound of a ping's timeout. A shorter timeout would measure the scheduler of a busy machine.
 pub(crate) const RTO_MIN: Duration = Duration::from_millis(50);
-/// A longer timeout would delay a suspicion by more than a lost probe does.
+/// Upper bound of a ping's timeout. A longer timeout would delay a suspicion by more than a lost probe does.
 pub(crate) const RTO_MAX: Duration = Duration::from_secs(2);
 /// Bounds for the measured loss probability: a few lucky samples prove little, and a very lossy link must not disable
 /// detection.
@@ -40,8 +40,7 @@ impl RoundTrip {
         self.backoff = 0;
     }
 
-    /// Records an ack that arrived after the timeout. It is no sample (Karn's algorithm), but the timeout was too
-    /// short.
+    /// Doubles the timeout after an ack arrived too late. By Karn's algorithm, such an ack gives no round-trip sample.
     pub(crate) fn back_off(&mut self) {
         self.backoff = (self.backoff + 1).min(6);
     }
@@ -74,7 +73,7 @@ impl LossRate {
     }
 }
 
-/// This node's own stalls: the longest, decaying over time.
+/// The longest recent stall of this process. The recorded length decays over time.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Stalls {
     longest: Duration,

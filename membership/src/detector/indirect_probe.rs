@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 /// Timeouts allowed for a dial, which takes several round trips (connection, encryption, admission).
 const DIAL_RTOS: u32 = 5;
 
-/// A request that waits for the result of our probe.
+/// A peer's ping-req that waits for the result of this node's probe.
 #[derive(Debug)]
 struct Request {
     from: NodeId,
@@ -83,7 +83,7 @@ impl IndirectProbes {
             .for_each(|request| reply(cx, request.from, subject, request.nonce, ProbeResult::Silent));
     }
 
-    /// Replies with the result of a dial.
+    /// Answers the open requests about `subject` with the result of a failed dial.
     pub(super) fn on_dial_failed(&mut self, cx: &mut Context, subject: NodeId, why: &DialFailure) {
         // Direct dials of a member that needs a relay fail while it is alive.
         if cx.connections().last_relay(&subject).is_some() {
@@ -102,7 +102,7 @@ impl IndirectProbes {
         }
     }
 
-    /// Sends the result to all members that have asked for it.
+    /// Sends the result of a probe to all members that have requested a probe of `subject`.
     pub(super) fn finish(&mut self, cx: &mut Context, subject: NodeId, result: ProbeResult) {
         if let Some(requests) = self.0.remove(&subject) {
             cx.cancel_timer(Timer::IndirectProbeTimeout(subject));

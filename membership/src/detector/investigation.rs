@@ -21,13 +21,13 @@ use std::time::Duration;
 
 /// Indirect probers asked per round, and distinct NACKs needed for a verdict (fewer if fewer members exist).
 const PROBERS: usize = 3;
-/// Indirect probers asked when checking a claim. More, because a lost frame would cost another round.
+/// Indirect probers asked when checking a claim. More than usual, because a lost frame would cost another round.
 const PROBERS_FOR_CLAIM: usize = 6;
-/// Rounds whose replies are still accepted, because a prober that has to dial answers late.
+/// Number of recent rounds whose replies are still accepted, because a prober that has to dial answers late.
 const ROUNDS_OPEN: usize = 8;
 /// Growth factor of the round interval, up to one period.
 const ROUND_GROWTH: f64 = 1.25;
-/// Silence alone decides after at least this many times the time in which phi reaches the verdict threshold.
+/// Without NACKs, a member counts as down only after this multiple of the time that phi needs to reach the verdict threshold.
 const SILENCE_FACTOR: u32 = 4;
 /// Delay added to the time at which a threshold is reached, so that rounding can't make the check too early.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -47,13 +47,14 @@ pub(super) struct Investigation {
     own_counted: bool,
     /// Whether any of our own probes failed.
     own_failed: bool,
-    /// Whether this checks a peer's claim, instead of following a timeout of our own.
+    /// Whether the investigation checks a peer's claim, instead of following a timeout of our own.
     is_check: bool,
     /// Time until the next round.
     interval: Duration,
-    /// All probers asked so far; others are preferred.
+    /// All probers asked so far. Later rounds prefer probers that haven't been asked.
     asked: BTreeSet<NodeId>,
-    /// In a partial mesh, the subject's observers: they are connected to it, other members would have to dial.
+    /// In a partial mesh, the subject's observers. They are preferred as probers, because they are already connected to
+    /// the subject.
     observers: BTreeSet<NodeId>,
     /// Probers that must be dialled first, with the nonce to send them.
     deferred: BTreeMap<NodeId, u64>,
@@ -134,7 +135,8 @@ impl Investigations {
         }
     }
 
-    /// Restarts all investigations without evidence. After a stall, the frames of silent subjects may still be queued.
+    /// Discards the evidence of all investigations and restarts them. After a stall, the frames of silent subjects may
+    /// still be queued.
     pub(super) fn restart_all(&mut self, cx: &mut Context, reason: &Evidence) {
         for (subject, investigation) in &mut self.open {
             let observers = std::mem::take(&mut investigation.observers);
@@ -146,7 +148,7 @@ impl Investigations {
         }
     }
 
-    /// Adds a pending claim. Returns whether it is the first about this member.
+    /// Adds a pending claim. Returns whether no claim about `subject` was pending before.
     pub(super) fn add_claim(&mut self, subject: NodeId, claim: PendingClaim) -> bool {
         self.claims.insert(subject, claim).is_none()
     }
@@ -172,12 +174,14 @@ impl Investigations {
         }
         cx.effect(Effect::Probe(subject, Purpose::Check));
         let probers = self.choose_probers(cx, view, &subject);
-        // A merely late ack usually arrives before that, and saves the dials.
+        // Wait half an RTO before dialling probers: an ack that is only late usually arrives by then, and makes the
+        // dials unnecessary.
         self.ask_probers(cx, subject, probers, cx.now() + rto / 2);
         self.evaluate(cx, view, links, subject);
     }
 
-    /// Prefers the subject's observers, then connected members that haven't been asked yet.
+    /// Chooses the indirect probers of a round: the subject's observers first, then connected members that haven't been
+    /// asked yet.
     fn choose_probers(&self, cx: &mut Context, view: &View, subject: &NodeId) -> Vec<NodeId> {
         let Some(investigation) = self.open.get(subject) else { return Vec::new() };
         let is_asked = |id: &NodeId| investigation.asked.contains(id);
@@ -336,7 +340,8 @@ impl Investigations {
         subject: &NodeId,
         investigation: &Investigation,
     ) -> f64 {
-        // A stalled process doesn't refuse connections: once all needed NACKs are refusals, no stall is allowed for.
+        // A stalled process doesn't refuse connections. So once all needed NACKs are refusals, phi ignores the
+        // possibility of a stall.
         let needed = self.nacks_needed(cx, view, subject);
         let refused = investigation.nacks.values().filter(|result| **result == ProbeResult::Refused).count();
         let stall_mean = (needed == 0 || refused < needed).then(|| view.stall_mean(cx.config(), subject));

@@ -1,4 +1,4 @@
-//! Isolation: detects that this machine is offline, and not the other members.
+//! Isolation: detects that this machine has lost its network, as opposed to all other members having failed.
 //!
 //! A node that is cut off declares no member down, because no indirect prober answers (see `investigation`). So its view
 //! shows all members as alive for half a minute or longer. But the silence of *every* member on another machine is
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// ping may have been lost.
 const MARGIN_PERIODS: u32 = 2;
 
-/// No member on another machine answers.
+/// The finding that no member on another machine answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Isolation {
     /// Duration of the silence, without the time in which this process was suspended.
@@ -29,7 +29,7 @@ pub struct Isolation {
     pub is_offline: bool,
     /// Number of members that should answer.
     pub missed: usize,
-    /// The first of these members by id.
+    /// The member with the lowest id among those that should answer.
     pub first: NodeId,
 }
 
@@ -44,7 +44,7 @@ impl IsolationMonitor {
         IsolationMonitor { contact: now }
     }
 
-    /// A refusal by a remote host or its daemon proves that the network works.
+    /// Records a refused or denied dial of a remote peer as proof that the network works.
     pub(super) fn on_dial_failed(&mut self, cx: &Context, view: &View, peer: &NodeId, why: &DialFailure) {
         if matches!(why, DialFailure::Refused | DialFailure::Denied(_)) && is_remote(cx, view, peer) {
             self.contact = cx.now();

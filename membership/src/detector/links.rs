@@ -20,7 +20,7 @@ struct Link {
     last_confirmed: Option<Moment>,
     /// Time at which a ping last timed out.
     last_timeout: Option<Moment>,
-    /// Time at which we last sent this peer our belief about it, outside the regular pings.
+    /// Time at which we last sent this peer our belief about its state, outside the regular pings.
     last_belief_sent: Option<Moment>,
     rtt: RoundTrip,
     arrivals: Arrivals,
@@ -28,11 +28,11 @@ struct Link {
     sequence: u64,
     /// Pings without an ack: sequence and time, oldest first.
     unanswered: VecDeque<(u64, Moment)>,
-    /// Whether its host refused the last dial: its process has ended.
+    /// Whether the peer's host refused the last dial: its process has ended.
     is_refused: bool,
 }
 
-/// The measurements. Only the detector changes them; other parts read them.
+/// Measurements of the paths to all peers. Only the detector changes them; other parts read them.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
@@ -45,7 +45,7 @@ pub(crate) struct Links {
 
 /// Changes.
 impl Links {
-    /// Notes that a ping is being sent. Returns its sequence number.
+    /// Records that a ping is being sent to `to`. Returns the ping's sequence number.
     pub(super) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
         cx.set_timer_earlier(Timer::PingTimeout(to), cx.now() + self.rto(cx, &to));
         self.silent_since.get_or_insert(cx.now());
@@ -82,7 +82,7 @@ impl Links {
     pub(super) fn on_ping_timeout(&mut self, cx: &mut Context, peer: NodeId) -> Option<Moment> {
         let rto = self.rto(cx, &peer);
         let link = self.links.get_mut(&peer)?;
-        // `None` sorts before any time. A ping that an indirect probe has made up for isn't investigated again.
+        // A ping isn't investigated again once an indirect probe has reached the peer (`None` sorts before any time).
         // Otherwise a link that is cut one way would be investigated constantly, until a prober's own ping is late.
         let alive = link.last_heard.max(link.last_confirmed);
         let &(_, first) = link.unanswered.iter().find(|(_, sent)| alive < Some(*sent))?;
@@ -102,14 +102,14 @@ impl Links {
         }
     }
 
-    /// Notes that an indirect probe has reached a peer. Its overdue pings then count as lost.
+    /// Records that an indirect probe has reached `peer`. Our overdue pings to the peer then count as lost.
     pub(super) fn on_confirmed(&mut self, cx: &Context, peer: NodeId) {
         self.links.entry(peer).or_default().last_confirmed = Some(cx.now());
         let lost = self.drop_pings_older_than(cx, &peer, self.rto(cx, &peer) * 4);
         (0..lost).for_each(|_| self.loss.sample(true));
     }
 
-    /// Whether a timeout has passed since this was last true for the peer.
+    /// Rate limit for sending a peer our belief about it: returns true at most once per RTO.
     pub(super) fn may_send_belief(&mut self, cx: &Context, to: NodeId) -> bool {
         let rto = self.rto(cx, &to);
         let last = &mut self.links.entry(to).or_default().last_belief_sent;
@@ -140,7 +140,7 @@ impl Links {
         self.drop_pings_older_than(cx, peer, self.rto(cx, peer));
     }
 
-    /// Returns the number of dropped pings.
+    /// Forgets the unanswered pings to `peer` that are older than `age`. Returns their number.
     fn drop_pings_older_than(&mut self, cx: &Context, peer: &NodeId, age: Duration) -> usize {
         let Some(link) = self.links.get_mut(peer) else { return 0 };
         let before = link.unanswered.len();
@@ -207,7 +207,7 @@ impl Links {
         })
     }
 
-    /// Whether the peer's host refused the last dial: its process has ended.
+    /// Whether the peer's host refused the last dial: the peer's process has ended.
     pub(super) fn is_refused(&self, peer: &NodeId) -> bool {
         self.links.get(peer).is_some_and(|link| link.is_refused)
     }

@@ -96,7 +96,7 @@ impl Detector {
         if !self.subjects.contains(&subject) || view.has_stopped() {
             return;
         }
-        // Fallback if no ack sets a better time: each observer's share of the period.
+        // Fallback in case no ack names the time of the next ping: one period per observer.
         let observers = view.online_count().saturating_sub(1).clamp(1, RINGS) as u32;
         cx.set_timer(Timer::Ping(subject), cx.now() + cx.period() * observers);
         if !self.investigations.contains(&subject) {
@@ -104,7 +104,7 @@ impl Detector {
         }
     }
 
-    /// Notes that a ping is being sent. Returns its sequence number.
+    /// Records that a ping is being sent to `to`. Returns the ping's sequence number.
     pub(crate) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
         self.links.on_ping_sent(cx, to)
     }
@@ -120,7 +120,7 @@ impl Detector {
         u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
     }
 
-    /// Measures the path, and schedules the next ping of a subject as its ack asks.
+    /// Measures the path to `from`. If `from` is a subject, schedules its next ping at the time that the ack names.
     pub(crate) fn on_ack(&mut self, cx: &mut Context, from: NodeId, sequence: u64, next_ms: Option<u32>) {
         self.links.on_ack(cx, from, sequence);
         if let Some(next_ms) = next_ms.filter(|_| self.subjects.contains(&from)) {
@@ -130,7 +130,7 @@ impl Detector {
         }
     }
 
-    /// Handles the timeout of a ping. It can open an investigation, but is no verdict.
+    /// Handles the timeout of a ping, which can open an investigation but doesn't accuse the peer.
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         let Some(sent) = self.links.on_ping_timeout(cx, peer) else { return };
         if self.subjects.contains(&peer) || self.investigations.contains(&peer) {
@@ -139,7 +139,8 @@ impl Detector {
         self.on_probe_failed(cx, view, peer, sent);
     }
 
-    /// Counts our own failed probe in the peer's investigation, or opens one for a subject.
+    /// Counts our own failed probe in the peer's investigation. If none is open and the peer is a subject, opens an
+    /// investigation.
     fn on_probe_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, sent: Moment) {
         if self.investigations.contains(&peer) {
             self.investigations.count_own_failure(cx, view, &self.links, peer);
@@ -148,7 +149,7 @@ impl Detector {
         }
     }
 
-    /// Notes a frame from this peer.
+    /// Records a frame from `peer` as evidence that the peer and our own network work.
     pub(crate) fn on_frame(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         self.end_stall(cx, view, Stall::from_total_silence(cx, view, &self.links));
         if self.investigations.contains(&peer) {
@@ -164,7 +165,7 @@ impl Detector {
         self.links.on_connected(peer);
     }
 
-    /// Examines the end of a connection. Returns whether it confirms a claim that the member is down.
+    /// Handles a closed connection. Returns whether its loss confirms a claim that the member is down.
     pub(crate) fn on_disconnected(
         &mut self,
         cx: &mut Context,
@@ -195,12 +196,12 @@ impl Detector {
         false
     }
 
-    /// Examines a failed dial.
+    /// Handles a failed dial as evidence about `peer` and about our own network.
     pub(crate) fn on_dial_failed(&mut self, cx: &mut Context, view: &View, peer: NodeId, why: &DialFailure) {
         self.isolation.on_dial_failed(cx, view, &peer, why);
         if let Some(state) = view.state(&peer) {
             self.links.set_refused(peer, *why == DialFailure::Refused);
-            // Also for a member that is down: whether its machine refuses or is silent shows the cause.
+            // Logged even for a member that is down: a refusal or a timeout shows whether its process or its machine is gone.
             if state != State::Stopped {
                 cx.log_evidence(peer, Evidence::DialFailed(why.clone()));
             }
@@ -262,14 +263,14 @@ impl Detector {
         }
     }
 
-    /// Starts the scheduled check, if the member is still suspect.
+    /// Starts the scheduled investigation of a member that peers suspect, if the member is still suspect.
     pub(crate) fn check_suspect(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         if view.state(&id) == Some(State::Suspect) && can_check_claim(cx, view, &id) {
             self.investigations.open(cx, view, &self.links, id, Investigation::of_claim(cx.now()));
         }
     }
 
-    /// Keeps a claim that a connected member is down, until our own evidence decides.
+    /// Stores a claim that a connected member is down as pending, until our own probes confirm or contradict the claim.
     pub(crate) fn on_down_claimed(&mut self, cx: &mut Context, view: &View, id: NodeId, claim: PendingClaim) {
         if self.investigations.add_claim(id, claim) {
             cx.log_evidence(id, Evidence::DownClaimed { by: claim.by, phi: claim.phi });
@@ -286,7 +287,7 @@ impl Detector {
 
 /// Changes of the view.
 impl Detector {
-    /// Ends all probing of a member after a sign of life, and prompts an accused one to refute.
+    /// Ends all probing of a member after a sign of life, and prompts an accused member to refute.
     pub(crate) fn on_alive(&mut self, cx: &mut Context, view: &View, id: NodeId) {
         self.investigations.close(cx, &id);
         self.indirect_probes.finish(cx, id, ProbeResult::Alive);
@@ -307,7 +308,7 @@ impl Detector {
     pub(crate) fn on_down(&mut self, cx: &mut Context, id: NodeId) {
         self.investigations.close(cx, &id);
         self.links.forget_pings(&id);
-        // A silent connection would stay half-open for minutes; one that still carries frames is kept.
+        // Close a silent connection, which would stay half-open for minutes. A connection that still carries frames is kept.
         let is_silent = self.links.last_heard(&id).is_none_or(|heard| cx.now().since(heard) > cx.period());
         if is_silent && cx.is_connected(&id) {
             cx.output(Output::Close { peer: id });
@@ -319,7 +320,7 @@ impl Detector {
         self.forget(cx, &id);
     }
 
-    /// Drops the evidence about a node that is no member. Its path stays measured while it is connected.
+    /// Drops the evidence about a node that is no member. Its link measurements are kept while it is connected.
     fn forget(&mut self, cx: &mut Context, id: &NodeId) {
         cx.forget_evidence(id);
         if !cx.is_connected(id) {
@@ -370,7 +371,7 @@ impl Detector {
         &self.links
     }
 
-    /// The members that have recently pinged this node in turn.
+    /// The members that have recently sent this node their regular pings.
     pub(crate) fn observers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.schedule.observers()
     }
@@ -384,7 +385,7 @@ impl Detector {
         self.investigations.contains(id)
     }
 
-    /// The pending claim about this member, as we gossip it.
+    /// The pending claim about a member, in the form in which this node gossips it.
     pub(crate) fn pending_claim(&self, view: &View, id: &NodeId) -> Option<Claim> {
         let PendingClaim { by, phi } = self.investigations.claim(id)?;
         Some(view.get(id)?.claim_with(Verdict::Down, by, phi))

@@ -7,7 +7,7 @@ use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Observers with a slot. The rings give about eight, differing views a few more; further ones get the last slot.
+/// Maximum number of observers with their own slot. The rings give about eight; observers beyond the limit get the longest delay.
 const OBSERVERS_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl ObserverSchedule {
         self.last = now;
     }
 
-    /// Whether that member pinged recently.
+    /// Whether the member `id` has recently sent this node a regular ping.
     pub(crate) fn is_observer(&self, id: &NodeId) -> bool {
         self.slots.contains_key(id)
     }
@@ -72,7 +72,7 @@ mod tests {
         for pair in pings[5..].windows(2) {
             assert_eq!(pair[1].since(pair[0]), PERIOD);
         }
-        // One of them dies: the others share its slots.
+        // Each of the five observers still has a slot.
         assert_eq!(schedule.observers().count(), 5);
     }
 

@@ -13,13 +13,13 @@ use std::time::Duration;
 const LAG_MIN: Duration = Duration::from_millis(100);
 /// Periods without any answer to our pings after which we assume that our own network has failed.
 const OUTAGE_PERIODS: u32 = 3;
-/// Minimum number of other members for that assumption. A single member may really be silent. With two, the evidence is
+/// Minimum number of other members for assuming an outage; a single member may really be silent. With two, the evidence is
 /// discarded in any case: if both are silent that only costs time, and otherwise one lost probe of the only indirect
 /// prober would confirm the false evidence.
 const OUTAGE_PEERS_MIN: usize = 2;
-/// Minimum number of other members before such a silence is advertised as our own stall.
+/// Minimum number of other members before the silence of all members is advertised as our own stall.
 const OUTAGE_AS_STALL_PEERS_MIN: usize = 3;
-/// A stall that the driver measures this soon after another is the same one.
+/// A stall that the driver reports within this time after the previous stall counts as the same stall.
 const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// A stall that has just ended.
@@ -27,9 +27,9 @@ const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 pub(super) struct Stall {
     /// The entry for the evidence log.
     pub(super) reason: Evidence,
-    /// The time for which the process didn't run, unless that is counted already.
+    /// The time for which the process didn't run, unless this stall was already counted.
     pub(super) suspended: Option<Duration>,
-    /// The duration to advertise, if any.
+    /// The stall duration to advertise to this node's observers, if any.
     pub(super) advertised: Option<Duration>,
 }
 
@@ -40,13 +40,13 @@ impl Stall {
         (lag >= LAG_MIN && !links.were_reset_within(cx, lag)).then(|| Stall::of_process(cx, Some(lag)))
     }
 
-    /// Takes the driver's measurement. Late timers may have revealed the same stall a moment ago.
+    /// Creates a stall from the driver's measurement. Late timers may have revealed the same stall a moment ago.
     pub(super) fn from_measurement(cx: &Context, links: &Links, lasted: Duration) -> Option<Self> {
         let is_new = !links.were_reset_within(cx, DUPLICATE_WINDOW);
         (lasted >= LAG_MIN).then(|| Stall::of_process(cx, is_new.then_some(lasted)))
     }
 
-    /// Takes simultaneous silence of all members for an outage of our own network.
+    /// Interprets the simultaneous silence of all members as an outage of our own network.
     pub(super) fn from_total_silence(cx: &Context, view: &View, links: &Links) -> Option<Self> {
         let silence = links.total_silence(cx.now());
         let others = view.online_count().saturating_sub(1);

@@ -27,7 +27,7 @@ pub(crate) struct AccessSync {
 }
 
 impl AccessSync {
-    /// Merges changes that an admin has signed here or that a peer has sent. New ones are forwarded and stored.
+    /// Merges access changes that an admin has signed here or that a peer has sent. New changes are forwarded and stored.
     pub(crate) fn merge(
         &mut self,
         cx: &mut Context,
@@ -52,7 +52,7 @@ impl AccessSync {
         }
     }
 
-    /// Sends the whole list to a peer whose digest differs, unless it was sent recently.
+    /// Sends the whole access list to a peer whose digest differs, unless the peer was sent the list recently.
     pub(crate) fn on_digest(&mut self, cx: &mut Context, view: &View, from: NodeId, digest: Digest) {
         let is_recent = |sent: &Moment| cx.now().since(*sent) < FULL_SYNC_INTERVAL;
         if digest != view.access().digest() && !self.last_full_sync.get(&from).is_some_and(is_recent) {

@@ -22,13 +22,14 @@ use std::time::Duration;
 
 /// Random members that receive each push.
 const FANOUT: usize = 3;
-/// The first sends carry the full record; later ones only its version, and a receiver without the record requests it.
+/// Number of sends of an update that carry the full record. Later sends carry only the version, and a receiver without
+/// the record requests it.
 const FULL_SENDS: u32 = 4;
 /// Receiving an update that is in our queue counts as this many sends.
 const SENDS_PER_DUPLICATE: u32 = 3;
 /// Maximum size of a pushed frame: dozens of records during a large join, and still quick on a slow link.
 const PUSH_BYTES_MAX: usize = 16 * 1024;
-/// Time that new updates wait for others to share the frame.
+/// Time that a new update waits for further updates to share its frame.
 const PUSH_DELAY: Duration = Duration::from_millis(1);
 /// Minimum time between two pushes.
 const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -58,17 +59,17 @@ impl BroadcastQueue {
         self.sends.remove(id);
     }
 
-    /// Removes the updates of those members that are alive. A newcomer learns nothing that its peers don't know.
+    /// Removes the queued updates about the alive members among `ids`, which came with a peer's whole view and need no gossip.
     pub(crate) fn remove_alive(&mut self, view: &View, ids: &[NodeId]) {
         ids.iter().filter(|id| view.state(id) == Some(State::Alive)).for_each(|id| self.remove(id));
     }
 
-    /// Triggers a push, because there is a new peer.
+    /// Requests a push of the queued updates, if any, because a new peer has connected.
     pub(crate) fn on_connected(&mut self) {
         self.needs_push = self.sends.first().is_some();
     }
 
-    /// Counts a received update as sends, if it is a duplicate of a queued one.
+    /// If a received update is already in the queue, counts it as `SENDS_PER_DUPLICATE` sends.
     pub(crate) fn on_received(&mut self, view: &View, update: &Update) {
         let (id, version) = (update.id(), update.version());
         if version.state == State::Alive

@@ -14,11 +14,11 @@ use chinwag_base::{AccessChange, Lane, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Our own attempt to leave, and the leaves of peers that wait for the disk.
+/// This node's attempt to leave, and the leaves of peers that aren't stored on disk yet.
 #[derive(Debug, Default)]
 pub(crate) struct Leaves {
     own: Option<Attempt>,
-    /// By member: the serial number of the first snapshot with its leave, and the leave.
+    /// For each leaving member: the serial number of the first snapshot that contains its leave, and the leave.
     unstored: BTreeMap<NodeId, (u64, Arc<AccessChange>)>,
 }
 
@@ -46,7 +46,7 @@ impl Leaves {
         cx.peers().into_iter().for_each(|peer| self.announce(cx, peer));
     }
 
-    /// Sends a peer the current step of our attempt to leave, if there is one.
+    /// Sends `peer` our `Leaving` question, or our signed leave once it exists. Does nothing unless this node is leaving.
     pub(crate) fn announce(&self, cx: &mut Context, peer: NodeId) {
         let message = match &self.own {
             None => return,
@@ -74,7 +74,7 @@ impl Leaves {
         cx.send(from, Lane::Bulk, Message::LeavingAck { nonce, is_leaving: self.own.is_some() });
     }
 
-    /// Verifies a peer's own leave, and requests the snapshot, numbered `serial`, that stores it.
+    /// Verifies the leave of the peer `from`, and requests the snapshot `serial` to store the leave.
     pub(crate) fn on_leave(
         &mut self,
         cx: &mut Context,
@@ -93,7 +93,7 @@ impl Leaves {
         cx.effect(Effect::Snapshot);
     }
 
-    /// The leaves that belong into a snapshot, and are not yet in the access list.
+    /// The leaves that the next snapshot must contain, and that are not yet in the access list.
     pub(crate) fn unstored(&self) -> impl Iterator<Item = Arc<AccessChange>> + '_ {
         self.unstored.values().map(|(_, leave)| leave.clone())
     }

@@ -21,9 +21,9 @@ const FRAME_BYTES_MAX: usize = 60 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time for which digests may differ before reconciliation starts: the difference may be an update in flight.
 const RECONCILE_DELAY: Duration = Duration::from_secs(1);
-/// That delay for a newly connected peer, if no update is in flight.
+/// The delay before reconciliation with a newly connected peer, if no update is in flight.
 const RECONCILE_DELAY_FIRST: Duration = Duration::from_millis(50);
-/// Minimum time between two reconciliations. One usually transfers everything that is missing.
+/// Minimum time between two reconciliations. One reconciliation usually transfers everything that is missing.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of times that updates in flight may postpone a reconciliation, so that constant change doesn't prevent it.
 const POSTPONEMENTS_MAX: u8 = 1;
@@ -38,9 +38,9 @@ pub(crate) struct ViewSync {
 
 #[derive(Debug)]
 struct Peer {
-    /// Time of our last `Hello` to it.
+    /// Time of our last `Hello` to the peer.
     last_hello: Moment,
-    /// Digest of its view, as last received.
+    /// Digest of the peer's view, as last received.
     digest: Option<Digest>,
 }
 
@@ -54,7 +54,7 @@ struct Reconciliation {
 
 /// Requests for single records.
 impl ViewSync {
-    /// Whether to request this member's record now; if so, the request is noted.
+    /// Returns whether this member's record may be requested now, and if so, records the request.
     pub(crate) fn may_request(&mut self, cx: &Context, id: NodeId) -> bool {
         let is_open = |requested: &Moment| cx.now().since(*requested) < REQUEST_TIMEOUT;
         if self.requested.get(&id).is_some_and(is_open) {
@@ -70,7 +70,7 @@ impl ViewSync {
         has_capacity
     }
 
-    /// Notes that a member's record has arrived.
+    /// Ends the open request for a member's record, because the record has arrived.
     pub(crate) fn on_record(&mut self, id: &NodeId) {
         self.requested.remove(id);
     }
@@ -123,7 +123,7 @@ impl ViewSync {
                 self.plan(cx, view, from, at, POSTPONEMENTS_MAX);
             }
         }
-        // The peer has our record from our `Hello`, but not our belief about it.
+        // The peer has our record from our `Hello`, but doesn't know that we consider it suspect or offline.
         if view.state(&from).is_some_and(|state| state != State::Alive) {
             cx.effect(Effect::SendBelief(from, None));
         }
@@ -134,8 +134,8 @@ impl ViewSync {
         self.peers.remove(peer);
     }
 
-    /// Completes a view that equals a peer's and has the signer of our grant. Without this, two nodes that have both
-    /// lost their views would wait for each other forever.
+    /// Marks a partial view as complete if it equals a peer's view and contains the signer of our grant. Without this,
+    /// two nodes that have both lost their views would wait for each other forever.
     pub(crate) fn complete_by_digest(&self, cx: &mut Context, view: &mut View, own_grant: &Grant) {
         let inviter = own_grant.signer();
         let knows_inviter = || {
@@ -206,7 +206,7 @@ impl ViewSync {
         None
     }
 
-    /// Answers with the versions of all members in the parts that differ.
+    /// Answers a peer's `Summary` with the versions of all members in the parts of the view whose digests differ.
     pub(crate) fn on_summary(&self, cx: &mut Context, view: &View, from: NodeId, summary: &Summary) {
         if view.part_bits() > summary.bits.saturating_add(2) {
             // Our view is much larger: finer parts give smaller answers.
@@ -229,7 +229,7 @@ impl ViewSync {
     /// Sends the records that the peer lacks in these parts. Returns the peer's versions that our view must merge.
     pub(crate) fn on_parts(&self, cx: &mut Context, view: &View, from: NodeId, parts: Parts) -> Vec<Update> {
         let mut theirs = parts.members;
-        // A correct peer sends them sorted and without duplicates; others are tolerated.
+        // A correct peer sends the members sorted and without duplicates, but any order is tolerated.
         theirs.sort_by_key(|their| their.id);
         let mut theirs =
             theirs.chunk_by(|one, next| one.id == next.id).filter_map(|same| same.last()).peekable();
@@ -266,7 +266,7 @@ fn send_summary(cx: &mut Context, view: &View, to: NodeId) {
     cx.send(to, Lane::Bulk, Message::Summary(summary));
 }
 
-/// Sends whole parts, as many per frame as fit.
+/// Sends the member versions of these parts of the view, with as many whole parts per frame as fit.
 fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<MemberVersion>>) {
     let empty = || Parts { bits, parts: Vec::new(), members: Vec::new() };
     let mut frame = empty();
@@ -313,7 +313,8 @@ mod tests {
         let (stale, later) = (Digest::of("test", b"stale"), now + Duration::from_nanos(1));
         let mut sync = ViewSync::default();
         for (n, id) in ids.iter().enumerate() {
-            // All views differ except the first. The last one is due last, and has been postponed before.
+            // All peers' views differ from ours except the first peer's. The last peer is due last, and has been
+            // postponed before.
             let digest = Some(if n == 0 { view.digest() } else { stale });
             let (at, postponements) = if n == 22 { (later, POSTPONEMENTS_MAX) } else { (now, 0) };
             sync.peers.insert(*id, Peer { last_hello: now, digest });

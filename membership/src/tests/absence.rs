@@ -29,7 +29,7 @@ fn downs(network: &Network, of: usize) -> usize {
     network.accusations(of).iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).count()
 }
 
-/// A laptop that was away for weeks, and two halves that have declared each other down.
+/// Covers a laptop that was away for weeks, and two halves of an overlay that have declared each other down.
 #[test]
 #[ignore = "slow"]
 fn members_reconnect_after_a_long_partition() {
@@ -93,7 +93,7 @@ fn mostly_offline(seed: u64) -> Network {
     network
 }
 
-/// Node `n`, invited by node 0.
+/// The identity of node `n`, with a grant signed by node 0.
 fn invitee(n: usize) -> Identity {
     let admin = as_admin(identity(0, 1));
     let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(n).id(), Role::Member, None).unwrap();
@@ -325,7 +325,7 @@ fn changes_of_a_record_are_stored_once_a_second_and_before_the_exit() {
     }
     run(&mut alone, now, now + ms(1_200), |_, at, out| note(at, out));
     now += ms(1_200);
-    // The last record before the process exits.
+    // These last records arrive just before the process exits.
     (303..=305).for_each(|incarnation| receive(&mut alone, now, incarnation));
     alone.handle(now, Input::Stop);
     run(&mut alone, now, now + ms(500), |_, at, out| note(at, out));

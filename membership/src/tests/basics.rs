@@ -3,7 +3,7 @@
 use crate::tests::network::{Network, World, ms, s};
 use crate::{Event, Input, Profile, State};
 
-/// Twenty runs, half with the latency of a network, half with that of one machine.
+/// Runs `scenario` twenty times: ten with the latency of a network, ten with the latency of loopback.
 fn each_network(count: usize, scenario: impl Fn(u64, Network)) {
     for seed in 0..10 {
         scenario(seed, Network::converged(Profile::Lan, seed, count, s(10) + ms(seed * 173)));

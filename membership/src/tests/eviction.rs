@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
-/// `count` nodes, the first of which is an admin.
+/// Creates a converged network of `count` nodes, in which node 0 is an admin.
 fn converged(seed: u64, count: usize) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.admins.insert(0);
@@ -74,7 +74,7 @@ fn an_offline_member_learns_of_an_eviction_at_its_first_contact() {
     network.run(s(1));
     evict(&mut network, 4);
     network.run(s(20));
-    // The evicted one is the first to connect to the member that returns.
+    // The evicted node is the first to connect to the member that returns.
     network.cut.extend([0, 1, 2].into_iter().flat_map(|n| [(n, 3), (3, n)]));
     network.restart(3, 3);
     network.run(s(2));

@@ -17,7 +17,7 @@ fn a_link_cut_one_way_causes_no_accusation() {
 
 #[test]
 fn a_one_way_cut_causes_one_investigation_per_ping() {
-    // Node 1 receives nothing from node 2; all others do.
+    // Node 1 receives nothing from node 2; all other nodes hear node 2.
     for count in [3, 12] {
         let mut network = Network::converged(Profile::Lan, 1, count, s(10));
         let frames = |network: &mut Network| {
@@ -57,7 +57,7 @@ fn an_isolated_node_gets_no_member_declared_down() {
         network.run(s(25));
         assert!(others.iter().all(|&n| network.state(n, 2) == Some(State::Down)), "{}", network.describe());
         assert!(others.iter().all(|&n| network.accusations(n).is_empty()), "{}", network.describe());
-        // Silence decides in the end, but only for the isolated node, and not as a verdict.
+        // The isolated node finally marks the other members down by silence alone. That belief is unverified and not gossiped.
         network.run(s(20));
         for n in others {
             assert!(
@@ -75,7 +75,7 @@ fn an_isolated_node_gets_no_member_declared_down() {
 
 #[test]
 fn a_node_that_receives_nothing_accuses_no_member() {
-    // Its frames arrive, but it receives none.
+    // Node 2's frames arrive, but node 2 receives no frames.
     for seed in 0..3 {
         let mut network = Network::converged(Profile::Lan, seed, 6, s(10));
         (0..6).filter(|n| *n != 2).for_each(|n| {
@@ -102,7 +102,7 @@ fn silence_of_all_members_counts_as_a_local_outage() {
             network.accusations(1).into_iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).collect();
         assert!(down.is_empty(), "seed {seed}: {down:?}");
         assert!(network.is_complete(), "{}", network.describe());
-        // If both are really gone and one returns, the death of the other is still detected.
+        // If nodes 1 and 2 are really gone and node 2 returns, the death of node 1 is still detected.
         network.unplug(1);
         network.kill(2);
         network.run(s(4));
@@ -125,7 +125,7 @@ fn a_local_stall_discards_collected_evidence() {
     assert_eq!(network.state(0, 1), Some(State::Down), "collected anew");
 }
 
-/// It reads the queued claim before the queued refutation.
+/// The resumed node reads a queued claim that a member is down before it reads that member's queued refutation.
 #[test]
 fn a_queued_verdict_is_ignored_after_a_local_stall() {
     let mut network = Network::converged(Profile::Lan, 1, 6, s(10));
@@ -191,7 +191,7 @@ fn partitions_heal() {
     }
 }
 
-/// Five minutes in which 5 % of the members stall for `shortest` to `longest`, repeatedly.
+/// Runs five minutes in which 5 % of the members repeatedly stall for `shortest` to `longest` milliseconds.
 fn stall_some(count: usize, seed: u64, loss: f64, shortest: u64, longest: u64) -> Network {
     let mut network = Network::converged(Profile::Lan, seed, count, s(10));
     network.loss = loss;

@@ -16,7 +16,7 @@ fn statement(n: usize, generation: u64, incarnation: u64) -> Statement {
     record(n, generation, incarnation).statement().clone()
 }
 
-/// Node 1's error for a record relayed by node 0.
+/// Sends `record` from node 0 to node 1, and returns the error with which node 1 refuses it, if any.
 fn refusal(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<RecordError> {
     network.events.clear();
     network.inject(1, 0, Update::Record(record.into()));
@@ -26,7 +26,8 @@ fn refusal(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<Reco
     })
 }
 
-/// Otherwise an updated daemon would forget the addresses of all members that aren't updated yet.
+/// If records of older versions were refused, an updated daemon would forget the addresses of all members that aren't
+/// updated yet.
 #[test]
 fn members_of_an_older_version_stay_known() {
     let supports = |protocols| {
@@ -255,7 +256,7 @@ fn any_update() -> impl Strategy<Value = Update> {
                 stall_mean_ms: stall,
                 ..statement(n, v.generation.get(), 0)
             };
-            // Half of them have a valid signature.
+            // Half of the records have a valid signature.
             let signer = if signer < 3 { n } else { signer };
             Update::Record(Arc::new(Record::sign_statement(&keypair(signer), grant(n), statement)))
         }),

@@ -26,7 +26,7 @@ fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
             took > s(6),
             "{count} nodes: isolation was reported before a death could have been detected, after {took:?}"
         );
-        // Long after all of them are down by silence, this machine is still the cause.
+        // Long after all peers count as down by silence, this machine is still reported as offline.
         for _ in 0..60 {
             let result = network.isolation(0).unwrap();
             assert!(result.is_offline && result.missed == count - 1, "{result:?}");
@@ -45,7 +45,7 @@ fn with_one_silent_peer_only_a_missing_address_proves_isolation() {
     network.run(s(12));
     let result = network.isolation(0).unwrap();
     assert!(!result.is_offline && result.first == network.id(1) && result.silent > s(8), "{result:?}");
-    // Without an address but loopback this machine is the cause.
+    // If this machine has only a loopback address, it is the cause of the silence.
     let loopback: Vec<Address> = vec!["/ip4/127.0.0.1/tcp/7171".parse().unwrap()];
     network.handle(0, Input::Addresses(loopback));
     assert!(network.isolation(0).unwrap().is_offline);

@@ -4,7 +4,8 @@ use crate::tests::network::{Nat, Network, World, identity, ms, s};
 use crate::{DisconnectCause, Event, HolePunch, Input, Message, Output, Profile, Route, State};
 use chinwag_base::Core;
 
-/// `open` members with public addresses, then `hidden` ones behind NATs, 60 ms of round trip apart. None is started.
+/// Creates a network for `open` members with public addresses and `hidden` members behind NATs, with a round trip of 60
+/// ms. No node is started yet.
 fn internet(seed: u64, open: usize, hidden: usize, nat: Nat) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.latency_us = 28_000..32_000;
@@ -44,7 +45,7 @@ fn hole_punching_makes_a_relayed_connection_direct_within_a_second() {
     let mut network = internet(1, 1, 2, Nat::Hard).grow(3, s(300));
     assert_eq!(hole_punches(&network), 2 * 4, "after 0, 5, 35 and 155 seconds");
     network.nats = [(1, Nat::Easy), (2, Nat::Easy)].into();
-    // Only one of them punches now.
+    // Only node 1 sends a hole-punch request now.
     network.handle(1, Input::NetworkChanged);
     network.wait_for(s(1), |network| route(network, 1, 2) == Some(Route::Internet));
 }

@@ -53,7 +53,7 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
     }
 }
 
-/// A record that this node has signed.
+/// A record of node `n`, signed by that node.
 pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record> {
     let (me, incarnation) = (identity(n, generation), Incarnation::new(incarnation));
     Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, AnnouncedState::Alive, ms(300)))
@@ -70,7 +70,7 @@ pub(crate) fn context_and_view(count: usize) -> (Context, View) {
     (cx, view)
 }
 
-/// This identity with an admin's grant.
+/// Returns the identity `me` with an admin's grant.
 pub(crate) fn as_admin(me: Identity) -> Identity {
     let grant = Grant::by_root(&root(), me.keypair.id(), Role::Admin);
     Identity { grant, ..me }
@@ -80,21 +80,22 @@ pub(crate) fn as_admin(me: Identity) -> Identity {
 #[derive(Default)]
 pub(crate) struct Node {
     pub(crate) stored: Arc<StoredMembers>,
-    /// Whether its disk refuses snapshots.
+    /// Whether the host's disk refuses snapshots.
     pub(crate) is_disk_full: bool,
     pub(crate) shutdown_at: Option<Moment>,
-    /// Its host is gone: nothing answers. The kernel of a running host resets connections and refuses dials.
+    /// Whether the host is unreachable, so that nothing answers. A reachable host without a process resets connections
+    /// and refuses dials.
     is_unplugged: bool,
-    /// Time at which its process was suspended.
+    /// Time at which the host's process was suspended.
     paused_at: Moment,
 }
 
 /// The router in front of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Nat {
-    /// It lets in a dial from a peer that the node is dialling, unless that peer's NAT is hard.
+    /// The NAT lets in a dial from a peer that the node is dialling, unless that peer's NAT is hard.
     Easy,
-    /// It lets in no dial.
+    /// The NAT lets in no dial.
     Hard,
 }
 
@@ -120,7 +121,7 @@ pub(crate) struct Network {
     pub(crate) loss: f64,
     /// Directed links that are cut.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// The nodes behind NATs. If there are any, the others have public addresses.
+    /// The nodes behind NATs. If there are any, the other nodes have public addresses.
     pub(crate) nats: BTreeMap<usize, Nat>,
     /// The relay of each relayed connection.
     relays: BTreeMap<u64, usize>,
@@ -231,7 +232,7 @@ impl Network {
         self.hosts.core_mut(n).expect("the node is up")
     }
 
-    /// The newest record of a node, as itself or, if it is down, as another one knows it.
+    /// The newest record of node `of`: its own copy, or another node's copy if it isn't running.
     pub(crate) fn record(&self, of: usize) -> Arc<Record> {
         let by = self.hosts.core(of).or_else(|| self.hosts.core(self.running()[0]));
         let record = by.and_then(|by| by.records().find(|record| record.id() == self.id(of)));
@@ -260,7 +261,7 @@ impl Network {
         })
     }
 
-    /// Runs until `goal` holds. Returns the time that it took.
+    /// Runs the network until `goal` returns true, and returns the elapsed time. Panics after `limit`.
     pub(crate) fn wait_for(&mut self, limit: Duration, goal: impl Fn(&Network) -> bool) -> Duration {
         let start = self.now();
         while !goal(self) {
@@ -433,7 +434,7 @@ impl Network {
         let (shown, answered) = (grant_of(dialler), grant_of(listener));
         let acceptor = self.membership(listener);
         if acceptor.role(&shown).is_none() || self.membership(dialler).role(&answered).is_none() {
-            // Admission refuses the node, and shows an evicted one why.
+            // Admission refuses the node, and shows an evicted node its eviction.
             let eviction = acceptor.access_list().grant(&shown).err().cloned();
             let access_changes = eviction.map(|eviction| Arc::new(AccessChange::Removal(eviction)));
             self.handle(dialler, Input::AccessChanges(access_changes.into_iter().collect()));

@@ -6,7 +6,7 @@ use crate::{Input, Message, Profile, ReachQuery, ReachReply, ReachReport, ReachR
 use chinwag_base::limits::REACH_QUERIES_PER_PEER_MAX;
 use chinwag_base::{NodeId, RequestId};
 
-/// The result of a reach query by `n`.
+/// Runs a reach query from node `n`, and returns its result.
 fn reach(network: &mut Network, n: usize) -> ReachResult {
     network.handle(n, Input::Reach { request: RequestId(7) });
     network.run(s(5));
@@ -82,11 +82,11 @@ fn a_reach_query_names_a_silent_member_and_times_out() {
     let expected: Vec<_> = (0..5).map(|n| (n, 5, UnreachableReason::Silent)).collect();
     assert_eq!(unreachable_pairs(&network, &result), expected);
     assert!(result.after < QUERY_TIMEOUT + ms(10), "{:?}", result.after);
-    // A verdict reached while members listen must not be reported twice.
+    // A member that is declared down during the query must be listed only once in each report.
     network.run(s(2));
     let result = reach(&mut network, 1);
     assert!(result.reports.iter().all(|(r, _)| r.unreachable.len() == 1), "{result:?}");
-    // Once it is down it is no longer asked, and all members report it as down.
+    // Once node 5 is down, it is no longer asked, and all members report it as down.
     network.run(s(60));
     let result = reach(&mut network, 0);
     assert_eq!((result.asked.len(), result.reports.len()), (4, 5));

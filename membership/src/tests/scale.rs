@@ -153,7 +153,7 @@ fn a_partial_mesh_bounds_the_connections_per_member() {
     );
 }
 
-/// The overlay shrinks until a full mesh is possible again.
+/// Members stop until the overlay is small enough for a full mesh again.
 #[test]
 fn a_shrinking_overlay_returns_to_a_full_mesh() {
     let mut network = Network::new(Profile::Lan, 5);
@@ -194,7 +194,8 @@ fn a_join_of_128_members_through_one_seed_completes_in_seconds() {
     assert!((0..128).all(|n| network.accusations(n).is_empty()));
 }
 
-/// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost with both of its paths.
+/// Found by `chinwag-sim --seed 1 --nodes 1000 --writes 20 --duration 20s`: a report was lost because both of its
+/// return paths were closed as unused.
 #[test]
 fn unused_connections_stay_open_during_a_reach_query() {
     let mut network = Network::new(Profile::Lan, 4);

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The access list, and the wall clock by which guests' grants expire.
 #[derive(Debug)]
 pub(crate) struct Access {
-    /// This node's grant as it was issued. The access list may have a better one.
+    /// This node's grant as it was issued. The access list may have a grant with more rights.
     issued: Grant,
     list: AccessList,
     digest: Digest,
@@ -37,7 +37,8 @@ impl Access {
         self.digest
     }
 
-    /// The grant that this node shows: the one that gives its rights, or the issued one if it is no member.
+    /// The grant that this node presents to peers: the grant that gives its current rights, or the issued grant if it
+    /// is no member.
     pub(crate) fn own_grant(&self) -> &Grant {
         self.rights(&self.issued).unwrap_or(&self.issued)
     }
@@ -52,12 +53,12 @@ impl Access {
         self.rights(shown).is_ok()
     }
 
-    /// The role of a grant's subject; `None` if it is no member.
+    /// The role of a grant's subject; `None` if the subject is no member.
     pub(crate) fn role(&self, shown: &Grant) -> Option<Role> {
         self.rights(shown).ok().map(Grant::role)
     }
 
-    /// Whether the subject of a grant is a guest whose time is over.
+    /// Whether the subject of a grant is a guest whose grant has expired.
     pub(crate) fn has_expired(&self, shown: &Grant) -> bool {
         matches!(self.rights(shown), Err(Exclusion::Ended(_)))
     }
@@ -67,7 +68,7 @@ impl Access {
     }
 }
 
-/// Adds changes to the access list, and applies them to all members. Returns the new changes, or `None` if one has no
+/// Adds changes to the access list, and applies them to all members. Returns the new changes, or `None` if a change has no
 /// valid signature. `on_new` is called with the new changes, if any, before they close connections.
 pub(crate) fn merge(
     cx: &mut Context,
@@ -109,8 +110,8 @@ pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_ev
     }
 }
 
-/// Reviews the nodes whose grant `is_affected` selects: updates roles, removes the members that no grant admits, and
-/// restores the former members that one admits again. A guest may be prolonged, a clock set right, an eviction voided.
+/// Updates the roles of the nodes whose grant `is_affected` selects, and removes the members that no grant admits.
+/// Restores former members that are admitted again, after an extended grant, a corrected clock or a voided eviction.
 fn review_members(
     cx: &mut Context,
     view: &mut View,
@@ -155,7 +156,7 @@ fn report_removal(cx: &mut Context, access: &Access, record: &Record) {
         Err(Exclusion::Ended(_)) => Event::Expired { id, name },
         Err(Exclusion::Removed(removal)) if removal.is_leave() => Event::Left { id, name },
         // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it can't know
-        // whether they are out.
+        // whether they are still members.
         Err(Exclusion::Removed(_))
             if id != cx.me() && access.own_eviction().is_some() && access.list.eviction(&id).is_none() =>
         {

@@ -22,14 +22,14 @@ pub(crate) struct Entry {
     record: Arc<Record>,
     /// Derived from the access list and the wall clock.
     role: Role,
-    /// Our belief, which is gossiped.
+    /// This node's belief about the member, which is gossiped.
     version: Version,
     unverified: Option<Unverified>,
     /// Time of the last change while the member was online, or else of the entry's creation.
     since: Moment,
     /// Time that the member had been offline when the entry was created.
     offline_before: Duration,
-    /// The accuser, and its phi.
+    /// The member that raised the accusation, and the phi that it reported.
     accuser: Option<Box<(NodeId, f64)>>,
     /// Digest of id, generation and incarnation. The state is left out, because suspicions are temporary.
     incarnation_digest: Digest,
@@ -122,7 +122,7 @@ impl Entry {
         self.since
     }
 
-    /// The accuser, and its phi.
+    /// The member that raised the accusation, and the phi that it reported.
     pub(crate) fn accuser(&self) -> Option<(NodeId, f64)> {
         self.accuser.as_deref().copied()
     }
@@ -147,7 +147,7 @@ impl Entry {
         (!self.is_online()).then(|| self.offline_before.saturating_add(now.since(self.since)))
     }
 
-    /// The entry's term in the view's digest. It depends on whether the member is online.
+    /// The entry's summand in the view's digest, which depends on whether the member is online.
     pub(super) fn digest(&self) -> Digest {
         let digest = self.incarnation_digest;
         if self.is_gossiped_online() { digest } else { Digest::of("offline member", &digest.to_bytes()) }

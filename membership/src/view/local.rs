@@ -20,14 +20,15 @@ use std::time::Duration;
 
 /// Smallest relative change (one part in this many) of the advertised stall that is worth a new record.
 const STALL_CHANGE_MIN: u32 = 4;
-/// Up to this many connected peers, all receive the shutdown announcement; beyond, our observers and three others.
+/// Up to this many connected peers, all receive the shutdown announcement. With more, only our observers and three
+/// random peers do.
 const SHUTDOWN_PEERS_MAX: usize = 16;
 /// Time between the shutdown announcements and the end of the process, so that the frames are sent.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(100);
 /// Minimum time between refutations. An honest accuser of the new incarnation needs longer than this anyway.
 const REFUTATION_INTERVAL: Duration = Duration::from_millis(300);
 
-/// This node, as it announces itself.
+/// This node's own identity and state, from which its record is signed.
 #[derive(Debug)]
 pub(crate) struct LocalMember {
     identity: Identity,
@@ -41,7 +42,7 @@ pub(crate) struct LocalMember {
     accused: Option<Incarnation>,
     /// Whether a peer has shown that it knows this process's generation.
     is_known_to_peers: bool,
-    /// The highest belief of a peer about a newer generation with our key.
+    /// The highest version that a peer has reported for a newer generation with our key.
     newer_generation: Option<Version>,
 }
 
@@ -74,7 +75,7 @@ impl LocalMember {
         self.publish(cx, view);
     }
 
-    /// Returns whether this node has gained a public address.
+    /// Publishes a new record if the addresses have changed. Returns whether this node has gained a public address.
     pub(crate) fn set_addresses(&mut self, cx: &mut Context, view: &mut View, mut new: Vec<Address>) -> bool {
         new.truncate(ADDRESSES_MAX);
         if new == self.identity.addresses || view.has_stopped() {
@@ -85,7 +86,7 @@ impl LocalMember {
         has_new_public_address(&old, &self.identity.addresses)
     }
 
-    /// Ignores tags that peers would refuse; the API validates them before and reports the error.
+    /// Publishes a new record with these tags. Ignores invalid tags, which the API has already reported as an error.
     pub(crate) fn set_tags(&mut self, cx: &mut Context, view: &mut View, tags: Tags) {
         if tags != self.identity.tags && !view.has_stopped() && chinwag_base::tag::check(&tags).is_ok() {
             self.identity.tags = tags;
@@ -148,7 +149,7 @@ impl LocalMember {
 
 /// Beliefs of peers about this node.
 impl LocalMember {
-    /// Handles an update about this node. Returns whether the record that it refers to should be requested.
+    /// Handles an update about this node. Returns whether the record that the update refers to should be requested.
     pub(crate) fn on_update(
         &mut self,
         cx: &mut Context,

@@ -4,69 +4,71 @@ use crate::view::version::State;
 use chinwag_base::{Address, Generation, Incarnation, Name, NodeId, Role, Tags};
 use std::time::Duration;
 
-/// A part of a [`Member`]: whether it is alive, and how sure this node is.
+/// The liveness fields of a [`Member`]: whether the member is alive, and how sure this node is.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Liveness {
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// Its state.
+    /// The member's state.
     pub state: State,
-    /// Whether it is only known from an earlier run of this node. It is down then, until it is heard.
+    /// Whether the member is known only from an earlier run of this node. Such a member counts as down until it is heard.
     pub remembered: bool,
     /// As [`Member::phi`].
     pub phi: f64,
-    /// Time since its last frame arrived here.
+    /// Time since the member's last frame arrived here.
     pub heard: Option<Duration>,
-    /// Whether a connection to it is open.
+    /// Whether a connection to the member is open.
     pub connected: bool,
-    /// Whether this node is one of its observers.
+    /// Whether this node is one of the member's observers.
     pub observed: bool,
 }
 
 /// This node's belief about one member at one moment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Member {
-    /// Its id.
+    /// The member's id.
     pub id: NodeId,
-    /// Its name.
+    /// The member's name.
     pub name: Name,
     /// Whether another live member has the same name.
     pub name_conflict: bool,
-    /// Its state.
+    /// The member's state.
     pub state: State,
-    /// Down by silence alone, or not heard since our start. This belief is not gossiped.
+    /// Whether the member counts as down by silence alone, or wasn't heard since this node started. This belief is not gossiped.
     pub unverified: bool,
-    /// Time for which it has been stopped or down, by this node's monotonic clock and summed over this node's restarts; `None` if it
-    /// is online.
+    /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over this node's
+    /// restarts; `None` if the member is online.
     pub offline_for: Option<Duration>,
-    /// Its generation.
+    /// The member's generation.
     pub generation: Generation,
-    /// Its incarnation.
+    /// The member's incarnation.
     pub incarnation: Incarnation,
-    /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that others observe.
+    /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that this node doesn't observe.
     pub phi: f64,
-    /// Silent for longer than a verdict takes, but too few indirect probers exist to reach one.
+    /// Whether the member has been silent for long enough to be declared down, but too few indirect probers exist to
+    /// confirm that.
     pub overdue: bool,
     /// Smoothed round-trip time.
     pub rtt: Option<Duration>,
-    /// Time since its last frame arrived here.
+    /// Time since the member's last frame arrived here.
     pub heard: Option<Duration>,
-    /// Its listen addresses.
+    /// The member's listen addresses.
     pub addresses: Vec<Address>,
-    /// Timeout of a ping to it.
+    /// Timeout of a ping to the member.
     pub rto: Duration,
-    /// Its tags.
+    /// The member's tags.
     pub tags: Tags,
-    /// Its role now: see [`AccessList::rights`](chinwag_base::AccessList::rights). This node is a reader once it is no member.
+    /// The member's current role: see [`AccessList::rights`](chinwag_base::AccessList::rights). A removed node sees
+    /// itself as a reader.
     pub role: Role,
-    /// The members that accuse it: this node, or the author of an accepted claim.
+    /// The accusers of the member: this node, or the author of an accepted claim.
     pub suspected_by: Vec<NodeId>,
-    /// Estimated time until it is declared down, if it stays silent.
+    /// Estimated time until the member is declared down, if it stays silent.
     pub down_in: Option<Duration>,
-    /// The mean stall that it advertises.
+    /// The mean stall that the member advertises.
     pub stall_mean: Duration,
-    /// Whether a connection to it is open.
+    /// Whether a connection to the member is open.
     pub connected: bool,
-    /// Whether this node is one of its observers.
+    /// Whether this node is one of the member's observers.
     pub observed: bool,
 }

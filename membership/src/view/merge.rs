@@ -21,7 +21,7 @@ use chinwag_base::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Merges an update from a peer. Returns whether the record that it refers to should be requested.
+/// Merges an update from a peer. Returns whether the record that the update refers to should be requested.
 pub(crate) fn update(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, update: Update) -> bool {
     match update {
         Update::Record(new) => record(cx, view, from, new),
@@ -50,13 +50,13 @@ pub(crate) fn record(cx: &mut Context, view: &mut View, from: NodeId, record: Ar
     }
 }
 
-/// Accepts the record of a member that is offline for the sender, without taking it for a sign of life.
+/// Accepts the record of a member that is offline for the sender, without treating the record as a sign of life.
 fn offline_record(cx: &mut Context, view: &mut View, from: NodeId, new: Arc<Record>) {
     let id = new.id();
     if rumour::on_record(view.version(&id), new.version()) != RecordDecision::Accept {
         return;
     }
-    // We have evidence of our own about such a member; only a claim can make it offline.
+    // We have our own evidence about an online or connected member, so only a claim can make it offline.
     if view.is_online(&id) || cx.is_connected(&id) {
         return record(cx, view, from, new);
     }
@@ -85,7 +85,7 @@ pub(crate) fn restore(cx: &mut Context, view: &mut View, StoredMember { record, 
     }
 }
 
-/// Notes that the view has all members, because a peer's whole view has arrived or equals ours.
+/// Marks the view as complete, because a peer's whole view has arrived or equals ours.
 pub(crate) fn view_end(cx: &mut Context, view: &mut View) {
     if view.mark_complete() {
         cx.effect(Effect::ViewCompleted);
@@ -112,7 +112,7 @@ fn verify(cx: &Context, view: &View, record: Arc<Record>) -> Result<Arc<Record>,
 }
 
 fn refuse(cx: &mut Context, from: NodeId, about: NodeId, why: RecordError) {
-    // The sender of an evicted member's record is not at fault: the eviction is on its way to it.
+    // The sender of an evicted member's record is not at fault: the sender hasn't received the eviction yet.
     if why != RecordError::Evicted {
         cx.event(Event::RecordRefused { from, about, why });
     }
@@ -156,7 +156,7 @@ fn accept(cx: &mut Context, view: &mut View, from: NodeId, record: Arc<Record>) 
     }
 }
 
-/// Handles a version without its proof. Returns whether the record should be requested.
+/// Handles a version that arrived without its record or claim. Returns whether the record should be requested.
 fn bare_version(
     cx: &mut Context,
     view: &mut View,
@@ -176,15 +176,15 @@ fn bare_version(
     is_wanted && !reject_if_heard(cx, links, from, id, version.state)
 }
 
-/// Handles a claim. Returns whether the record that it refers to should be requested.
+/// Handles a claim. Returns whether the record that the claim refers to should be requested.
 fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
     let (id, state) = (claim.id, claim.version().state);
     match rumour::on_claim(view.version(&id), claim.version()) {
         ClaimDecision::Ignore => return false,
         ClaimDecision::RequestRecord => return true,
         ClaimDecision::Accept if reject_if_heard(cx, links, from, id, state) => return false,
-        // The claim was queued while we stalled and may have been refuted since. If not, the next digest exchange
-        // brings it.
+        // The claim was queued while we stalled, and may have been refuted since. If it still stands, the next digest
+        // exchange delivers it again.
         ClaimDecision::Accept if state == State::Down && links.are_inconclusive(cx) => return false,
         ClaimDecision::Accept => {}
     }
@@ -204,8 +204,8 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
     false
 }
 
-/// Rejects an accusation of a member that we currently receive frames from, and sends it to the accused, which refutes
-/// it for all members. Returns whether it is rejected.
+/// Rejects an accusation of a member that we currently receive frames from, and forwards the accusation so that the
+/// member can refute it. Returns whether the accusation is rejected.
 fn reject_if_heard(cx: &mut Context, links: &Links, from: NodeId, id: NodeId, state: State) -> bool {
     let recent = (links.rto(cx, &id) * 2).max(cx.config().profile.stall_floor());
     let is_heard = links.last_heard(&id).is_some_and(|heard| cx.now().since(heard) < recent);
@@ -240,7 +240,7 @@ pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, sil
     cx.effect(Effect::Down { id, was_down: false });
 }
 
-/// Marks a member as online if it was down without a verdict. A verdict needs the member's refutation instead.
+/// Marks a member as online if it was down without a verdict. A member that was declared down must refute the verdict instead.
 pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     if view.set_unverified(&id, None, cx.now()) {
         report_alive(cx, view, id, Evidence::FrameReceived);
@@ -248,7 +248,7 @@ pub(crate) fn sign_of_life(cx: &mut Context, view: &mut View, id: NodeId) {
     }
 }
 
-/// Marks a member as online that this node hasn't heard yet, because it is online in a peer's view.
+/// Marks a member that this node hasn't heard yet as online, because the member is online in a peer's view.
 fn confirm_by_peer(cx: &mut Context, view: &mut View, id: NodeId) {
     if view.set_unverified(&id, None, cx.now()) {
         report_alive(cx, view, id, Evidence::ConfirmedByPeer);

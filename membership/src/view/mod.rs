@@ -1,4 +1,4 @@
-//! The view: all members, as this node believes them.
+//! The view: all members, as this node sees them.
 //!
 //! A member stays in the view, alive or not, for as long as a grant admits it. Every part reads the [`View`]. It
 //! changes through `merge` (other members), `local` (this node) and `access` (roles and removals), and `snapshots`
@@ -111,7 +111,7 @@ impl View {
         differs
     }
 
-    /// Notes that the view has all members. Returns whether it was partial before.
+    /// Marks the view as having all members. Returns whether the view was partial before.
     pub(crate) fn mark_complete(&mut self) -> bool {
         std::mem::take(&mut self.is_partial)
     }
@@ -205,7 +205,7 @@ impl View {
         self.get(id).is_some_and(|entry| entry.addresses().iter().any(Address::is_open))
     }
 
-    /// Whether this node dials a member without a request from another protocol.
+    /// Whether this node dials the member by itself, even if no other protocol needs the connection.
     pub(crate) fn should_dial(&self, id: &NodeId) -> bool {
         self.topology.includes(id) || !self.is_online(id)
     }
@@ -296,13 +296,13 @@ impl View {
         self.digest + self.access.digest()
     }
 
-    /// Number of id bits that select a part: about eight members per part.
+    /// Number of id bits that select a part of the view for reconciliation: about eight members per part.
     pub(crate) fn part_bits(&self) -> u8 {
         let parts = (self.entries.len() / 8).max(1);
         (parts.ilog2() as u8).min(PARTS_BITS_MAX)
     }
 
-    /// The shortened digest of each part.
+    /// The shortened digest of each of the 2^`bits` parts of the view.
     pub(crate) fn part_digests(&self, bits: u8) -> Vec<u64> {
         let mut parts = vec![Digest::EMPTY; 1 << bits];
         for (id, entry) in &self.entries {

@@ -12,7 +12,7 @@ use chinwag_base::{Grant, NodeId, OverlayId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Lookup of verified records. The default caches nothing; clones of a shared pool share it.
+/// A cache of verified records. The default pool caches nothing; the clones of a shared pool use the same cache.
 #[derive(Debug, Clone, Default)]
 pub struct RecordPool(Option<Arc<Mutex<Verified>>>);
 
@@ -98,7 +98,7 @@ mod tests {
         assert_ne!(pool, RecordPool::shared());
     }
 
-    /// The old signature with a changed statement, and the same statement for another overlay.
+    /// Tries a changed statement that another member has signed, and a pooled record presented in another overlay.
     #[test]
     fn a_forgery_of_a_pooled_record_is_refused() {
         let pool = RecordPool::shared();

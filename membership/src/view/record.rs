@@ -21,9 +21,9 @@ pub const INCARNATION_MAX: u64 = 1 << 48;
 /// The state that a member can announce for itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AnnouncedState {
-    /// Running.
+    /// The member is running.
     Alive,
-    /// Shutting down: its silence is no failure.
+    /// The member is shutting down, so its silence is no failure.
     Stopped,
 }
 
@@ -34,7 +34,7 @@ pub struct Statement {
     pub overlay: OverlayId,
     /// The subject.
     pub id: NodeId,
-    /// Its generation.
+    /// The subject's generation.
     pub generation: Generation,
     /// Version number of this statement; rises with every change and every refutation.
     pub incarnation: Incarnation,
@@ -42,19 +42,19 @@ pub struct Statement {
     pub state: AnnouncedState,
     /// Display name.
     pub name: Name,
-    /// Its listen addresses.
+    /// The subject's listen addresses.
     pub addresses: Vec<Address>,
     /// Tags, for people and tools.
     pub tags: Tags,
-    /// Mean length of its stalls in milliseconds; observers allow that much more time.
+    /// Mean length of the subject's stalls in milliseconds; observers allow that much more time.
     pub stall_mean_ms: u32,
-    /// The oldest and the newest wire protocol that it supports.
+    /// The oldest and the newest wire protocol that the subject supports.
     pub protocols: (u16, u16),
 }
 
 impl Statement {
     /// The bytes to sign: every field with its length, so that no two statements have the same bytes.
-    /// They include the record's grant, or a relay could replace it by an older one of the subject.
+    /// They include the grant, or a forwarding peer could swap in an older grant of the subject.
     fn to_signed_bytes(&self, grant: &Grant) -> Vec<u8> {
         let mut bytes = b"chinwag member 1\0".to_vec();
         bytes.extend_from_slice(self.overlay.as_bytes());
@@ -98,16 +98,16 @@ pub struct Record {
 /// The reason why a record is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// It belongs to another overlay.
+    /// The record belongs to another overlay.
     #[error("the record is for another overlay")]
     Foreign,
-    /// Its grant doesn't admit its subject.
+    /// The record's grant doesn't admit its subject.
     #[error(transparent)]
     Grant(#[from] GrantError),
-    /// Its signature is not by its subject.
+    /// The record's signature is not by its subject.
     #[error("the record is not signed by its subject")]
     Forged,
-    /// Its incarnation is too far above the known one.
+    /// The record's incarnation is too far above the known one.
     #[error("the incarnation jumps too far")]
     Jump,
     /// More addresses than a member may have.
@@ -116,10 +116,10 @@ pub enum RecordError {
     /// Too many tags, or a tag with a forbidden length or character.
     #[error("the record has tags that no member may have")]
     Tags,
-    /// It supports newer wire protocols only.
+    /// The member supports newer wire protocols only.
     #[error("it only supports newer protocol versions")]
     Protocol,
-    /// No grant admits its subject any more.
+    /// No grant admits the record's subject any more.
     #[error("the node is no longer a member")]
     Evicted,
     /// The view is full.
@@ -163,7 +163,7 @@ impl Record {
     /// Checks everything that doesn't depend on the view: overlay, bounds, grant, signature.
     ///
     /// # Errors
-    /// The first of [`RecordError`] that holds.
+    /// The first [`RecordError`] that applies.
     pub fn verify(&self, overlay: OverlayId) -> Result<(), RecordError> {
         self.verify_with_known_grant(overlay, None)
     }
@@ -198,7 +198,7 @@ impl Record {
         Ok(())
     }
 
-    /// The member that signed it.
+    /// The member that signed the record.
     pub fn id(&self) -> NodeId {
         self.statement.id
     }
@@ -208,12 +208,12 @@ impl Record {
         &self.statement
     }
 
-    /// The grant that the member shows. It may have ended or be void: the access list decides the member's role.
+    /// The grant that the member presents. It may have expired or be void: the access list decides the member's role.
     pub fn grant(&self) -> &Grant {
         &self.grant
     }
 
-    /// The belief that it establishes.
+    /// The belief that the record establishes.
     pub fn version(&self) -> Version {
         Version {
             generation: self.statement.generation,
@@ -225,7 +225,7 @@ impl Record {
         }
     }
 
-    /// Upper bound of its encoded size in bytes.
+    /// Upper bound of the record's encoded size in bytes.
     pub fn weight(&self) -> usize {
         const STATEMENT: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 3 + 5 + 6;
         let addresses = self.statement.addresses.iter().map(|a| if a.socket.is_ipv4() { 10 } else { 22 });

@@ -8,7 +8,7 @@
 use chinwag_base::NodeId;
 use std::collections::BTreeSet;
 
-/// K. Up to K + 1 members, all observe each other.
+/// K, the number of rings. In an overlay of up to K + 1 members, all members observe each other.
 pub(crate) const RINGS: usize = 8;
 
 /// Successors kept per ring: enough that most of them may leave before a full scan is needed.
@@ -27,7 +27,7 @@ pub(crate) struct Rings {
 /// The next successors on one ring.
 #[derive(Debug)]
 struct Successors {
-    /// Distance and id, in ring order: all members up to the last of these.
+    /// The distance and id of the nearest successors, in ring order and without gaps.
     next: Vec<(u64, NodeId)>,
     /// Whether the list covers the whole ring.
     is_complete: bool,
@@ -147,7 +147,7 @@ impl Rings {
         subjects
     }
 
-    /// Up to `count` further members, one per ring: the next that is neither a subject nor chosen yet.
+    /// Chooses up to `count` neighbours, one per ring: the nearest successor that is neither a subject nor already chosen.
     pub(crate) fn neighbours(&self, count: usize, subjects: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let mut neighbours = BTreeSet::new();
         for ring in self.rings.iter().take(count) {

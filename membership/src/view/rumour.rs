@@ -21,40 +21,40 @@ use chinwag_base::limits::INCARNATION_STEP_MAX;
 /// The decision on a received record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RecordDecision {
-    /// Ignore it: not newer.
+    /// Ignore the record, because it isn't newer than the known version.
     Stale,
-    /// Refuse it: the incarnation is too far above the known one.
+    /// Refuse the record: the incarnation is too far above the known one.
     TooFarAhead,
-    /// Accept it if the signature is valid: the member is in the view with this belief.
+    /// Accept the record if the signature is valid: the member is in the view with this belief.
     Accept,
 }
 
 /// The decision on a received claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ClaimDecision {
-    /// Ignore it.
+    /// Ignore the claim.
     Ignore,
-    /// Request the record that it refers to.
+    /// Request the record that the claim refers to.
     RequestRecord,
-    /// Accept it, unless our own evidence contradicts it.
+    /// Accept the claim, unless our own evidence contradicts it.
     Accept,
 }
 
 /// The decision on a peer's belief about this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SelfDecision {
-    /// Ignore it: no accusation, outdated, or we have stopped.
+    /// Ignore the belief: it is no accusation or is outdated, or this node has stopped.
     Ignore,
-    /// Request the record: it is of a newer generation, so another process uses our key.
+    /// Request the record: the belief names a newer generation, so another process uses our key.
     NewerGeneration,
-    /// Refuse it: we never had that incarnation. Following it would let one liar raise our incarnation in steps that
-    /// peers refuse.
+    /// Refuse the belief, because this node never had that incarnation. Refuting it would let one liar raise our
+    /// incarnation in steps that peers refuse.
     UnknownIncarnation,
-    /// Refute it.
+    /// Refute the accusation.
     Refute,
 }
 
-/// Decides on a record. The caller checks its signature and other bounds before accepting it.
+/// Decides whether to accept a received record. The caller checks its signature and other bounds before accepting it.
 pub fn on_record(known: Option<Version>, received: Version) -> RecordDecision {
     match known {
         Some(version) if version >= received => RecordDecision::Stale,
@@ -68,7 +68,7 @@ fn is_jump(known: Version, received: Version) -> bool {
         && received.incarnation.get() > known.incarnation.get().saturating_add(INCARNATION_STEP_MAX)
 }
 
-/// Decides on a claim.
+/// Decides whether to accept a received claim, ignore it, or first request the record that it refers to.
 pub fn on_claim(known: Option<Version>, received: Version) -> ClaimDecision {
     match known {
         Some(version) if version.is_same_incarnation(&received) => {
@@ -83,12 +83,12 @@ pub fn on_claim(known: Option<Version>, received: Version) -> ClaimDecision {
     }
 }
 
-/// Whether to request the proof of a belief that arrived without one.
+/// Whether to request the record for a version that arrived without one: true if the version is newer than `known`.
 pub fn is_wanted(known: Option<Version>, received: Version) -> bool {
     known.is_none_or(|version| received > version)
 }
 
-/// Decides on a peer's belief about this node; `own` is the version of our newest record.
+/// Decides how to react to a peer's belief about this node; `own` is the version of our newest record.
 pub fn on_self(own: Version, received: Version) -> SelfDecision {
     let is_accused = matches!(received.state, State::Suspect | State::Down);
     if received.generation != own.generation {

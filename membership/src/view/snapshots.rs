@@ -24,7 +24,7 @@ const OFFLINE_TIME_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// A snapshot of the members and the access list. The default is that of a node that has stored nothing.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct StoredMembers {
-    /// The other members, and the former ones. The access list and the wall clock decide which are which.
+    /// The records of the other members and of former members. The access list and the wall clock decide which are still members.
     pub members: Vec<StoredMember>,
     /// The changes that make up the access list.
     pub access_changes: Vec<Arc<AccessChange>>,
@@ -37,7 +37,7 @@ pub struct StoredMembers {
 pub struct StoredMember {
     /// The member's newest record.
     pub record: Arc<Record>,
-    /// As [`Member::offline_for`](crate::Member::offline_for); zero if it was online.
+    /// As [`Member::offline_for`](crate::Member::offline_for); zero if the member was online.
     pub offline_for: Duration,
 }
 

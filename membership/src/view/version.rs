@@ -12,13 +12,13 @@ use std::fmt;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// It answers pings.
+    /// The member answers pings.
     Alive,
-    /// It doesn't answer, and an indirect prober couldn't reach it either. It has time to refute.
+    /// The member doesn't answer, and an indirect prober couldn't reach it either. It has time to refute.
     Suspect,
-    /// Enough members couldn't reach it for long enough.
+    /// Enough members couldn't reach the member for long enough.
     Down,
-    /// Its daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. It is still a member.
     Stopped,
 }
 
@@ -40,7 +40,7 @@ impl fmt::Display for State {
     }
 }
 
-/// A belief about one member. The larger one wins.
+/// A belief about one member. Of two versions, the larger wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// The member's generation.
@@ -52,7 +52,7 @@ pub struct Version {
 }
 
 impl Version {
-    /// Whether both refer to the same generation and incarnation.
+    /// Whether both versions refer to the same generation and incarnation.
     pub fn is_same_incarnation(&self, other: &Version) -> bool {
         (self.generation, self.incarnation) == (other.generation, other.incarnation)
     }

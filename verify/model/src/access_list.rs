@@ -13,11 +13,11 @@ const FOUNDER: usize = 1;
 /// The effect of a change on its subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// It is a member.
+    /// The subject is a member.
     Member,
-    /// It is an admin.
+    /// The subject is an admin.
     Admin,
-    /// It is evicted permanently.
+    /// The subject is evicted permanently.
     Evict,
 }
 
@@ -28,24 +28,24 @@ pub struct AccessChange {
     pub signer: usize,
     /// The subject.
     pub subject: usize,
-    /// The statement.
+    /// The effect of the change on its subject.
     pub kind: ChangeKind,
 }
 
-/// The rule, or one with an error.
+/// The eviction rule to check: the correct rule, or a mutant with one error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rule {
-    /// As described.
+    /// The daemon's rule.
     Correct,
-    /// An admin evicts admins of its own rank.
+    /// Mutant: an admin can evict admins of its own rank.
     EqualsEvict,
-    /// An admin evicts admins of a higher rank.
+    /// Mutant: an admin can evict admins of a higher rank.
     AnyoneEvicts,
-    /// The grants of an evicted admin still admit.
+    /// Mutant: the grants of an evicted admin still admit members.
     EvictedAdminsAdmit,
-    /// An evicted node loses its right to write.
+    /// Mutant: the entries of an evicted node are no longer accepted.
     RightsEnd,
-    /// A second grant brings an evicted node back.
+    /// Mutant: a second grant readmits an evicted node.
     GrantsReturn,
 }
 
@@ -134,8 +134,8 @@ pub fn all_changes() -> Vec<AccessChange> {
     pairs.flat_map(|(signer, subject)| kind.map(|kind| AccessChange { signer, subject, kind })).collect()
 }
 
-/// Checks the founder's grant with every set of up to `more` others. Returns the number of sets, or the first set that breaks
-/// a property, and the property.
+/// Checks the founder's grant together with every set of up to `more` other changes. Returns the number of sets, or the
+/// first violated property and the set that violates it.
 pub fn check(rule: Rule, more: usize) -> Result<u64, (&'static str, Vec<AccessChange>)> {
     let all = all_changes();
     let mut set = vec![AccessChange { signer: ROOT, subject: FOUNDER, kind: ChangeKind::Admin }];

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Instant;
 
-/// Explores all states of a correct model, on two threads. Returns their number as text.
+/// Explores all states of a correct model, on two threads. Returns the numbers of states and steps as text.
 ///
 /// # Panics
 /// If a property is violated, or fewer than `states_min` states were found, because then too little was checked.

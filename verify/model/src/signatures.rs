@@ -20,7 +20,7 @@ pub struct SignatureOracle {
     grant: Grant,
     subject: Keypair,
     forger: Keypair,
-    /// Cached, because a checker asks a million times.
+    /// The result of verifying each record, cached because a checker asks a million times.
     verified: BTreeMap<(Version, Signer), bool>,
 }
 

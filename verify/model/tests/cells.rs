@@ -38,7 +38,7 @@ const MIXED: Bounds = Bounds {
 /// Two keys, so that a session can be interrupted in between.
 const KEYS: Bounds =
     Bounds { keys: &["a", "b"], ops: &[ClientOp::Set, ClientOp::Delete(Kind::Register)], ..SET };
-/// One session replacing another, or following it.
+/// Two transfer sessions, the second of which replaces or follows the first.
 const SESSIONS: Bounds = Bounds { writers: &[0, 1], receivers: &[1, 2], sessions: 2, ..SET };
 /// A process restarts during a session, from rows or from a checkpoint and the rows after it.
 const RESTART: Bounds = Bounds { writers: &[0, 1], receivers: &[1], checkpoints: 1, restarts: 1, ..SET };
@@ -47,7 +47,7 @@ const KEYS_RESTART: Bounds = Bounds { writers: &[0], keys: &["a", "b"], ops: &[C
 const COUNTER_LONGER: Bounds = Bounds { writes: 3, writers: &[0, 1], receivers: &[1, 2], ..COUNTER };
 const SET_LONGER: Bounds = Bounds { writes: 3, ..SET };
 const RESTART_LONGER: Bounds = Bounds { writers: &[0, 1, 2], receivers: &[0, 1, 2], ..RESTART };
-/// Floors are dropped.
+/// Counter writes, and one drop of the floors that counter resets leave behind.
 const DROPS: Bounds = Bounds { drops: 1, ..COUNTER };
 const DROPS_RESTART: Bounds =
     Bounds { writers: &[0], receivers: &[1, 2], checkpoints: 1, restarts: 1, ..DROPS };

@@ -7,9 +7,9 @@ use chinwag_model::rumours::*;
 
 /// One generation, with accusations of successive incarnations.
 const ONE_GENERATION: Bounds = Bounds { changes: 1, accusations: 2, restarts: 0 };
-/// Two generations.
+/// Two generations of the subject, with one accusation.
 const TWO_GENERATIONS: Bounds = Bounds { changes: 1, accusations: 1, restarts: 1 };
-/// Both combined.
+/// Two generations of the subject, with two accusations.
 const TWO_LONGER_GENERATIONS: Bounds = Bounds { accusations: 2, ..TWO_GENERATIONS };
 
 fn counterexample(rules: impl Rules, property: &'static str) -> String {

@@ -13,7 +13,7 @@ use chinwag_crdt::{Dot, Entry, Part, Read, Replica, Run};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The number of a replica's state.
+/// The index of a replica state in the cache.
 pub type SnapshotId = usize;
 
 /// A replica's state, with the values needed by the properties.
@@ -23,7 +23,7 @@ pub struct Snapshot {
     script: Vec<Step>,
     pub(crate) process: Process,
     pub(crate) cells: Vec<(Key, Vec<Part>)>,
-    /// Whether recovery from its disk gives the same replica.
+    /// Whether recovery from the replica's disk gives the same replica.
     pub is_on_disk: bool,
 }
 
@@ -33,18 +33,18 @@ impl Snapshot {
     }
 }
 
-/// The visible content of a replica compared with the definition, given all writes made.
+/// The result of comparing a replica's visible content with the reference definition in `writes`, given all writes made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verdict {
-    /// Its clock covers all writes.
+    /// The replica's clock covers all writes.
     pub covers_all: bool,
-    /// It lacks a value that it covers and that no write has replaced or removed.
+    /// The replica lacks a value that its clock covers and that no write has replaced or removed.
     pub hides_live: bool,
-    /// It shows a value that a covered write has replaced or removed.
+    /// The replica shows a value that a covered write has replaced or removed.
     pub shows_dead: bool,
-    /// It shows exactly the live values, and its counters are exact.
+    /// The replica shows exactly the live values, and its counters have the expected totals.
     pub is_exact: bool,
-    /// It equals a new replica that has read all entries.
+    /// The replica equals a new replica that has read all entries.
     pub equals_replay: bool,
 }
 
@@ -102,7 +102,7 @@ impl<R: Rules> StateCache<R> {
         self.tables.lock().expect("a lock that is not poisoned, because a panic ends the check")
     }
 
-    /// The number of replica `at` in its initial state.
+    /// Returns the id of the initial state of replica `at`.
     pub(crate) fn initial(&self, at: usize) -> SnapshotId {
         let start = Arc::new(Disk::default());
         let process = Process::new(replica_id(at, 1), Disk::default());
@@ -121,7 +121,7 @@ impl<R: Rules> StateCache<R> {
         self.tables().sent.contexts.id(self.rules.transfer_context(from.replica()))
     }
 
-    /// The next slice for a session; `None` if that sender may not send any.
+    /// Returns the next slice that `from` sends for the session of `to`; `None` if `to` needs none or `from` may not send any.
     pub(crate) fn slice(&self, from: &Snapshot, to: &Snapshot, bytes: usize) -> Option<SliceId> {
         let session = to.replica().session().filter(|_| !to.process.has_all_slices)?;
         self.rules.may_send_slices(from.replica(), &session.clock).then(|| {
@@ -130,7 +130,7 @@ impl<R: Rules> StateCache<R> {
         })
     }
 
-    /// The replicas whose floors without a run are dropped now.
+    /// Returns the replicas whose counter floors (the marks left by resets) may be dropped now, because they cover no run.
     pub(crate) fn droppable_floors(
         &self,
         snapshot: &Snapshot,
@@ -169,7 +169,7 @@ impl<R: Rules> StateCache<R> {
         droppable_floors.difference(&stay).copied().collect()
     }
 
-    /// Describes a write.
+    /// Describes a write for the text of a counterexample.
     pub(crate) fn describe(&self, write: WriteId) -> String {
         let tables = self.tables();
         let Write { op, entry, .. } = tables.sent.writes.get(write);
@@ -228,7 +228,7 @@ impl<R: Rules> StateCache<R> {
         Some(tables.sent.writes.id(Write { entry, op: *op, overwrites }))
     }
 
-    /// Compares a replica's visible content with the definition, given these writes.
+    /// Compares a replica's visible content with the reference definition, given the writes `made`.
     pub(crate) fn compare_with_spec(&self, id: SnapshotId, made: &BTreeSet<WriteId>) -> Verdict {
         let mut tables = self.tables();
         if let Some(known) = tables.verdicts.get(&(id, made.clone())) {

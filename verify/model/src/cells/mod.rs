@@ -48,7 +48,7 @@ use writes::WriteId;
 
 /// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock, pending removals.
 pub const CELLS_EQUAL_ENTRIES: &str = "cells have the effect of their entries";
-/// A replica that covers all writes shows exactly the values given by the definition.
+/// Property: a replica whose clock covers all writes shows exactly the values and totals of the reference definition.
 pub const EXACT: &str = "a replica that covers all writes is exact";
 /// A value removed by a covered write isn't shown.
 pub const NO_RESURRECTION: &str = "removed values stay removed";
@@ -59,7 +59,7 @@ pub const RECOVERY_IS_EXACT: &str = "recovery gives the same replica";
 /// Entries, transfer contexts and slices of correct replicas are accepted.
 pub const NOTHING_REFUSED: &str = "no correct message is refused";
 
-/// The number of actions per run, and the replicas that perform them.
+/// The limits of the model: the number of actions per run, and the replicas that perform them.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
     /// The keys.
@@ -76,7 +76,7 @@ pub struct Bounds {
     pub sessions: u8,
     /// Number of abandoned sessions.
     pub breaks: u8,
-    /// Number of times that floors are dropped.
+    /// Number of times that counter floors are dropped.
     pub drops: u8,
     /// Number of checkpoints.
     pub checkpoints: u8,
@@ -91,7 +91,7 @@ pub struct ActionCounts {
     pub sessions: u8,
     /// Sessions abandoned.
     pub breaks: u8,
-    /// Number of times that floors were dropped.
+    /// Number of times that counter floors were dropped.
     pub drops: u8,
     /// Checkpoints.
     pub checkpoints: u8,
@@ -115,9 +115,9 @@ impl<R> Clone for Replicas<R> {
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Run {
-    /// The replicas, by their numbers in the cache.
+    /// The replicas, by the ids of their states in the cache.
     pub replicas: [SnapshotId; 3],
-    /// All writes.
+    /// All writes made so far in this run.
     pub made: BTreeSet<WriteId>,
     /// The actions so far.
     pub count: ActionCounts,

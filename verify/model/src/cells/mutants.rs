@@ -1,4 +1,4 @@
-//! Rules with one error each. The checker must find a counterexample for every one.
+//! Rules with one error each. The checker must find a counterexample for every mutant.
 
 use super::rules::Rules;
 use chinwag_crdt::{Clock, Dot, Extent, Part, Replica, Slice, TransferContext};
@@ -23,7 +23,7 @@ impl Rules for ContextWithoutPendingRemovals {
     }
 }
 
-/// A transfer context omits the floors.
+/// A transfer context omits the counter floors.
 #[derive(Debug, Clone, Copy)]
 pub struct ContextWithoutFloors;
 
@@ -94,7 +94,7 @@ impl Rules for DropsFloorsOfOpenRuns {
     }
 }
 
-/// Floors without a run are omitted from transfer contexts: they are invisible, so cells that differ only in them look equal.
+/// Slices omit counter floors without a run. Such floors are invisible to reads, so cells that differ only in them look equal.
 #[derive(Debug, Clone, Copy)]
 pub struct OmitsFloorsWithoutRuns;
 
@@ -108,7 +108,7 @@ impl Rules for OmitsFloorsWithoutRuns {
     }
 }
 
-/// The clock of a transfer context has no gaps: a writer's highest counter covers all below it.
+/// The clock of a transfer context has no gaps: a writer's highest counter covers all lower counters.
 #[derive(Debug, Clone, Copy)]
 pub struct ContextWithoutGaps;
 

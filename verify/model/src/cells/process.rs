@@ -11,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The number of a transfer context.
+/// The index of a transfer context among the sent messages.
 pub type ContextId = usize;
-/// The number of a slice.
+/// The index of a slice among the sent messages.
 pub type SliceId = usize;
 
 /// A step of one replica.
@@ -38,7 +38,7 @@ pub enum Step {
     Cover,
     /// The session is abandoned.
     Break,
-    /// Floors of these replicas' runs are dropped.
+    /// The counter floors of these replicas' runs are dropped.
     DropFloors(BTreeSet<ReplicaId>),
     /// A checkpoint is written.
     Checkpoint,
@@ -84,7 +84,7 @@ impl Disk {
     }
 }
 
-/// Messages, each stored once.
+/// A table that stores each distinct message once, and identifies it by index.
 #[derive(Debug)]
 pub(crate) struct Interner<T> {
     all: Vec<T>,
@@ -127,9 +127,9 @@ pub(crate) struct Process {
     pub(crate) disk: Disk,
     /// Whether all slices of the session have arrived.
     pub(crate) has_all_slices: bool,
-    /// Whether it has refused any message.
+    /// Whether the replica has refused any message.
     pub(crate) has_refused: bool,
-    /// Whether it has dropped floors, which may return after a restart.
+    /// Whether the replica has dropped floors, which may return after a restart.
     pub(crate) has_dropped: bool,
 }
 
@@ -202,7 +202,7 @@ impl Process {
     fn entry(&mut self, rules: &impl Rules, entry: &Arc<Entry>) {
         match self.replica.stage_remote(Entry::clone(entry), wall(0)) {
             Staged::New => drop(self.replica.commit()),
-            // Recovery ignores sessions.
+            // The mutant applies the entry through `recover`, which ignores transfer sessions.
             Staged::InTransfer if rules.accepts_covered_entries() => {
                 _ = self.replica.recover(Entry::clone(entry));
             }
@@ -216,7 +216,8 @@ impl Process {
     }
 }
 
-/// Each write is later than the previous ones, so that observed timestamps have no effect.
+/// The wall-clock time of write number `count`. Each write is later than the previous ones, so observed timestamps have
+/// no effect.
 fn wall(count: usize) -> WallTime {
     WallTime::from_unix_ms(1_700_000_000_000).plus_ms(count as u64)
 }
@@ -228,7 +229,7 @@ fn dot_key(dot: Dot) -> DotKey {
     (dot.replica.node.as_bytes()[0], dot.replica.generation.get(), dot.counter)
 }
 
-/// A part without the data derived from its dot; a run as its four numbers.
+/// A comparable form of a cell's part, without the data derived from its dot. A counter run is given as its four numbers.
 type PartKey = (u8, DotKey, Option<[u64; 4]>, Option<[u64; 4]>);
 
 fn part_key(part: &Part) -> PartKey {
@@ -296,12 +297,12 @@ impl Fingerprint {
     }
 }
 
-/// All live parts.
+/// Returns the live parts of all cells of `replica`, by key.
 pub(crate) fn parts(replica: &Replica) -> Vec<(Key, Vec<Part>)> {
     replica.slice_after(None, usize::MAX).cells
 }
 
-/// Whether this is the last slice.
+/// Whether `slice` is the last slice of a transfer.
 pub(crate) fn is_last(slice: &Slice) -> bool {
     matches!(slice.extent, Extent::Range { until: None, .. })
 }

@@ -10,22 +10,22 @@ pub trait Rules: Clone + Send + Sync + 'static {
         false
     }
 
-    /// The transfer context of that replica.
+    /// Returns the transfer context that `replica` sends to start a session.
     fn transfer_context(&self, replica: &Replica) -> TransferContext {
         replica.transfer_context()
     }
 
-    /// Whether that replica may send slices for a session with this clock.
+    /// Whether `replica` may send slices for a session with this clock.
     fn may_send_slices(&self, replica: &Replica, clock: &Clock) -> bool {
         replica.clock().contains_all(clock)
     }
 
-    /// The slices to merge when one is received.
+    /// Returns the slices that a replica merges when it receives `slice`.
     fn joined(&self, slice: &Slice) -> Vec<Slice> {
         vec![slice.clone()]
     }
 
-    /// Whether this is the last slice.
+    /// Whether `slice` is the last slice of a transfer.
     fn is_last(&self, slice: &Slice) -> bool {
         process::is_last(slice)
     }

@@ -9,17 +9,17 @@ use chinwag_crdt::{Dot, Entry, Kind, Part};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of a write, the same in all states of one model.
+/// The index of a write, which is the same in all states of one model.
 pub type WriteId = usize;
 
 /// One write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// Its log entry, as the replica made it.
+    /// The write's log entry, as the replica made it.
     pub entry: Arc<Entry>,
     /// The operation.
     pub op: ClientOp,
-    /// The dots that it replaces: all that its writer saw.
+    /// The dots that the write replaces: all dots that its writer saw.
     pub overwrites: BTreeSet<Dot>,
 }
 
@@ -39,7 +39,7 @@ pub struct Writes {
 }
 
 impl Writes {
-    /// The number of a write, assigned on first use.
+    /// Returns the id of `write`, which is assigned on first use.
     pub(crate) fn id(&mut self, write: Write) -> WriteId {
         let with_dot = self.by_dot.entry(write.entry.dot).or_default();
         with_dot.iter().copied().find(|id| self.all[*id] == write).unwrap_or_else(|| {
@@ -49,18 +49,18 @@ impl Writes {
         })
     }
 
-    /// A write by its number.
+    /// Returns the write with this id.
     pub(crate) fn get(&self, id: WriteId) -> &Write {
         &self.all[id]
     }
 
-    /// The writes with a value that none of the others replaces.
+    /// Returns the writes in `made` that add a value that no other write in `made` replaces.
     pub(crate) fn live(&self, made: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
         let adds = |id: &WriteId| self.all[*id].op.adds().is_some();
         made.iter().copied().filter(|id| adds(id) && !self.is_overwritten(*id, made)).collect()
     }
 
-    /// Whether one of these writes replaces that one.
+    /// Whether a write in `by` replaces the write `id`.
     pub(crate) fn is_overwritten(&self, id: WriteId, by: &BTreeSet<WriteId>) -> bool {
         by.iter().any(|other| self.all[*other].overwrites(&self.all[id]))
     }

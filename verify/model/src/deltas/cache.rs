@@ -12,7 +12,7 @@ use chinwag_crdt::{Dot, Entry, Hlc, Op, Read, Replica, Staged};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
-/// The number of a replica's state.
+/// The index of a replica state in the cache.
 pub type SnapshotId = usize;
 
 /// A step of one replica.
@@ -48,11 +48,11 @@ pub struct Snapshot {
     pub delivered: BTreeSet<WriteId>,
     /// The staged entries.
     pub staged: Vec<WriteId>,
-    /// Its read compared with the definition.
+    /// The result of comparing the replica's read with the reference definition.
     pub verdict: Verdict,
-    /// Whether it differs from a new replica that has read the same entries, in order of their numbers.
+    /// Whether the replica differs from a new replica that has read the same entries in the order of their ids.
     pub differs: bool,
-    /// Whether it has refused an entry.
+    /// Whether the replica has refused an entry.
     pub has_refused: bool,
 }
 
@@ -84,7 +84,7 @@ impl<R: Rules> StateCache<R> {
         StateCache { rules, key, tables: Mutex::default() }
     }
 
-    /// The number of replica `at` in its initial state.
+    /// Returns the id of the initial state of replica `at`.
     pub(crate) fn initial(&self, at: usize) -> SnapshotId {
         let mut tables = self.tables();
         let snapshot = self.play(&tables, at, 1, Vec::new(), Vec::new(), Vec::new());
@@ -95,7 +95,7 @@ impl<R: Rules> StateCache<R> {
         self.tables().snapshots[id].clone()
     }
 
-    /// Whether that replica claims to have applied that write.
+    /// Whether the clock of the replica in `snapshot` covers `write`.
     pub(crate) fn covers(&self, snapshot: &Snapshot, write: WriteId) -> bool {
         self.rules.covers(&snapshot.replica, self.dot(write))
     }
@@ -104,7 +104,7 @@ impl<R: Rules> StateCache<R> {
         self.tables().writes.get(write).entry.dot
     }
 
-    /// Describes a write.
+    /// Describes a write for the text of a counterexample.
     pub(crate) fn describe(&self, write: WriteId) -> String {
         let tables = self.tables();
         let Write { op, at, entry, .. } = tables.writes.get(write);
@@ -234,7 +234,7 @@ impl<R: Rules> StateCache<R> {
         let read = self.rules.read(&replica, &self.key, &arrived);
         let verdict = tables.writes.compare_with_spec(&delivered, read.as_ref());
         let differs = !self.equals_replay(tables, &replica, &read, &delivered);
-        // The next write reveals the remaining state. It is never committed, so it stays invisible.
+        // A probe write reveals the replica's next dot and timestamp. The probe is never committed, so it stays invisible.
         let probe = "probe".parse().expect("a key, because it is a short word");
         let probed = replica.stage_local(&[Op::Increment { key: probe, by: 1 }], wall(at));
         let next =
@@ -264,7 +264,7 @@ impl<R: Rules> StateCache<R> {
         (fingerprint, snapshot)
     }
 
-    /// Whether the replica equals a new one that has read the same entries: state is a function of their set.
+    /// Whether the replica equals a new replica that has read the same entries, in another order.
     fn equals_replay(
         &self,
         tables: &Tables,
@@ -295,7 +295,7 @@ fn replica_id(at: usize, generation: u64) -> ReplicaId {
     ReplicaId { node: NodeId::from_bytes([at as u8 + 1; 32]), generation: Generation::new(generation) }
 }
 
-/// Nothing depends on time, so the clocks stand still, one of them an hour ahead.
+/// The wall clock of replica `at`. The clocks stand still, because nothing depends on time, and replica 0 is an hour ahead.
 fn wall(at: usize) -> WallTime {
     WallTime::from_unix_ms(1_700_000_000_000).plus_ms(if at == 0 { AHEAD_MS } else { 0 })
 }

@@ -46,16 +46,16 @@ pub const COVERED: &str = "the clock covers what was applied, and nothing else";
 pub const NO_RESURRECTION: &str = "removed values stay removed";
 /// Every read shows the values that no applied write has replaced or removed.
 pub const NO_LOST_VALUE: &str = "values that no remove has seen survive";
-/// With all entries, a counter equals the sum of all increments that no reset has seen.
+/// Once all entries are delivered, a counter equals the sum of all increments that no reset has seen.
 pub const EXACT: &str = "a counter is exact once all is delivered";
-/// The value shown by a register hasn't been replaced.
+/// The value that a register shows as its winner hasn't been replaced by a later write.
 pub const REPLACED: &str = "a write that has seen another replaces it";
 /// No two sent writes have the same dot.
 pub const DOTS_ARE_UNIQUE: &str = "a dot names one write";
 /// Entries of correct replicas are accepted.
 pub const NOTHING_REFUSED: &str = "no correct entry is refused";
 
-/// The number of actions per run.
+/// The limits of the model: the number of actions of each kind per run.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
     /// The client operations.
@@ -87,7 +87,7 @@ impl<R: Rules> Clone for Replicas<R> {
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Run {
-    /// The replicas, by their numbers in the cache.
+    /// The replicas, by the ids of their states in the cache.
     pub replicas: [SnapshotId; 3],
     /// All entries sent.
     pub network: BTreeSet<WriteId>,

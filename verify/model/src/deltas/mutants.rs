@@ -1,4 +1,4 @@
-//! Rules with one error each. The checker must find a counterexample for every one.
+//! Rules with one error each. The checker must find a counterexample for every mutant.
 
 use super::rules::Rules;
 use chinwag_base::Key;
@@ -10,7 +10,7 @@ fn log(replica: &Replica) -> impl Iterator<Item = &Arc<Entry>> {
     replica.clock().replicas().flat_map(|writer| replica.entries(writer, 1..=u64::MAX))
 }
 
-/// A clock without gaps: a writer's highest counter covers all below it, as in a plain version vector.
+/// A clock without gaps: a writer's highest counter covers all lower counters, as in a plain version vector.
 #[derive(Debug, Clone, Copy)]
 pub struct ClockWithoutGaps;
 
@@ -56,7 +56,7 @@ impl Rules for RemovalsAreIgnored {
     }
 }
 
-/// A remove affects everything present on arrival, not only what it had seen.
+/// A remove deletes all values present when it arrives, not only those that its writer had seen.
 #[derive(Debug, Clone, Copy)]
 pub struct RemovesUnseenValues;
 
@@ -107,7 +107,7 @@ pub struct DuplicatesCount;
 impl Rules for DuplicatesCount {
     fn read(&self, replica: &Replica, key: &Key, arrived: &[Arc<Entry>]) -> Option<Read> {
         let by = |entry: &Arc<Entry>| match &entry.effect {
-            // The amount added by this entry: each writer always adds the same.
+            // The amount added by this entry: each writer always adds the same amount.
             Effect::Count { run } => i128::from(run.plus) / i128::from(run.last - run.start + 1),
             _ => 0,
         };

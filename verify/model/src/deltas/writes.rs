@@ -8,7 +8,7 @@ use chinwag_crdt::{Dot, Entry, Kind, Op, Read};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The number of a write, the same in all states of one model.
+/// The index of a write, which is the same in all states of one model.
 pub type WriteId = usize;
 
 /// A client operation. There is one key; value and amount depend on the replica.
@@ -47,7 +47,7 @@ impl ClientOp {
         }
     }
 
-    /// The kind of values that it replaces; increments replace nothing.
+    /// The kind of values that the operation replaces; increments replace nothing.
     pub(crate) fn replaces(self) -> Option<Kind> {
         match self {
             ClientOp::Set => Some(Kind::Register),
@@ -65,13 +65,13 @@ fn value(text: &str) -> Value {
 /// One write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// Its log entry, as the replica made it.
+    /// The write's log entry, as the replica made it.
     pub entry: Arc<Entry>,
     /// The operation.
     pub op: ClientOp,
     /// The replica that wrote.
     pub at: usize,
-    /// The writes that it replaces.
+    /// The writes that this write replaces.
     pub overwrites: BTreeSet<WriteId>,
     /// Earlier increments of the same writer that this entry includes.
     pub includes: BTreeSet<WriteId>,
@@ -85,7 +85,7 @@ pub struct Writes {
 }
 
 impl Writes {
-    /// The number of a write, assigned on first use.
+    /// Returns the id of `write`, which is assigned on first use.
     pub(crate) fn id(&mut self, write: Write) -> WriteId {
         let with_dot = self.by_dot.entry(write.entry.dot).or_default();
         with_dot.iter().copied().find(|id| self.all[*id] == write).unwrap_or_else(|| {
@@ -95,19 +95,19 @@ impl Writes {
         })
     }
 
-    /// A write by its number.
+    /// Returns the write with this id.
     pub(crate) fn get(&self, id: WriteId) -> &Write {
         &self.all[id]
     }
 
-    /// The writes whose values a reader with these entries must see.
+    /// The writes whose values a reader with the entries `seen` must see.
     pub(crate) fn live(&self, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
         let overwritten: BTreeSet<WriteId> =
             seen.iter().flat_map(|id| self.all[*id].overwrites.iter().copied()).collect();
         seen.difference(&overwritten).copied().filter(|id| self.all[*id].op.adds().is_some()).collect()
     }
 
-    /// The writes that an operation replaces if its writer has seen these.
+    /// Returns the writes that `op` replaces if its writer has seen the writes `seen`.
     pub(crate) fn overwrites(&self, op: ClientOp, seen: &BTreeSet<WriteId>) -> BTreeSet<WriteId> {
         let mut live = self.live(seen);
         live.retain(|id| op.replaces().is_some() && self.all[*id].op.adds() == op.replaces());
@@ -122,7 +122,7 @@ impl Writes {
         live
     }
 
-    /// Compares a read with the definition.
+    /// Compares a read with the reference definition, given the writes `seen`.
     pub(crate) fn compare_with_spec(&self, seen: &BTreeSet<WriteId>, read: Option<&Read>) -> Verdict {
         let live = self.live(seen);
         let dots_of = |kind| -> BTreeSet<Dot> {
@@ -149,7 +149,7 @@ impl Writes {
                 }
                 Read::Set(_) => shows_set = true,
                 Read::Counter(sum) => count = *sum,
-                // No operation of this model writes these.
+                // No operation of this model writes a flag or a map.
                 Read::Flag | Read::Map(_) | Read::Conflict(_) => verdict.is_exact = false,
             }
         }
@@ -160,12 +160,12 @@ impl Writes {
     }
 }
 
-/// A read compared with the definition.
+/// The result of comparing a read with the reference definition.
 #[derive(Debug, Clone, Copy)]
 pub struct Verdict {
-    /// It shows a value or an element that was replaced or removed.
+    /// The read shows a value or an element that was replaced or removed.
     pub shows_dead: bool,
-    /// It lacks a live value or element.
+    /// The read lacks a live value or element.
     pub hides_live: bool,
     /// The counter equals the sum of all increments that weren't reset.
     pub is_exact: bool,

@@ -42,20 +42,20 @@ use state::{Message, Observer, Run, Subject};
 use stateright::{Model, Property};
 use std::sync::Arc;
 
-/// Beliefs about the subject never decrease.
+/// An observer's version of the subject never decreases.
 pub const MONOTONIC: &str = "beliefs never decrease";
 /// When no delivery changes anything any more, both observers have the same belief.
 pub const AGREE: &str = "after all deliveries, all agree";
-/// When no delivery changes anything any more, a running subject is alive for both.
+/// When no delivery changes anything any more, a running subject is alive in the views of both observers.
 pub const RUNNING_ENDS_ALIVE: &str = "a running member ends up alive everywhere";
 /// No observer believes in an incarnation or a generation that the subject hasn't signed.
 pub const ONLY_SUBJECT_INCREMENTS: &str = "only the subject raises its incarnation";
-/// A member that was down or stopped becomes present again only with a later incarnation or generation.
+/// A member that was down or stopped is online again only with a later incarnation or generation.
 pub const STAY_DEAD: &str = "a dead member returns only with a later incarnation";
 /// The incarnation increases by one per change of the record, and by one per accused incarnation of this generation.
 pub const INCARNATION_BOUNDED: &str = "false accusations do not inflate incarnations";
 
-/// The number of actions per run.
+/// The limits of the model: the number of actions of each kind per run.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
     /// Changes of the subject's record, not counting a clean stop.
@@ -74,14 +74,14 @@ pub struct Overlay<R> {
     signatures: Arc<SignatureOracle>,
 }
 
-/// One step.
+/// One step of the subject or of an observer.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Action {
     /// An observer receives a message.
     Deliver(usize, Message),
     /// An observer's failure detector accuses the subject.
     Accuse(usize, State),
-    /// An observer clears the subject without a record. No correct rule allows it.
+    /// An observer marks the suspected subject as alive without a record from it. Only a mutant allows this.
     Vouch(usize),
     /// The subject receives a claim about itself.
     ReceiveClaim(Version),

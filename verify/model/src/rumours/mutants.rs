@@ -1,4 +1,4 @@
-//! Rules with one error each. The checker must find a counterexample for every one.
+//! Rules with one error each. The checker must find a counterexample for every mutant.
 
 use super::rules::Rules;
 use chinwag_base::{Generation, Incarnation};
@@ -30,7 +30,7 @@ impl Rules for SignaturesUnchecked {
     }
 }
 
-/// An observer that receives a suspicion clears it in the subject's name.
+/// An observer that suspects the subject refutes the suspicion itself, in the subject's name.
 #[derive(Debug, Clone, Copy)]
 pub struct AnyoneRefutes;
 
@@ -106,7 +106,7 @@ impl Rules for SuspectOverridesStopped {
     }
 }
 
-/// An accusation of an incarnation that never existed is refuted with the next one.
+/// An accusation of an incarnation that never existed is refuted with the incarnation after the accused one.
 #[derive(Debug, Clone, Copy)]
 pub struct RefutesFutureIncarnations;
 

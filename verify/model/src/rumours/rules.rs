@@ -6,7 +6,7 @@ use chinwag_membership::rumour::{self, ClaimDecision, RecordDecision, SelfDecisi
 
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
-    /// Decides on a record.
+    /// Decides whether an observer accepts a received record.
     fn on_record(&self, known: Option<Version>, received: Version) -> RecordDecision {
         rumour::on_record(known, received)
     }
@@ -16,12 +16,12 @@ pub trait Rules: Clone + Send + Sync + 'static {
         has_valid_signature
     }
 
-    /// Decides on a claim.
+    /// Decides whether an observer accepts a received claim.
     fn on_claim(&self, known: Option<Version>, received: Version) -> ClaimDecision {
         rumour::on_claim(known, received)
     }
 
-    /// Decides on a belief about the member itself.
+    /// Decides how the subject reacts to a belief about itself.
     fn on_self(&self, own: Version, received: Version) -> SelfDecision {
         rumour::on_self(own, received)
     }
@@ -36,7 +36,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
         Generation::new(last.get() + 1)
     }
 
-    /// Whether an observer may clear a suspect by itself.
+    /// Whether an observer may mark a suspect as alive without a record from the suspect.
     fn may_vouch(&self) -> bool {
         false
     }

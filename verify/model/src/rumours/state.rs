@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 pub enum Message {
     /// A record of the subject, genuine or forged.
     Record {
-        /// Its version.
+        /// The record's version.
         version: Version,
-        /// Its signer.
+        /// The record's signer.
         signer: Signer,
     },
     /// An accusation of the subject.
@@ -23,20 +23,20 @@ pub enum Message {
 /// The member that the rumours are about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Subject {
-    /// Whether its process runs.
+    /// Whether the subject's process runs.
     pub is_running: bool,
-    /// The version of its latest record.
+    /// The version of the subject's latest record.
     pub own: Version,
-    /// The accused incarnation that it hasn't refuted yet.
+    /// The accused incarnation that the subject hasn't refuted yet.
     pub accused: Option<Incarnation>,
 }
 
 /// A member that receives the rumours.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Observer {
-    /// Its knowledge of the subject.
+    /// The observer's current belief about the subject.
     pub known: Option<Version>,
-    /// The highest belief that it has had.
+    /// The highest belief that the observer has had.
     pub peak: Option<Version>,
     /// The highest belief in which the subject was down or stopped.
     pub last_absent: Option<Version>,
@@ -65,7 +65,7 @@ pub(crate) fn epoch(version: Version) -> (Generation, Incarnation) {
 }
 
 impl Observer {
-    /// Sets its knowledge, and updates the history.
+    /// Sets the observer's belief about the subject, and updates `peak` and `last_absent`.
     pub(crate) fn believe(&mut self, known: Option<Version>) {
         self.known = known;
         self.peak = self.peak.max(known);
@@ -74,12 +74,12 @@ impl Observer {
         }
     }
 
-    /// Whether it considers the subject present.
+    /// Whether the observer considers the subject online.
     pub(crate) fn sees_present(&self) -> bool {
         matches!(self.known, Some(version) if version.state.is_online())
     }
 
-    /// Whether the subject is absent, or present at a later incarnation or generation than `before`.
+    /// Whether the observer considers the subject offline, or online at a later incarnation or generation than `before`.
     pub(crate) fn is_present_after(&self, before: Option<Version>) -> bool {
         !self.sees_present() || self.known.map(epoch) > before.map(epoch)
     }
