@@ -85,12 +85,12 @@ impl Cell {
                     return Err(CellError::Full);
                 }
                 let element = Payload::Element(element.clone());
-                let replaced = self.removed_with(&element);
+                let replaced = self.removed_dots_with(&element);
                 (Some(element), replaced.unwrap_or_default())
             }
             Edit::Remove(element) => {
                 self.expect_kind(Kind::Set)?;
-                let removed = self.removed_with(&Payload::Element(element.clone()));
+                let removed = self.removed_dots_with(&Payload::Element(element.clone()));
                 (None, removed.ok_or(CellError::NoSuchElement)?)
             }
             Edit::Delete if self.items.is_empty() => return Err(CellError::NoSuchRecord),
@@ -101,7 +101,7 @@ impl Cell {
     }
 
     /// Returns the cell's removed dots together with the dots of `element`; `None` if the cell doesn't contain `element`.
-    fn removed_with(&self, element: &Payload) -> Option<CausalContext> {
+    fn removed_dots_with(&self, element: &Payload) -> Option<CausalContext> {
         let mut dots =
             self.items.iter().filter(|(_, item)| item.payload == *element).map(|(dot, _)| *dot).peekable();
         dots.peek()?;
@@ -164,7 +164,7 @@ impl Cell {
     }
 
     /// Whether this cell has a live item that the writer of `change` had neither created nor seen.
-    pub fn has_unseen_by(&self, change: &Cell) -> bool {
+    pub fn has_items_unseen_by(&self, change: &Cell) -> bool {
         let seen = change.context();
         self.items.keys().any(|dot| !seen.contains(*dot))
     }
@@ -172,7 +172,7 @@ impl Cell {
     /// The cell without items put at the same time as `change`, by the writers' clocks: up to a quarter of a second
     /// after it. Older items stay, and so do items with timestamps further ahead, which come from a wrong clock. Items
     /// created or seen by `change` stay too.
-    pub fn older_than(&self, change: &Cell) -> Cell {
+    pub fn without_concurrent_values(&self, change: &Cell) -> Cell {
         let Some(latest) = change.latest() else { return self.clone() };
         let seen = change.context();
         let until = Hlc::new(latest.millis().saturating_add(CONCURRENT_WINDOW_MS), u16::MAX);

@@ -35,7 +35,7 @@ use work::Answer;
 use writer::CellWriter;
 
 /// Time that an operation waits for late owners after its client was answered.
-const LINGER: Duration = Duration::from_secs(3);
+const LATE_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Delay before a request is repeated that wasn't sent because the bulk lane to the member was full.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 const BLOB_REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
@@ -299,7 +299,8 @@ impl Coordinator {
         let Some(node) = operation.next_member() else { return };
         let (rpc, is_local, is_find) = (cx.next_rpc(), node == cx.me(), operation.work().is_find());
         let timeout = self.latencies.timeout(&node, operation.work().is_put());
-        let (is_reachable, late_at) = (is_local || timeout.is_some(), cx.now() + timeout.unwrap_or(LINGER));
+        let (is_reachable, late_at) =
+            (is_local || timeout.is_some(), cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT));
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
         let (attempt, request) = (AttemptId { operation: number, index }, operation.work().request(rpc));
         if is_local {
@@ -413,7 +414,7 @@ impl Coordinator {
         result: Result<Outcome, DhtError>,
     ) {
         let Some(operation) = self.open.get_mut(&number) else { return };
-        let close_at = cx.now() + LINGER;
+        let close_at = cx.now() + LATE_ANSWER_TIMEOUT;
         self.bytes -= operation.bytes();
         let reply = operation.finish(members, result, close_at);
         self.bytes += operation.bytes();

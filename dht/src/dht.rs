@@ -98,8 +98,8 @@ impl Dht {
     ///
     /// Records are placed among the online members, so any member may have stored any record while the other members
     /// were offline.
-    pub fn absent_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members.absent_holders()
+    pub fn unavailable_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.unavailable_members()
     }
 
     /// Connected peers without a round-trip time. [`Input::RoundTrips`] provides one.

@@ -35,7 +35,7 @@ use session::{PutOutcome, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use strays::Strays;
-use sums::{Sum, Sums};
+use sums::{DigestSum, DigestSums};
 
 /// Maximum number of owners that this node hands records off to at the same time. Further owners are queued.
 const SESSIONS_MAX: usize = 4;
@@ -46,7 +46,7 @@ const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The content of a peer's [`Message::Compare`].
 pub(crate) struct Comparison {
-    pub(crate) sum: Sum,
+    pub(crate) sum: DigestSum,
     pub(crate) has_strays: bool,
     pub(crate) urgent: bool,
     pub(crate) answer: bool,
@@ -54,7 +54,7 @@ pub(crate) struct Comparison {
 
 #[derive(Debug, Default)]
 pub(crate) struct HandOff {
-    sums: Sums,
+    sums: DigestSums,
     strays: Strays,
     compare_at: Moment,
     /// Members whose digest sum differs from this node's, and when to compare again.

@@ -128,7 +128,7 @@ impl IndexEntry {
                     Retention { since: other.retention.since, ttl_ms: TOMBSTONE_TTL_MS_MAX }
                 } else if theirs.is_deleted() {
                     self.retention
-                } else if mine.has_unseen_by(theirs) {
+                } else if mine.has_items_unseen_by(theirs) {
                     longer
                 } else {
                     other.retention

@@ -276,12 +276,12 @@ pub struct Attempt {
     /// Time from the request to the member's answer; `None` if the member hasn't answered.
     pub took: Option<Duration>,
     /// The member's answer.
-    pub verdict: Verdict,
+    pub status: AttemptStatus,
 }
 
 /// The status of a request to one member: the member's answer, or why there is none.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AttemptStatus {
     /// No answer yet.
     Waiting,
     /// The member didn't answer within its RTO, so another member was asked as well.
@@ -291,7 +291,7 @@ pub enum Verdict {
     /// The member has stored the put durably.
     Stored,
     /// The member has the record.
-    Holds,
+    HasRecord,
     /// The member has an outdated record, and is sent the merged record (read repair).
     Stale,
     /// The member has a tombstone for the record.

@@ -74,8 +74,8 @@ pub use distance::Id;
 pub use event::Event;
 pub use index_entry::{Body, IndexEntry, Retention};
 pub use io::{
-    Attempt, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp, Reply, RequestId,
-    Verdict,
+    Attempt, AttemptStatus, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,
+    Reply, RequestId,
 };
 pub use message::{GetResult, Message, Offered, PutResult, Refusal, RpcId, Text, Want};
 pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};

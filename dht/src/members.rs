@@ -163,8 +163,8 @@ impl Members {
         is_available && !self.is_reader(node)
     }
 
-    /// See [`Dht::absent_holders`](crate::Dht::absent_holders).
-    pub(crate) fn absent_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+    /// See [`Dht::unavailable_members`](crate::Dht::unavailable_members).
+    pub(crate) fn unavailable_members(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.ids().filter(|node| !self.is_reader(node) && !self.can_own(node))
     }
 

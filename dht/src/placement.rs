@@ -13,13 +13,13 @@ use chinwag_base::limits::{MEMBERS_MAX, OWNERS_MAX};
 pub const OWNERS_DEFAULT: usize = 5;
 
 /// A member with its position. Sorted by position; the id only resolves a collision.
-type Placed = (Id, NodeId);
+type PlacedMember = (Id, NodeId);
 
 /// The positions of all members. Each is hashed once, when it is added.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Placement {
     /// Sorted, without duplicates.
-    members: Vec<Placed>,
+    members: Vec<PlacedMember>,
 }
 
 impl Placement {
@@ -92,14 +92,14 @@ impl FromIterator<NodeId> for Placement {
 }
 
 /// Splits members that share `depth` bits by their next bit: those with the target's bit first.
-fn split<'a>(run: &'a [Placed], depth: u32, target: &Id) -> (&'a [Placed], &'a [Placed]) {
+fn split<'a>(run: &'a [PlacedMember], depth: u32, target: &Id) -> (&'a [PlacedMember], &'a [PlacedMember]) {
     let (zeros, ones) = run.split_at(run.partition_point(|(id, _)| !id.bit(depth)));
     if target.bit(depth) { (ones, zeros) } else { (zeros, ones) }
 }
 
 /// Appends the members of `run`, which share `depth` bits, in order of distance, until there are `k`. Two members that
 /// share all bits would be a collision of SHA-256; `depth` ends the descent in any case.
-fn collect_nearest(run: &[Placed], depth: u32, target: &Id, k: usize, found: &mut Vec<NodeId>) {
+fn collect_nearest(run: &[PlacedMember], depth: u32, target: &Id, k: usize, found: &mut Vec<NodeId>) {
     if found.len() >= k || run.is_empty() {
         return;
     }
@@ -166,7 +166,7 @@ mod tests {
         }
 
         #[test]
-        fn adding_one_by_one_equals_adding_all(members in proptest::collection::vec(node(), 0..40)) {
+        fn inserting_members_one_by_one_equals_collecting_them(members in proptest::collection::vec(node(), 0..40)) {
             let mut placement = Placement::default();
             for member in &members {
                 placement.insert(*member);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn load_is_even_over_members() {
+    fn keys_are_spread_evenly_over_members() {
         // 64 members, 20,000 keys, k = 5: 1,562 keys per member on average. Positions are random, so shares differ, but
         // no member has more than a few times the mean.
         let members: Vec<_> = (0..64).map(|n| NodeId::from_bytes([n; 32])).collect();

@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn validation_names_each_kind_of_invalid_record() {
+    fn validation_gives_a_distinct_error_for_each_kind_of_invalid_record() {
         let blob = Record::blob(*b"hello", node(1), NOW);
         let cell = |cell| Record::cell(key("k"), cell, NOW);
 

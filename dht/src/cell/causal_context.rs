@@ -173,7 +173,7 @@ mod tests {
         }
 
         #[test]
-        fn decoded_runs_are_canonical_or_refused(runs in vec((0_u64..9, 0_u64..9), 0..5)) {
+        fn decoding_a_causal_context_accepts_only_its_canonical_encoding(runs in vec((0_u64..9, 0_u64..9), 0..5)) {
             let raw: BTreeMap<ReplicaId, Vec<Run>> = [(replica(1), runs)].into();
             if let Ok(context) = codec::decode::<100_000, CausalContext>(&codec::encode(&raw)) {
                 let again: CausalContext = (1..10).map(|c| Dot::new(replica(1), c)).filter(|d| context.contains(*d)).collect();

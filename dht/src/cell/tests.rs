@@ -44,12 +44,12 @@ fn a_put_replaces_seen_values_and_keeps_concurrent_ones() {
 
     let three = one.plan(&Edit::Set(value("three")), dot(3, 1), at(7), None).unwrap();
     assert_eq!(shown(&after(&one, &[&two, &three])), ["three", "two"], "both are kept, the later first");
-    assert!(after(&one, &[&two]).has_unseen_by(&three));
-    assert!(!one.has_unseen_by(&three));
+    assert!(after(&one, &[&two]).has_items_unseen_by(&three));
+    assert!(!one.has_items_unseen_by(&three));
 }
 
 #[test]
-fn a_delete_removes_only_seen_values_permanently() {
+fn a_delete_removes_seen_values_permanently_and_keeps_concurrent_ones() {
     let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), at(1), None).unwrap();
     let deleted = one.plan(&Edit::Delete, dot(2, 1), at(2), None).unwrap();
     let concurrent = one.plan(&Edit::Set(value("two")), dot(3, 1), at(1), None).unwrap();
@@ -78,7 +78,7 @@ fn in_a_set_an_add_wins_over_a_concurrent_remove() {
 }
 
 #[test]
-fn concurrent_values_beyond_a_records_size_are_refused_and_change_nothing() {
+fn a_join_beyond_the_cell_size_limit_is_refused_and_changes_nothing() {
     let big = "x".repeat(60_000);
     let put = |n| Cell::new().plan(&Edit::Set(value(&big)), dot(n, 1), at(1), None).unwrap();
     let four = after(&Cell::new(), &[&put(1), &put(2), &put(3), &put(4)]);
@@ -133,7 +133,7 @@ fn a_forged_value_or_removal_fails_verification() {
 }
 
 #[test]
-fn a_member_that_signs_the_write_of_another_one_is_its_author() {
+fn the_signer_of_a_value_is_its_author_even_under_another_members_dot() {
     let mut taken = Cell::new().plan(&Edit::Set(value("x")), dot(1, 1), at(1), None).unwrap();
     taken.sign(&key(), signer(2));
     assert!(verify(&taken, "k"));
@@ -177,7 +177,7 @@ fn an_item_with_counter_zero_is_refused() {
 
 /// Prints the size of a set: `cargo test -p chinwag-dht weight -- --nocapture`.
 #[test]
-fn the_weight_of_a_set_covers_its_encoding() {
+fn the_weight_of_a_set_is_at_least_its_encoded_size() {
     const ELEMENTS: u64 = 1_000;
     let mut set = Cell::new();
     for n in 1..=ELEMENTS {

@@ -1,7 +1,7 @@
 //! The members that one operation has asked, and the state of each request.
 
-use super::work::Holding;
-use crate::io::{Attempt, Verdict};
+use super::work::ReportedCopy;
+use crate::io::{Attempt, AttemptStatus};
 use crate::message::{Refusal, RpcId};
 use chinwag_base::{Moment, NodeId};
 
@@ -14,7 +14,7 @@ struct Entry {
     /// The unanswered request to a peer.
     rpc: Option<RpcId>,
     /// The member's answer to a get.
-    holding: Option<Holding>,
+    reported_copy: Option<ReportedCopy>,
 }
 
 /// The requests of one operation, in up to two *rounds*, such as a get and then a put. Only the current round counts
@@ -46,17 +46,17 @@ impl Attempts {
         node: NodeId,
         rank: usize,
         late_at: Moment,
-        verdict: Verdict,
+        status: AttemptStatus,
     ) -> usize {
-        let trace = Attempt { node, rank, after: now.since(self.started_at), took: None, verdict };
-        self.entries.push(Entry { trace, sent_at: now, late_at, rpc: None, holding: None });
+        let trace = Attempt { node, rank, after: now.since(self.started_at), took: None, status };
+        self.entries.push(Entry { trace, sent_at: now, late_at, rpc: None, reported_copy: None });
         self.entries.len() - 1
     }
 
     /// Records that the request of attempt `index` was sent. Returns the member that it was sent to.
     pub(super) fn mark_sent(&mut self, index: usize, now: Moment, rpc: RpcId, late_at: Moment) -> NodeId {
         let entry = &mut self.entries[index];
-        (entry.trace.verdict, entry.trace.after) = (Verdict::Waiting, now.since(self.started_at));
+        (entry.trace.status, entry.trace.after) = (AttemptStatus::Waiting, now.since(self.started_at));
         (entry.sent_at, entry.late_at, entry.rpc) = (now, late_at, Some(rpc));
         entry.trace.node
     }
@@ -65,12 +65,12 @@ impl Attempts {
         &mut self,
         index: usize,
         now: Moment,
-        verdict: Verdict,
-        holding: Option<Holding>,
+        status: AttemptStatus,
+        reported_copy: Option<ReportedCopy>,
     ) {
         let entry = &mut self.entries[index];
-        (entry.trace.verdict, entry.trace.took) = (verdict, Some(now.since(entry.sent_at)));
-        (entry.rpc, entry.holding) = (None, holding);
+        (entry.trace.status, entry.trace.took) = (status, Some(now.since(entry.sent_at)));
+        (entry.rpc, entry.reported_copy) = (None, reported_copy);
     }
 
     /// Marks the member of attempt `index` as unreachable. Returns the lost request's id and whether the member was
@@ -78,16 +78,16 @@ impl Attempts {
     pub(super) fn mark_unreachable(&mut self, index: usize) -> Option<(RpcId, bool)> {
         let entry = &mut self.entries[index];
         let rpc = entry.rpc.take()?;
-        let before = std::mem::replace(&mut entry.trace.verdict, Verdict::Unreachable);
-        Some((rpc, before == Verdict::Waiting))
+        let before = std::mem::replace(&mut entry.trace.status, AttemptStatus::Unreachable);
+        Some((rpc, before == AttemptStatus::Waiting))
     }
 
     /// Marks the peers that have exceeded their RTO, and returns their number.
     pub(super) fn mark_late(&mut self, now: Moment) -> usize {
         let mut late = 0;
         for entry in &mut self.entries[self.round_start..] {
-            if entry.trace.verdict == Verdict::Waiting && entry.rpc.is_some() && entry.late_at <= now {
-                entry.trace.verdict = Verdict::Late;
+            if entry.trace.status == AttemptStatus::Waiting && entry.rpc.is_some() && entry.late_at <= now {
+                entry.trace.status = AttemptStatus::Late;
                 late += 1;
             }
         }
@@ -95,12 +95,12 @@ impl Attempts {
     }
 
     /// Marks the owners whose answer differs from the merged record.
-    pub(super) fn mark_stale(&mut self, merged: &Holding) {
+    pub(super) fn mark_stale(&mut self, merged: &ReportedCopy) {
         for entry in &mut self.entries {
             if entry.trace.rank < self.owners
-                && entry.holding.as_ref().is_some_and(|holding| holding != merged)
+                && entry.reported_copy.as_ref().is_some_and(|reported_copy| reported_copy != merged)
             {
-                entry.trace.verdict = Verdict::Stale;
+                entry.trace.status = AttemptStatus::Stale;
             }
         }
     }
@@ -155,29 +155,29 @@ impl Attempts {
         self.round().len()
     }
 
-    pub(super) fn count(&self, verdict: &Verdict) -> usize {
-        self.round().iter().filter(|entry| entry.trace.verdict == *verdict).count()
+    pub(super) fn count(&self, status: &AttemptStatus) -> usize {
+        self.round().iter().filter(|entry| entry.trace.status == *status).count()
     }
 
     /// Number of members that have answered a get.
     pub(super) fn answers(&self) -> usize {
-        self.round().iter().filter(|entry| entry.holding.is_some()).count()
+        self.round().iter().filter(|entry| entry.reported_copy.is_some()).count()
     }
 
     /// Number of answers that count towards a read quorum. A stand-in without the record doesn't count: otherwise late
     /// or unreachable owners could be outvoted by members that never received the record.
     pub(super) fn votes(&self) -> usize {
-        let counts = |entry: &&Entry| match &entry.holding {
+        let counts = |entry: &&Entry| match &entry.reported_copy {
             None => false,
-            Some(Holding::Nothing) => entry.trace.rank < self.owners,
-            Some(Holding::Cell(_) | Holding::Blob) => true,
+            Some(ReportedCopy::Nothing) => entry.trace.rank < self.owners,
+            Some(ReportedCopy::Cell(_) | ReportedCopy::Blob) => true,
         };
         self.round().iter().filter(counts).count()
     }
 
     /// Whether the current round waits for a member that hasn't exceeded its RTO yet.
     pub(super) fn is_waiting(&self) -> bool {
-        self.count(&Verdict::Waiting) > 0
+        self.count(&AttemptStatus::Waiting) > 0
     }
 
     /// Whether any member, late or not, may still answer.
@@ -186,8 +186,8 @@ impl Attempts {
     }
 
     pub(super) fn first_refusal(&self) -> Option<Refusal> {
-        self.round().iter().find_map(|entry| match &entry.trace.verdict {
-            Verdict::Refused(why) => Some(why.clone()),
+        self.round().iter().find_map(|entry| match &entry.trace.status {
+            AttemptStatus::Refused(why) => Some(why.clone()),
             _ => None,
         })
     }
@@ -196,17 +196,18 @@ impl Attempts {
     pub(super) fn unreachable(&self) -> impl Iterator<Item = (usize, NodeId)> + '_ {
         let round = self.trace().enumerate().skip(self.round_start);
         round
-            .filter(|(_, attempt)| attempt.verdict == Verdict::Unreachable)
+            .filter(|(_, attempt)| attempt.status == AttemptStatus::Unreachable)
             .map(|(index, attempt)| (index, attempt.node))
     }
 
     /// The owners that are late or unreachable, or have refused.
     pub(super) fn failed_owners(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let has_failed =
-            |verdict: &Verdict| matches!(verdict, Verdict::Late | Verdict::Unreachable | Verdict::Refused(_));
+        let has_failed = |status: &AttemptStatus| {
+            matches!(status, AttemptStatus::Late | AttemptStatus::Unreachable | AttemptStatus::Refused(_))
+        };
         let round = self.trace().skip(self.round_start);
         round
-            .filter(move |attempt| attempt.rank < self.owners && has_failed(&attempt.verdict))
+            .filter(move |attempt| attempt.rank < self.owners && has_failed(&attempt.status))
             .map(|attempt| attempt.node)
     }
 }

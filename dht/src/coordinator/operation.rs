@@ -1,12 +1,12 @@
 //! One operation: its ranking of members, its quorum, and the decision after each answer.
 
 use super::attempts::Attempts;
-use super::work::{Answer, Holding, Work};
+use super::work::{Answer, ReportedCopy, RoundKind};
 use super::writer::CellWriter;
 use crate::cell::{Cell, CellError};
 use crate::context::Context;
 use crate::distance::Id;
-use crate::io::{DhtError, Outcome, Reply, RequestId, Verdict};
+use crate::io::{AttemptStatus, DhtError, Outcome, Reply, RequestId};
 use crate::members::Members;
 use crate::record::{Content, Record, RecordKey};
 use chinwag_base::limits::{OWNERS_MAX, RECORD_OVERHEAD_BYTES};
@@ -46,7 +46,7 @@ pub(super) enum Next {
 pub(super) struct Operation {
     /// The receiver of the result; `None` once the operation is answered or cancelled.
     origin: Option<Origin>,
-    work: Work,
+    work: RoundKind,
     id: Id,
     deadline: Moment,
     /// All members that may be asked, nearest first.
@@ -67,7 +67,7 @@ impl Operation {
         cx: &Context,
         members: &Members,
         origin: Origin,
-        work: Work,
+        work: RoundKind,
         quorum: Option<usize>,
         until: Moment,
     ) -> Result<Self, DhtError> {
@@ -92,7 +92,7 @@ impl Operation {
         })
     }
 
-    pub(super) fn work(&self) -> &Work {
+    pub(super) fn work(&self) -> &RoundKind {
         &self.work
     }
 
@@ -135,9 +135,9 @@ impl Operation {
     pub(super) fn fan_out(&self) -> usize {
         match &self.work {
             // A blob is requested from one owner at a time. The next owner is asked if the first lacks the blob or is late.
-            Work::Get { key: RecordKey::Blob(_), .. } => 1,
-            Work::Find { .. } => self.members_max(),
-            Work::Get { .. } | Work::Put { .. } => self.owners,
+            RoundKind::Get { key: RecordKey::Blob(_), .. } => 1,
+            RoundKind::Find { .. } => self.members_max(),
+            RoundKind::Get { .. } | RoundKind::Put { .. } => self.owners,
         }
     }
 
@@ -175,13 +175,13 @@ impl Operation {
     ) -> usize {
         // The rank isn't the node's index in `ranking`, because a get of a blob reorders the owners.
         let rank = members.placement().rank(&self.id, &node).unwrap_or(self.ranking.len());
-        let verdict = if is_reachable { Verdict::Waiting } else { Verdict::Unreachable };
-        self.attempts.add(cx.now(), node, rank, late_at, verdict)
+        let status = if is_reachable { AttemptStatus::Waiting } else { AttemptStatus::Unreachable };
+        self.attempts.add(cx.now(), node, rank, late_at, status)
     }
 
     pub(super) fn on_answer(&mut self, cx: &Context, index: usize, answer: Answer) {
-        let (verdict, holding) = self.work.merge(self.id, answer, cx.wall());
-        self.attempts.mark_answered(index, cx.now(), verdict, holding);
+        let (status, reported_copy) = self.work.merge(self.id, answer, cx.wall());
+        self.attempts.mark_answered(index, cx.now(), status, reported_copy);
         // The answers count towards the memory limit, so that concurrent reads of large cells stay bounded.
         if !self.is_answered() {
             self.bytes = self.bytes.max(self.work.bytes(self.attempts.total()));
@@ -206,30 +206,30 @@ impl Operation {
             return if self.attempts.expects_answers() { Next::Wait } else { Next::Close };
         }
         match &self.work {
-            Work::Put { .. } => self.advance_put(cx, writer),
-            Work::Get { key: RecordKey::Blob(_), found, .. } => self.advance_blob_get(found.clone()),
-            Work::Get { .. } => self.advance_cell_get(cx, writer),
+            RoundKind::Put { .. } => self.advance_put(cx, writer),
+            RoundKind::Get { key: RecordKey::Blob(_), found, .. } => self.advance_blob_get(found.clone()),
+            RoundKind::Get { .. } => self.advance_cell_get(cx, writer),
             // This node's own answer arrives before the other members are asked, so the find must keep waiting.
-            Work::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
+            RoundKind::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
                 Next::Wait
             }
-            Work::Find { .. } => Next::Finish(Ok(Outcome::Traced)),
+            RoundKind::Find { .. } => Next::Finish(Ok(Outcome::Traced)),
         }
     }
 
     fn advance_put(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
-        let holders = self.attempts.count(&Verdict::Stored);
+        let holders = self.attempts.count(&AttemptStatus::Stored);
         if holders < self.quorum {
-            return self.without_quorum();
+            return self.next_without_quorum();
         }
-        let Work::Put { record, retry, siblings } = &mut self.work else { return Next::Wait };
+        let RoundKind::Put { record, retry, siblings } = &mut self.work else { return Next::Wait };
         let (key, siblings) = (record.key.clone(), std::mem::take(siblings));
         writer.observe(cx, &siblings);
         // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher timestamp,
         // which replaces the older values.
         if let (Some(edit), RecordKey::Cell(name), Some(delta)) = (retry.take(), &key, record.content.cell())
-            && siblings.has_unseen_by(delta)
-            && let Ok(record) = writer.write(cx, name, &siblings.older_than(delta), &edit)
+            && siblings.has_items_unseen_by(delta)
+            && let Ok(record) = writer.write(cx, name, &siblings.without_concurrent_values(delta), &edit)
         {
             return self.start_put_round(record);
         }
@@ -238,9 +238,11 @@ impl Operation {
 
     fn advance_cell_get(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
         if self.attempts.votes() < self.quorum {
-            return self.without_quorum();
+            return self.next_without_quorum();
         }
-        let Work::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else { return Next::Wait };
+        let RoundKind::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else {
+            return Next::Wait;
+        };
         // "Not found" is final only once all members that are on time have answered.
         if found.is_none() && self.attempts.is_waiting() {
             return Next::Wait;
@@ -265,18 +267,18 @@ impl Operation {
         } else if answers == self.attempts.asked() || answers > 0 && !self.attempts.expects_answers() {
             Next::Finish(Ok(Outcome::Found(None)))
         } else {
-            self.without_quorum()
+            self.next_without_quorum()
         }
     }
 
     fn start_put_round(&mut self, record: Record) -> Next {
         self.attempts.start_round();
-        self.work = Work::put(record, None);
+        self.work = RoundKind::put(record, None);
         Next::NewRound
     }
 
     /// Waits for more answers, asks a stand-in, or fails after a refusal.
-    fn without_quorum(&self) -> Next {
+    fn next_without_quorum(&self) -> Next {
         if self.attempts.expects_answers() {
             Next::Wait
         } else if self.next_member().is_some() {
@@ -292,10 +294,12 @@ impl Operation {
     /// The result at the deadline.
     pub(super) fn timeout_result(&self) -> Result<Outcome, DhtError> {
         let (answered, needed) = match &self.work {
-            Work::Find { .. } => return Ok(Outcome::Traced),
-            Work::Put { .. } => (self.attempts.count(&Verdict::Stored), self.quorum),
-            Work::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum),
-            Work::Get { key: RecordKey::Blob(_), .. } => (self.attempts.answers(), self.attempts.asked()),
+            RoundKind::Find { .. } => return Ok(Outcome::Traced),
+            RoundKind::Put { .. } => (self.attempts.count(&AttemptStatus::Stored), self.quorum),
+            RoundKind::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum),
+            RoundKind::Get { key: RecordKey::Blob(_), .. } => {
+                (self.attempts.answers(), self.attempts.asked())
+            }
         };
         Err(DhtError::Timeout { answered, needed })
     }
@@ -312,7 +316,7 @@ impl Operation {
     ) -> Reply {
         let unasked = self.unasked(members, &result);
         self.close_at = Some(close_at);
-        if let Work::Put { record, .. } = &mut self.work {
+        if let RoundKind::Put { record, .. } = &mut self.work {
             // Release the record: late answers only matter for the round-trip times.
             record.content = Content::Cell(Cell::new());
             self.bytes = 0;
@@ -325,7 +329,7 @@ impl Operation {
     fn unasked(&self, members: &Members, result: &Result<Outcome, DhtError>) -> Vec<NodeId> {
         let is_miss = match result {
             Ok(Outcome::Found(found)) => found.is_none(),
-            Ok(Outcome::Traced) => self.attempts.count(&Verdict::Holds) == 0,
+            Ok(Outcome::Traced) => self.attempts.count(&AttemptStatus::HasRecord) == 0,
             Err(DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
             _ => false,
         };
@@ -334,21 +338,21 @@ impl Operation {
         }
         // An owner that is on time wasn't needed: a quorum has already returned a tombstone.
         let unasked: BTreeSet<NodeId> =
-            self.attempts.failed_owners().chain(members.absent_holders()).collect();
+            self.attempts.failed_owners().chain(members.unavailable_members()).collect();
         unasked.into_iter().collect()
     }
 
     fn mark_stale(&mut self) {
-        if let Work::Get { found: Some(found), .. } = &self.work {
-            self.attempts.mark_stale(&Holding::of(found));
+        if let RoundKind::Get { found: Some(found), .. } = &self.work {
+            self.attempts.mark_stale(&ReportedCopy::of(found));
         }
     }
 
     /// Returns the merged record of a get and the owners that lack it; `None` if no owner needs a repair.
     pub(super) fn into_read_repair(mut self) -> Option<(Record, Vec<NodeId>)> {
         self.mark_stale();
-        let Work::Get { found: Some(record), .. } = self.work else { return None };
-        let stale = self.attempts.trace().filter(|attempt| attempt.verdict == Verdict::Stale);
+        let RoundKind::Get { found: Some(record), .. } = self.work else { return None };
+        let stale = self.attempts.trace().filter(|attempt| attempt.status == AttemptStatus::Stale);
         let stale: Vec<NodeId> = stale.map(|attempt| attempt.node).collect();
         (!stale.is_empty()).then_some((record, stale))
     }

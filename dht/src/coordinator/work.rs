@@ -3,7 +3,7 @@
 use crate::cell::{Cell, Edit};
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
-use crate::io::Verdict;
+use crate::io::AttemptStatus;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::record::{Content, Record, RecordError, RecordKey};
 use chinwag_base::WallTime;
@@ -13,7 +13,7 @@ pub(super) type TimedEdit = (Edit, Option<WallTime>);
 
 /// The kind and the data of an operation's current round: a put, a get or a find.
 #[derive(Debug)]
-pub(super) enum Work {
+pub(super) enum RoundKind {
     Put {
         record: Record,
         /// The edit of a register, in case the put must be repeated.
@@ -42,68 +42,75 @@ pub(super) enum Answer {
 
 /// The copy of the record that a member has reported in its answer to a get.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Holding {
+pub(super) enum ReportedCopy {
     Nothing,
     Cell(Cell),
     Blob,
 }
 
-impl Holding {
+impl ReportedCopy {
     pub(super) fn of(record: &Record) -> Self {
-        record.content.cell().cloned().map_or(Holding::Blob, Holding::Cell)
+        record.content.cell().cloned().map_or(ReportedCopy::Blob, ReportedCopy::Cell)
     }
 }
 
-impl Work {
+impl RoundKind {
     pub(super) fn put(record: Record, retry: Option<TimedEdit>) -> Self {
-        Work::Put { record, retry, siblings: Cell::new() }
+        RoundKind::Put { record, retry, siblings: Cell::new() }
     }
 
     pub(super) fn key(&self) -> &RecordKey {
         match self {
-            Work::Put { record: Record { key, .. }, .. } | Work::Get { key, .. } | Work::Find { key } => key,
+            RoundKind::Put { record: Record { key, .. }, .. }
+            | RoundKind::Get { key, .. }
+            | RoundKind::Find { key } => key,
         }
     }
 
     pub(super) fn is_put(&self) -> bool {
-        matches!(self, Work::Put { .. })
+        matches!(self, RoundKind::Put { .. })
     }
 
     pub(super) fn is_blob_get(&self) -> bool {
-        matches!(self, Work::Get { key: RecordKey::Blob(_), .. })
+        matches!(self, RoundKind::Get { key: RecordKey::Blob(_), .. })
     }
 
     pub(super) fn is_find(&self) -> bool {
-        matches!(self, Work::Find { .. })
+        matches!(self, RoundKind::Find { .. })
     }
 
     /// Builds the request that is sent to each member in this round.
     pub(super) fn request(&self, rpc: RpcId) -> Message {
         match self {
-            Work::Put { record, .. } => Message::Put { rpc, record: record.clone(), forwarded: false },
-            Work::Get { key, .. } => Message::Get { rpc, key: key.clone(), want: Want::Record },
-            Work::Find { key } => Message::Get { rpc, key: key.clone(), want: Want::Digest },
+            RoundKind::Put { record, .. } => Message::Put { rpc, record: record.clone(), forwarded: false },
+            RoundKind::Get { key, .. } => Message::Get { rpc, key: key.clone(), want: Want::Record },
+            RoundKind::Find { key } => Message::Get { rpc, key: key.clone(), want: Want::Digest },
         }
     }
 
     /// Approximate memory of the records, once `attempts` members have answered.
     pub(super) fn bytes(&self, attempts: usize) -> usize {
         match self {
-            Work::Put { record, siblings, .. } => record.content.len() + siblings.weight(),
-            Work::Get { found: Some(record), .. } => record.content.len() * attempts,
-            Work::Get { .. } | Work::Find { .. } => 0,
+            RoundKind::Put { record, siblings, .. } => record.content.len() + siblings.weight(),
+            RoundKind::Get { found: Some(record), .. } => record.content.len() * attempts,
+            RoundKind::Get { .. } | RoundKind::Find { .. } => 0,
         }
     }
 
     /// Merges a member's answer about the record `id` into this round. Returns the status for the trace, and the
     /// member's copy of the record if it answered a get.
-    pub(super) fn merge(&mut self, id: Id, answer: Answer, wall: WallTime) -> (Verdict, Option<Holding>) {
+    pub(super) fn merge(
+        &mut self,
+        id: Id,
+        answer: Answer,
+        wall: WallTime,
+    ) -> (AttemptStatus, Option<ReportedCopy>) {
         match answer {
             Answer::Put(PutResult::Refused(why)) | Answer::Get(GetResult::Refused(why)) => {
-                (Verdict::Refused(why), None)
+                (AttemptStatus::Refused(why), None)
             }
             Answer::Put(result) => {
-                if let (PutResult::Merged(record), Work::Put { siblings, .. }) = (result, self)
+                if let (PutResult::Merged(record), RoundKind::Put { siblings, .. }) = (result, self)
                     && record.key.id() == id
                     && let Ok(record) = record.validate(wall)
                     && let Content::Cell(cell) = &record.content
@@ -111,28 +118,29 @@ impl Work {
                     // If the owner's cell is too large to join, its values aren't replaced and stay beside the new value.
                     let _full = siblings.join(cell);
                 }
-                (Verdict::Stored, None)
+                (AttemptStatus::Stored, None)
             }
-            Answer::Get(GetResult::Digest(_)) => (Verdict::Holds, Some(Holding::Blob)),
-            Answer::Get(GetResult::Absent) => (Verdict::Absent, Some(Holding::Nothing)),
+            Answer::Get(GetResult::Digest(_)) => (AttemptStatus::HasRecord, Some(ReportedCopy::Blob)),
+            Answer::Get(GetResult::Absent) => (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
             Answer::Get(GetResult::Record(record)) => match (record.validate(wall), self) {
-                (Ok(record), Work::Get { found, .. }) if record.key.id() == id => {
-                    let (holding, record) = (Holding::of(&record), record.into_record());
-                    let verdict = if record.is_tombstone() { Verdict::Deleted } else { Verdict::Holds };
+                (Ok(record), RoundKind::Get { found, .. }) if record.key.id() == id => {
+                    let (reported_copy, record) = (ReportedCopy::of(&record), record.into_record());
+                    let status =
+                        if record.is_tombstone() { AttemptStatus::Deleted } else { AttemptStatus::HasRecord };
                     *found = Some(match found.take() {
                         Some(before) => join(before.clone(), record, wall).unwrap_or(before),
                         None => record,
                     });
-                    (verdict, Some(holding))
+                    (status, Some(reported_copy))
                 }
-                (Ok(record), Work::Find { .. }) if record.key.id() == id && record.is_tombstone() => {
-                    (Verdict::Deleted, Some(Holding::Nothing))
+                (Ok(record), RoundKind::Find { .. }) if record.key.id() == id && record.is_tombstone() => {
+                    (AttemptStatus::Deleted, Some(ReportedCopy::Nothing))
                 }
                 // The record has just expired by this node's clock, though not yet by the owner's.
-                (Err(RecordError::Expired { .. }), _) => (Verdict::Absent, Some(Holding::Nothing)),
-                (Err(why), _) => (Verdict::Refused(Refusal::Record(Text::new(why.to_string()))), None),
+                (Err(RecordError::Expired { .. }), _) => (AttemptStatus::Absent, Some(ReportedCopy::Nothing)),
+                (Err(why), _) => (AttemptStatus::Refused(Refusal::Record(Text::new(why.to_string()))), None),
                 // The member returned a different record than the requested one.
-                (Ok(_), _) => (Verdict::Absent, None),
+                (Ok(_), _) => (AttemptStatus::Absent, None),
             },
         }
     }

@@ -8,7 +8,7 @@
 //! removals need the current state, and read first.
 
 use super::cell_cache::CellCache;
-use super::work::{TimedEdit, Work};
+use super::work::{RoundKind, TimedEdit};
 use crate::cell::{Cell, Edit};
 use crate::context::Context;
 use crate::distance::Id;
@@ -36,7 +36,7 @@ impl CellWriter {
         cx: &Context,
         store: &Store,
         op: RecordOp,
-    ) -> Result<(Work, Option<usize>), DhtError> {
+    ) -> Result<(RoundKind, Option<usize>), DhtError> {
         Ok(match op {
             RecordOp::Put { key, edit, expires, quorum } => {
                 (self.plan_put(cx, store, key, (edit, expires))?, quorum)
@@ -44,14 +44,20 @@ impl CellWriter {
             RecordOp::PutBlob { bytes, expires, quorum } => {
                 let wall = cx.wall();
                 let record = Record::blob(bytes, cx.me(), wall).until(expires, wall).validate(wall)?;
-                (Work::put(record.into_record(), None), quorum)
+                (RoundKind::put(record.into_record(), None), quorum)
             }
-            RecordOp::Get { key, quorum } => (Work::Get { key, then: None, found: None }, quorum),
-            RecordOp::Find { key } => (Work::Find { key }, None),
+            RecordOp::Get { key, quorum } => (RoundKind::Get { key, then: None, found: None }, quorum),
+            RecordOp::Find { key } => (RoundKind::Find { key }, None),
         })
     }
 
-    fn plan_put(&mut self, cx: &Context, store: &Store, key: Key, edit: TimedEdit) -> Result<Work, DhtError> {
+    fn plan_put(
+        &mut self,
+        cx: &Context,
+        store: &Store,
+        key: Key,
+        edit: TimedEdit,
+    ) -> Result<RoundKind, DhtError> {
         let id = RecordKey::Cell(key.clone()).id();
         let stored = store.newest(&id, cx.wall()).and_then(|entry| entry.cell());
         let known = stored.or(self.cache.get(&id)).cloned().unwrap_or_default();
@@ -62,10 +68,10 @@ impl CellWriter {
             Edit::Set(_) => false,
         };
         if reads_first {
-            return Ok(Work::Get { key: RecordKey::Cell(key), then: Some(edit), found: None });
+            return Ok(RoundKind::Get { key: RecordKey::Cell(key), then: Some(edit), found: None });
         }
         let record = self.write(cx, &key, &known, &edit)?;
-        Ok(Work::put(record, matches!(edit.0, Edit::Set(_)).then_some(edit)))
+        Ok(RoundKind::put(record, matches!(edit.0, Edit::Set(_)).then_some(edit)))
     }
 
     /// Builds the signed record that applies `edit` to the cell `key`, whose last known state is `known`.

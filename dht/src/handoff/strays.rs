@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Time that a stray is kept after all its owners have confirmed it.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Minimum interval of the search for strays to delete.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct Stray {
@@ -87,7 +87,7 @@ impl Strays {
         if self.check_at > now {
             return Vec::new();
         }
-        self.check_at = now + CHECK_EVERY;
+        self.check_at = now + CHECK_INTERVAL;
         let is_over = |stray: &Stray| stray.completed_at.is_some_and(|at| at + GRACE_PERIOD <= now);
         self.strays
             .iter()

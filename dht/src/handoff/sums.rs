@@ -11,7 +11,7 @@ use std::time::Duration;
 const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 
 /// Number of shared records, and the sum of their digests.
-pub(super) type Sum = (u64, Digest);
+pub(super) type DigestSum = (u64, Digest);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -24,23 +24,23 @@ enum State {
 }
 
 #[derive(Debug)]
-pub(super) struct Sums {
-    sums: BTreeMap<NodeId, Sum>,
+pub(super) struct DigestSums {
+    sums: BTreeMap<NodeId, DigestSum>,
     state: State,
 }
 
-impl Default for Sums {
+impl Default for DigestSums {
     fn default() -> Self {
-        Sums { sums: BTreeMap::new(), state: State::Recounting { cursor: None } }
+        DigestSums { sums: BTreeMap::new(), state: State::Recounting { cursor: None } }
     }
 }
 
-impl Sums {
+impl DigestSums {
     pub(super) fn is_ready(&self) -> bool {
         self.state == State::Ready
     }
 
-    pub(super) fn shared_with(&self, member: &NodeId) -> Sum {
+    pub(super) fn shared_with(&self, member: &NodeId) -> DigestSum {
         self.sums.get(member).copied().unwrap_or_default()
     }
 
@@ -86,7 +86,7 @@ impl Sums {
     pub(super) fn start_recount_if_due(&mut self, now: Moment) -> bool {
         let is_due = matches!(self.state, State::Outdated { recount_at } if recount_at <= now);
         if is_due {
-            *self = Sums::default();
+            *self = DigestSums::default();
         }
         is_due
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Maximum number of records that are hidden, or deleted, in one expiry step.
 const RECORDS_PER_STEP: usize = 256;
 /// Minimum interval of expiry steps, so that a failing disk isn't retried constantly.
-const STEP_EVERY: Duration = Duration::from_millis(100);
+const STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of members dialled per regular comparison because a tombstone waits for them to sync.
 const DIALS_MAX: usize = 4;
 
@@ -117,7 +117,7 @@ impl Expiry {
         if self.next_step > cx.now() {
             return step;
         }
-        self.next_step = cx.now() + STEP_EVERY;
+        self.next_step = cx.now() + STEP_INTERVAL;
         let (wall, uptime) = (cx.wall(), cx.uptime());
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
             step.toggled.push(store.track_digest(id, |store| store.toggle_hidden(id)));

@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_is_named_in_its_error() {
+    fn each_exceeded_store_limit_gives_its_own_error() {
         let limits = StoreLimits {
             records_max: 4,
             memory_bytes_max: 5 * RECORD_OVERHEAD_BYTES,
@@ -556,7 +556,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn limits_and_usage_counts_hold_for_any_puts(
+        fn a_store_stays_within_its_limits_and_counts_its_usage_for_any_puts(
             puts in proptest::collection::vec((any_record(), any::<u8>()), 0..60),
         ) {
             let limits = StoreLimits {

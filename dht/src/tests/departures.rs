@@ -44,7 +44,7 @@ fn a_stopped_member_lowers_default_quorums_but_not_explicit_ones() {
 }
 
 #[test]
-fn a_miss_names_the_offline_members() {
+fn a_not_found_reply_lists_the_offline_members() {
     let mut world = World::of(2);
     world.stop(2);
     assert_eq!(world.put(1, "ticket", "42").0.unasked, []);
@@ -67,7 +67,7 @@ fn a_miss_names_the_offline_members() {
 }
 
 #[test]
-fn a_miss_names_an_owner_that_did_not_answer() {
+fn a_not_found_reply_lists_an_owner_that_did_not_answer() {
     let mut world = World::of(3);
     world.hang(3);
     let (reply, _) = world.execute_op(1, get("k"));
@@ -104,7 +104,7 @@ fn next_owners_keep_the_records_while_the_leaving_member_is_still_online() {
 }
 
 #[test]
-fn members_that_leave_together_do_not_rely_on_each_other() {
+fn members_that_leave_together_do_not_hand_records_off_to_each_other() {
     let mut world = World::of(2);
     put_many(&mut world, 1, 10);
     world.set_leaving(1, true);
@@ -143,7 +143,7 @@ fn a_member_that_cancels_its_departure_is_an_owner_again() {
 }
 
 #[test]
-fn a_blob_get_without_any_owner_is_a_miss() {
+fn a_blob_get_without_any_owner_returns_not_found() {
     let mut world = World::of(1);
     world.set_leaving(1, true);
     let (reply, _) =

@@ -15,7 +15,7 @@ fn world_of(nodes: u8) -> World {
 }
 
 /// Puts the cell `k` and a blob through node 1, both expiring after `ttl_ms`.
-fn put_both_for(world: &mut World, ttl_ms: u64) {
+fn put_cell_and_blob_with_ttl(world: &mut World, ttl_ms: u64) {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
     let cell =
         RecordOp::Put { key: "k".parse().unwrap(), edit: Edit::Set(value("x")), expires, quorum: None };
@@ -29,7 +29,7 @@ fn rows(world: &mut World, n: u8) -> usize {
 }
 
 /// Returns a world in which node 3 stored `k`, was stopped, and missed the deletion of `k`.
-fn delete_while_one_is_off() -> World {
+fn delete_while_node_3_is_stopped() -> World {
     let mut world = world_of(3);
     world.put(1, "k", "hello");
     world.run(ms(1_000));
@@ -41,7 +41,7 @@ fn delete_while_one_is_off() -> World {
 #[test]
 fn a_clock_that_is_ahead_hides_records_and_deletes_none() {
     let mut world = world_of(1);
-    put_both_for(&mut world, DAY_MS);
+    put_cell_and_blob_with_ttl(&mut world, DAY_MS);
     world.set_clock_offset(1, 365 * DAY_MS as i64);
     world.run(ms(HOUR_MS));
     assert_eq!((world.get(1, "k").len(), world.dht(1).store().after(None).count()), (0, 0));
@@ -52,9 +52,9 @@ fn a_clock_that_is_ahead_hides_records_and_deletes_none() {
 }
 
 #[test]
-fn the_ttl_is_summed_over_restarts() {
+fn uptime_across_restarts_counts_towards_a_records_ttl() {
     let mut world = world_of(1);
-    put_both_for(&mut world, DAY_MS);
+    put_cell_and_blob_with_ttl(&mut world, DAY_MS);
     for _ in 0..3 {
         assert_eq!(rows(&mut world, 1), 2);
         world.run(ms(9 * HOUR_MS));
@@ -68,7 +68,7 @@ fn the_ttl_is_summed_over_restarts() {
 #[test]
 fn a_hand_off_preserves_the_remaining_ttl_despite_clock_skew() {
     let mut world = world_of(1);
-    put_both_for(&mut world, DAY_MS);
+    put_cell_and_blob_with_ttl(&mut world, DAY_MS);
     world.run(ms(10 * HOUR_MS));
     world.join();
     world.set_clock_offset(2, 13 * HOUR_MS as i64);
@@ -79,9 +79,9 @@ fn a_hand_off_preserves_the_remaining_ttl_despite_clock_skew() {
 }
 
 #[test]
-fn hidden_records_cause_no_traffic() {
+fn expired_records_that_are_still_on_disk_are_not_handed_off() {
     let mut world = world_of(2);
-    put_both_for(&mut world, DAY_MS);
+    put_cell_and_blob_with_ttl(&mut world, DAY_MS);
     world.run(ms(1_000));
     world.stop(2);
     world.run(ms(2 * DAY_MS));
@@ -95,7 +95,7 @@ fn hidden_records_cause_no_traffic() {
 
 #[test]
 fn a_deleted_record_does_not_return_with_a_member_that_was_off_for_a_year() {
-    let mut world = delete_while_one_is_off();
+    let mut world = delete_while_node_3_is_stopped();
     world.set_clock_offset(2, 3_650 * DAY_MS as i64);
     world.run(ms(365 * DAY_MS));
     assert_eq!([1, 2].map(|n| rows(&mut world, n)), [1, 1]);
@@ -108,7 +108,7 @@ fn a_deleted_record_does_not_return_with_a_member_that_was_off_for_a_year() {
 
 #[test]
 fn a_tombstone_is_deleted_after_members_sync_at_different_times() {
-    let mut world = delete_while_one_is_off();
+    let mut world = delete_while_node_3_is_stopped();
     world.run(ms(DAY_MS));
     world.stop(2);
     world.stop(1);
@@ -122,8 +122,8 @@ fn a_tombstone_is_deleted_after_members_sync_at_different_times() {
 }
 
 #[test]
-fn a_tombstone_waits_for_an_offline_member_only_within_its_bound() {
-    let mut world = delete_while_one_is_off();
+fn a_tombstone_is_deleted_after_its_maximum_ttl_despite_an_offline_member() {
+    let mut world = delete_while_node_3_is_stopped();
     world.run(ms(TOMBSTONE_TTL_MS_MAX - DAY_MS));
     assert_eq!([1, 2].map(|n| rows(&mut world, n)), [1, 1]);
     world.run(ms(2 * DAY_MS));

@@ -50,7 +50,7 @@ fn records_follow_ownership_when_members_join_and_leave() {
 }
 
 #[test]
-fn reads_right_after_two_of_five_are_killed_and_one_joins_find_everything() {
+fn all_records_are_readable_right_after_two_of_five_members_die_and_one_joins() {
     let mut world = World::of(5);
     let keys = keys(200);
     for (n, key) in keys.iter().enumerate() {
@@ -68,7 +68,7 @@ fn reads_right_after_two_of_five_are_killed_and_one_joins_find_everything() {
 }
 
 #[test]
-fn an_idle_overlay_sends_little() {
+fn an_idle_overlay_sends_only_periodic_comparisons() {
     let mut world = World::of(16);
     for key in keys(100) {
         world.put(1, &key, "x");
@@ -123,7 +123,7 @@ fn records_refused_by_a_full_owner_are_handed_over_later() {
 }
 
 #[test]
-fn a_refused_record_does_not_block_the_others() {
+fn a_refused_record_does_not_block_the_hand_off_of_other_records() {
     let hourly = std::time::Duration::from_secs(3_600);
     let mut world = World::new(3, Config { compare_every: hourly, ..Config::default() }, 1);
     world.kill(2);

@@ -2,7 +2,9 @@
 
 use super::world::*;
 use crate::testing::node;
-use crate::{BlobHash, CellError, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal, Verdict};
+use crate::{
+    AttemptStatus, BlobHash, CellError, DhtError, Edit, Event, Outcome, RecordKey, RecordOp, Refusal,
+};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -29,10 +31,10 @@ fn a_put_and_a_get_take_one_round_trip_from_any_member() {
             assert!(
                 matches!(reply.result, Ok(Outcome::Stored { holders, owners, .. }) if holders > owners / 2)
             );
-            assert!(took <= ROUND_TRIP + 3 * DISK, "{nodes} nodes: a put took {took:?}");
+            assert!(took <= ROUND_TRIP + 3 * DISK_LATENCY, "{nodes} nodes: a put took {took:?}");
             let (reply, took) = world.execute_op(nodes + 1 - n, get(&key));
             assert_eq!(values(&reply), ["hello"]);
-            assert!(took <= ROUND_TRIP + DISK, "{nodes} nodes: a get took {took:?}");
+            assert!(took <= ROUND_TRIP + DISK_LATENCY, "{nodes} nodes: a get took {took:?}");
         }
     }
 }
@@ -52,15 +54,15 @@ fn a_put_replaces_an_unseen_older_value_in_a_second_round_trip() {
     world.put(owners[0], "k", "one");
     // This member hasn't seen the value: the put takes two round trips.
     let (_, took) = world.put(non_owner, "k", "two");
-    assert!(took > ROUND_TRIP && took <= 2 * ROUND_TRIP + 5 * DISK, "{took:?}");
+    assert!(took > ROUND_TRIP && took <= 2 * ROUND_TRIP + 5 * DISK_LATENCY, "{took:?}");
     assert_eq!(world.get(owners[1], "k"), ["two"]);
     let (_, took) = world.put(non_owner, "k", "three");
-    assert!(took <= ROUND_TRIP + 3 * DISK, "{took:?}");
+    assert!(took <= ROUND_TRIP + 3 * DISK_LATENCY, "{took:?}");
     assert_eq!(world.get(owners[2], "k"), ["three"]);
 }
 
 #[test]
-fn concurrent_puts_are_all_kept_until_one_has_seen_them() {
+fn concurrent_values_are_all_kept_until_a_later_put_replaces_them() {
     let mut world = World::of(16);
     let requests: Vec<_> = (1..=4).map(|n| world.submit(n, put("k", &format!("from {n}")))).collect();
     world.run(ms(1_000));
@@ -91,7 +93,7 @@ fn set_elements_can_be_added_and_removed_through_any_member() {
 }
 
 #[test]
-fn a_delete_is_visible_and_deleting_nothing_is_an_error() {
+fn a_deleted_key_reads_as_empty_and_deleting_a_missing_key_fails() {
     let mut world = World::of(16);
     world.put(1, "k", "hello");
     assert!(world.execute_op(2, edit("k", Edit::Delete)).0.result.is_ok());
@@ -105,15 +107,15 @@ fn a_delete_is_visible_and_deleting_nothing_is_an_error() {
 }
 
 #[test]
-fn a_hung_owner_adds_no_latency_if_the_others_form_a_quorum() {
+fn a_hung_owner_adds_no_latency_if_the_other_owners_form_a_quorum() {
     let mut world = World::of(32);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.hang(owners[1]);
     let (_, took) = world.put(non_owner, "k", "hello");
-    assert!(took <= ROUND_TRIP + 3 * DISK, "from the first operation: {took:?}");
+    assert!(took <= ROUND_TRIP + 3 * DISK_LATENCY, "from the first operation: {took:?}");
     let (reply, took) = world.execute_op(non_owner, get("k"));
     assert_eq!(values(&reply), ["hello"]);
-    assert!(took <= ROUND_TRIP + DISK, "{took:?}");
+    assert!(took <= ROUND_TRIP + DISK_LATENCY, "{took:?}");
 }
 
 #[test]
@@ -126,7 +128,7 @@ fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
     let (reply, took) = world.put(non_owner, "k", "hello");
     assert!(reply.result.is_ok(), "{reply:?}");
     assert!(took <= 5 * ROUND_TRIP, "{took:?}");
-    let late = reply.trace.iter().filter(|attempt| attempt.verdict == Verdict::Late).count();
+    let late = reply.trace.iter().filter(|attempt| attempt.status == AttemptStatus::Late).count();
     let stand_ins = reply.trace.iter().filter(|attempt| attempt.rank >= 5).count();
     assert!(late == 3 && stand_ins >= 1, "{:?}", reply.trace);
     assert_eq!(world.get(owners[4], "k"), ["hello"]);
@@ -142,7 +144,7 @@ fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
 
 /// The late owners have the record, and the stand-ins never received it.
 #[test]
-fn stand_ins_that_hold_nothing_do_not_outvote_owners_that_are_late() {
+fn a_get_waits_for_late_owners_when_the_stand_ins_lack_the_record() {
     let mut world = World::of(32);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(owners[0], "k", "hello");
@@ -174,7 +176,7 @@ fn a_blob_is_stored_and_read_despite_a_hung_holder() {
     let (reply, took) = world.execute_op(non_owner, op());
     assert_eq!(values(&reply), ["200000 bytes"]);
     assert_eq!(reply.trace.len(), 1, "one holder is enough: {:?}", reply.trace);
-    assert!(took <= ROUND_TRIP + 2 * DISK, "{took:?}");
+    assert!(took <= ROUND_TRIP + 2 * DISK_LATENCY, "{took:?}");
     for owner in &owners[..4] {
         world.hang(*owner);
     }
@@ -289,29 +291,29 @@ fn invalid_requests_are_refused() {
 }
 
 #[test]
-fn a_find_lists_the_holders() {
+fn a_find_lists_the_members_that_have_the_record() {
     let mut world = World::of(16);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(non_owner, "k", "hello");
     world.run(ms(100));
     let (reply, took) = world.execute_op(non_owner, RecordOp::Find { key: cell("k") });
     assert_eq!(reply.result, Ok(Outcome::Traced));
-    assert!(took <= ROUND_TRIP + DISK);
+    assert!(took <= ROUND_TRIP + DISK_LATENCY);
     let holders: Vec<_> =
-        reply.trace.iter().filter(|a| a.verdict == Verdict::Holds).map(|a| a.node).collect();
+        reply.trace.iter().filter(|a| a.status == AttemptStatus::HasRecord).map(|a| a.node).collect();
     assert_eq!(holders, owners.iter().map(|n| node(*n)).collect::<Vec<_>>());
     assert_eq!(reply.trace.iter().map(|a| a.rank).collect::<Vec<_>>(), (0..7).collect::<Vec<_>>());
     assert!(reply.trace.iter().all(|a| a.took.is_some_and(|took| took <= ROUND_TRIP)));
     // An owner that runs a find has its own answer at once, and still asks the other members.
     let (reply, _) = world.execute_op(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(reply.trace.len(), 7);
-    assert_eq!(reply.trace.iter().filter(|a| a.verdict == Verdict::Holds).count(), owners.len());
+    assert_eq!(reply.trace.iter().filter(|a| a.status == AttemptStatus::HasRecord).count(), owners.len());
     let (reply, _) = world.execute_op(non_owner, edit("k", Edit::Delete));
     assert!(reply.result.is_ok(), "{reply:?}");
     world.run(ms(100));
     let (reply, _) = world.execute_op(owners[0], RecordOp::Find { key: cell("k") });
     assert_eq!(
-        reply.trace.iter().filter(|a| a.verdict == Verdict::Deleted).count(),
+        reply.trace.iter().filter(|a| a.status == AttemptStatus::Deleted).count(),
         owners.len(),
         "{reply:?}"
     );
@@ -326,6 +328,7 @@ fn a_find_waits_at_most_a_second_for_late_members() {
     world.hang(owners[2]);
     let (reply, took) = world.execute_op(non_owner, RecordOp::Find { key: cell("k") });
     assert_eq!((reply.result, took), (Ok(Outcome::Traced), ms(1_000)));
-    let late: Vec<_> = reply.trace.iter().filter(|a| a.verdict == Verdict::Late).map(|a| a.rank).collect();
+    let late: Vec<_> =
+        reply.trace.iter().filter(|a| a.status == AttemptStatus::Late).map(|a| a.rank).collect();
     assert_eq!(late, [2]);
 }

@@ -8,13 +8,13 @@ use chinwag_base::{Core, Digest, Moment, NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Builds a put of `text` that expires after `ttl_ms`.
-fn put_for(world: &World, key: &str, text: &str, ttl_ms: u64) -> RecordOp {
+fn put_with_ttl(world: &World, key: &str, text: &str, ttl_ms: u64) -> RecordOp {
     let expires = Some(NOW.plus_ms(world.now().as_millis() + ttl_ms));
     RecordOp::Put { key: key.parse().unwrap(), edit: Edit::Set(value(text)), expires, quorum: None }
 }
 
 #[test]
-fn cycles_of_putting_and_removing_do_not_grow_the_context() {
+fn cycles_of_putting_and_removing_do_not_grow_the_causal_context() {
     let register = |_: u32| [Edit::Set(value("x")), Edit::Delete];
     let queue = |n: u32| [Edit::Add(value(&n.to_string())), Edit::Remove(value(&n.to_string()))];
     for cycle in [&register as &dyn Fn(u32) -> [Edit; 2], &queue] {
@@ -33,7 +33,7 @@ fn an_expired_value_does_not_resurrect_the_value_it_replaced() {
     assert!(world.put(1, "k", "old").0.result.is_ok());
     world.run(ms(200));
     world.kill(5);
-    let op = put_for(&world, "k", "new", 10_000);
+    let op = put_with_ttl(&world, "k", "new", 10_000);
     assert!(world.execute_op(1, op).0.result.is_ok());
     assert_eq!(world.get(2, "k"), ["new"]);
     world.run(ms(20_000));
@@ -73,7 +73,7 @@ fn put_by(from: NodeId, rpc: u64, record: Record, forwarded: bool) -> Input {
 }
 
 #[test]
-fn puts_of_one_key_while_the_disk_is_slow_are_bounded() {
+fn puts_of_one_key_are_refused_once_too_many_wait_for_a_slow_disk() {
     let mut dht = dht(true);
     let big = chinwag_base::Value::new(vec![7; 60_000].as_slice()).unwrap();
     let is_refused = |output: &Output| {
@@ -102,7 +102,7 @@ fn a_hand_off_from_a_reader_is_refused() {
 }
 
 #[test]
-fn a_read_error_keeps_a_good_blob() {
+fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
     let mut dht = dht(true);
     let until = Moment::ZERO + ms(5_000);
     let put = RecordOp::PutBlob { bytes: (*b"hello").into(), expires: None, quorum: None };
@@ -119,7 +119,7 @@ fn a_read_error_keeps_a_good_blob() {
 }
 
 #[test]
-fn a_member_whose_clock_is_slow_reads_a_deleted_key() {
+fn a_member_with_a_slow_clock_reads_a_deleted_key_as_not_found() {
     let mut world = World::of(3);
     world.put(1, "k", "x");
     assert!(world.execute_op(1, edit("k", Edit::Delete)).0.result.is_ok());
@@ -156,7 +156,7 @@ fn one_hung_owner_does_not_exhaust_the_operation_limit() {
 }
 
 #[test]
-fn an_acknowledged_add_to_a_nearly_full_set_is_read() {
+fn an_acknowledged_add_to_a_nearly_full_set_is_visible_to_all_members() {
     let mut world = World::of(5);
     let element = |n: u64| value(&format!("{n:04096}"));
     for n in 0..62 {
@@ -223,7 +223,7 @@ impl StrayHarness {
 }
 
 #[test]
-fn a_stray_is_dropped_only_when_all_owners_hold_it() {
+fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
     let placement: Placement = (1..=9).map(node).collect();
     let owners = |name: &String| placement.nearest(&cell(name).id(), 5);
     let name = (0..).map(|n| format!("k{n}")).find(|name| !owners(name).contains(&node(1))).unwrap();
@@ -269,7 +269,7 @@ fn a_stray_is_dropped_only_when_all_owners_hold_it() {
 #[test]
 fn a_value_that_expires_during_a_read_causes_no_error() {
     let mut world = World::of(3);
-    let op = put_for(&world, "k", "x", 10_000);
+    let op = put_with_ttl(&world, "k", "x", 10_000);
     assert!(world.execute_op(1, op).0.result.is_ok());
     world.run(ms(9_000));
     world.set_clock_offset(3, 2_000);

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The one-way network latency.
-pub(super) const HOP: Duration = Duration::from_millis(25);
+pub(super) const ONE_WAY_LATENCY: Duration = Duration::from_millis(25);
 /// Duration of a commit or a read.
-pub(super) const DISK: Duration = Duration::from_millis(1);
+pub(super) const DISK_LATENCY: Duration = Duration::from_millis(1);
 
 pub(super) const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -154,7 +154,7 @@ impl World {
     }
 
     fn broadcast_members(&mut self) {
-        let rtt = Some(HOP * 2);
+        let rtt = Some(ONE_WAY_LATENCY * 2);
         let member = |n: &u8| Member {
             node: node(*n),
             alive: !self.stopped.contains(n),
@@ -250,7 +250,7 @@ impl chinwag_world::World for World {
     }
 
     fn perform(&mut self, host: usize, output: Output) {
-        let (now, written) = (self.now(), self.now() + DISK);
+        let (now, written) = (self.now(), self.now() + DISK_LATENCY);
         match output {
             Output::Send { to, message } => {
                 let bytes = chinwag_base::codec::encode(&message);
@@ -262,7 +262,11 @@ impl chinwag_world::World for World {
                 *self.sent.entry(kind(&message)).or_default() += 1;
                 let to = self.hosts.host_of(&to).unwrap();
                 if !self.hosts.rng().random_bool(self.loss) {
-                    self.hosts.put(now + HOP, to, WorldEvent::Arrives(self.hosts.id(host), message));
+                    self.hosts.put(
+                        now + ONE_WAY_LATENCY,
+                        to,
+                        WorldEvent::Arrives(self.hosts.id(host), message),
+                    );
                 }
             }
             Output::Persist { batch, changes } => {

@@ -2,10 +2,10 @@
 //!
 //! A NAT lets in only answers to packets that went out. If two members dial each other at about the same time, each dial
 //! opens the NAT for the other one (Ford, Srisuresh, Kegel: *Peer-to-Peer Communication Across Network Address
-//! Translators*, USENIX 2005, section 3). So when a dial hasn't succeeded after [`HEAD_START`], this node does two things:
+//! Translators*, USENIX 2005, section 3). So when a dial hasn't succeeded after [`DIRECT_DIAL_HEAD_START`], this node:
 //!
-//! - It sends a *hole-punch request* through other members. The peer then dials the addresses in our signed record.
-//! - It dials through a *relay*, a member that is directly connected to both. Hole punching goes on at growing
+//! - Sends a *hole-punch request* through other members. The peer then dials the addresses in our signed record.
+//! - Dials through a *relay*, a member that is directly connected to both. Hole punching goes on at growing
 //!   intervals, and a direct connection replaces the relayed one.
 //!
 //! A relay in use is pinged every second. If it, or a peer behind it, stops answering, the peer is dialled through
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Time for which a direct dial runs before NAT traversal begins.
-const HEAD_START: Duration = Duration::from_millis(500);
+const DIRECT_DIAL_HEAD_START: Duration = Duration::from_millis(500);
 /// Interval of dials through relays while a direct dial of an online member runs.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of best-ranked relays that are tried. One more relay is chosen at random, in case the best ones refuse.
@@ -264,7 +264,11 @@ impl NatTraversal {
 /// Schedules NAT traversal beside a direct dial: at once if the last connection needed a relay.
 pub(crate) fn schedule(cx: &mut Context, peer: NodeId) {
     if !cx.connections().are_all_local() {
-        let due = if cx.connections().last_relay(&peer).is_some() { cx.now() } else { cx.now() + HEAD_START };
+        let due = if cx.connections().last_relay(&peer).is_some() {
+            cx.now()
+        } else {
+            cx.now() + DIRECT_DIAL_HEAD_START
+        };
         cx.set_timer_earlier(Timer::NatTraversal(peer), due);
     }
 }

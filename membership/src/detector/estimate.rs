@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn advertised_stalls_follow_the_longest_and_decay() {
+    fn the_advertised_mean_stall_follows_the_longest_stall_and_decays() {
         let mut stalls = Stalls::default();
         assert_eq!(stalls.mean(Moment::ZERO, ms(300)), ms(300));
         stalls.record(Moment::ZERO, ms(8_000));

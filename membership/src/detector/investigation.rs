@@ -24,13 +24,13 @@ const PROBERS: usize = 3;
 /// Indirect probers asked when checking a claim. More than usual, because a lost frame would cost another round.
 const PROBERS_FOR_CLAIM: usize = 6;
 /// Number of recent rounds whose replies are still accepted, because a prober that has to dial answers late.
-const ROUNDS_OPEN: usize = 8;
+const OPEN_ROUNDS_MAX: usize = 8;
 /// Growth factor of the round interval, up to one period.
 const ROUND_GROWTH: f64 = 1.25;
 /// Without NACKs, a member counts as down only after this multiple of the time that phi needs to reach the verdict threshold.
 const SILENCE_FACTOR: u32 = 4;
 /// Delay added to the time at which a threshold is reached, so that rounding can't make the check too early.
-const ROUNDING: Duration = Duration::from_millis(1);
+const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
 /// The evidence about one subject.
 #[derive(Debug, Default)]
@@ -123,7 +123,7 @@ impl Investigations {
     }
 
     /// Closes an investigation that has neither a NACK nor a claim.
-    pub(super) fn close_if_unfounded(&mut self, cx: &mut Context, subject: &NodeId) {
+    pub(super) fn close_if_without_evidence(&mut self, cx: &mut Context, subject: &NodeId) {
         if self.open.get(subject).is_some_and(|i| i.nacks.is_empty()) && !self.claims.contains_key(subject) {
             self.close(cx, subject);
         }
@@ -206,11 +206,11 @@ impl Investigations {
         if !probers.is_empty() {
             cx.log_evidence(subject, Evidence::IndirectProbesSent(probers.clone()));
         }
-        if investigation.asked.len() > 4 * PROBERS * ROUNDS_OPEN {
+        if investigation.asked.len() > 4 * PROBERS * OPEN_ROUNDS_MAX {
             investigation.asked.clear();
         }
         investigation.asked.extend(&probers);
-        if investigation.rounds.len() == ROUNDS_OPEN {
+        if investigation.rounds.len() == OPEN_ROUNDS_MAX {
             investigation.rounds.remove(0);
         }
         investigation.rounds.push((nonce, probers.iter().copied().collect()));
@@ -302,8 +302,8 @@ impl Investigations {
             let mean = view.stall_mean(cx.config(), &subject);
             let silence = |phi| estimate::time_to_phi(links.loss(), investigation.failures, phi, mean);
             let thresholds = [phi_suspect, phi_down].into_iter().filter_map(silence);
-            let next = thresholds.map(|silent| since + silent + ROUNDING).filter(|at| *at > now).min();
-            let next = next.unwrap_or(since + limit).min(since + limit).max(now + ROUNDING);
+            let next = thresholds.map(|silent| since + silent + ROUNDING_MARGIN).filter(|at| *at > now).min();
+            let next = next.unwrap_or(since + limit).min(since + limit).max(now + ROUNDING_MARGIN);
             cx.set_timer(Timer::PhiThreshold(subject), next);
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Unanswered pings remembered per peer; the oldest is dropped first.
 const UNANSWERED_MAX: usize = 16;
 /// Ping sequence numbers wrap around here: above the limit of unanswered pings, and small enough for one byte.
-const SEQUENCES: u64 = 128;
+const SEQUENCE_MODULUS: u64 = 128;
 
 #[derive(Debug, Default)]
 struct Link {
@@ -50,7 +50,7 @@ impl Links {
         cx.set_timer_earlier(Timer::PingTimeout(to), cx.now() + self.rto(cx, &to));
         self.silent_since.get_or_insert(cx.now());
         let link = self.links.entry(to).or_default();
-        link.sequence = (link.sequence + 1) % SEQUENCES;
+        link.sequence = (link.sequence + 1) % SEQUENCE_MODULUS;
         if link.unanswered.len() == UNANSWERED_MAX {
             link.unanswered.pop_front();
         }

@@ -75,7 +75,7 @@ impl Detector {
         let subjects = view.rings().subjects();
         for former in self.subjects.difference(&subjects) {
             cx.cancel_timer(Timer::Ping(*former));
-            self.investigations.close_if_unfounded(cx, former);
+            self.investigations.close_if_without_evidence(cx, former);
         }
         for new in subjects.difference(&self.subjects) {
             // Ring neighbours change in both directions, so our observers have changed too.
@@ -407,7 +407,7 @@ mod tests {
     use crate::tests::network::{context_and_view, keypair, s};
 
     #[test]
-    fn a_ping_lost_long_ago_does_not_accuse_a_new_subject() {
+    fn an_old_unanswered_ping_is_forgotten_when_a_member_becomes_a_subject() {
         let (mut cx, view) = context_and_view(6);
         let (sent, id) = (cx.now(), keypair(1).id());
         let mut detector = Detector::new(sent);

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn former_observers_do_not_delay_new_ones() {
+    fn ping_slots_of_former_observers_do_not_delay_new_observers() {
         const PERIOD: Duration = Duration::from_secs(1);
         let id = |n: u8| NodeId::from_bytes([n; 32]);
         let mut schedule = ObserverSchedule::default();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_early_ping_keeps_its_slot() {
+    fn an_observer_that_pings_early_keeps_its_slot() {
         let (early, other) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
         let period = Duration::from_secs(1);
         let mut schedule = ObserverSchedule::default();

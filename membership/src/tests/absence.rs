@@ -7,7 +7,7 @@ use chinwag_base::{Core, Grant, Moment, NodeId, Role};
 const HOUR: u64 = 3_600;
 
 /// A network in which ten minutes are a long absence.
-fn with_short_absence(seed: u64, count: usize) -> Network {
+fn network_with_short_absence_limit(seed: u64, count: usize) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.config.long_absence = s(600);
     network.grow(count, s(5))
@@ -36,7 +36,7 @@ fn members_reconnect_after_a_long_partition() {
     for (count, seeds) in [(4, 5), (10, 3)] {
         let (left, right): (Vec<_>, Vec<_>) = (0..count).partition(|n| *n < 3 || *n < count / 2);
         for seed in 0..seeds {
-            let mut network = with_short_absence(seed, count);
+            let mut network = network_with_short_absence_limit(seed, count);
             network.partition(&left, &right);
             network.run(s(HOUR / 2));
             for (&l, &r) in left.iter().flat_map(|l| right.iter().map(move |r| (l, r))) {
@@ -101,7 +101,7 @@ fn invitee(n: usize) -> Identity {
 }
 
 #[test]
-fn a_newcomer_learns_of_offline_members_and_never_takes_them_for_alive() {
+fn a_newcomer_learns_of_offline_members_and_never_reports_them_as_alive() {
     for inviter_has_restarted in [false, true] {
         let mut network = mostly_offline(1);
         network.kill(3);
@@ -191,7 +191,7 @@ fn offline_time_is_summed_over_restarts_and_cleared_on_return() {
 
 #[test]
 fn the_stopped_state_of_peers_survives_a_restart() {
-    let mut network = with_short_absence(1, 3);
+    let mut network = network_with_short_absence_limit(1, 3);
     for n in [1, 2] {
         network.handle(n, Input::Stop);
         network.run(s(3));
@@ -212,7 +212,7 @@ fn the_stopped_state_of_peers_survives_a_restart() {
 }
 
 #[test]
-fn a_false_claim_about_a_connected_member_is_checked_first() {
+fn a_false_down_claim_about_a_connected_member_does_not_mark_it_down() {
     for count in [3, 5, 12] {
         for seed in 0..10 {
             let mut network = Network::converged(Profile::Lan, seed, count, s(5) + ms(seed * 171));
@@ -244,7 +244,7 @@ fn many_false_claims_at_once_mark_no_member_down() {
 }
 
 #[test]
-fn a_true_claim_shortens_our_own_detection() {
+fn a_true_down_claim_speeds_up_the_receivers_failure_detection() {
     for seed in 0..5 {
         let mut network = Network::converged(Profile::Lan, seed, 6, s(10));
         network.unplug(2);
@@ -303,7 +303,7 @@ fn run(
 }
 
 #[test]
-fn changes_of_a_record_are_stored_once_a_second_and_before_the_exit() {
+fn member_record_changes_are_stored_once_a_second_and_before_shutdown() {
     let (mut alone, from, mut now) = alone_with_a_stored_member(Config::new(overlay()));
     let mut snapshots: Vec<(Moment, u64)> = Vec::new();
     let mut note = |at: Moment, output: Output| match output {

@@ -39,7 +39,7 @@ fn evictions(network: &Network, of: usize) -> usize {
 }
 
 #[test]
-fn an_evicted_member_is_out_everywhere_within_a_second_and_stays_out() {
+fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin() {
     for seed in 0..5 {
         let mut network = converged(seed, 30);
         let removed = network.id(7);

@@ -66,7 +66,7 @@ fn the_evidence_log_distinguishes_an_outage_from_a_stall() {
 }
 
 #[test]
-fn the_evidence_log_lists_a_silence_timeout_and_the_return() {
+fn the_evidence_log_lists_a_silence_timeout_and_the_members_return() {
     let mut network = Network::converged(Profile::Lan, 1, 2, s(10));
     network.pause(1);
     network.run(s(60));

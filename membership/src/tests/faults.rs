@@ -34,7 +34,7 @@ fn a_one_way_cut_causes_one_investigation_per_ping() {
 }
 
 #[test]
-fn a_record_too_large_for_an_ack_still_refutes() {
+fn a_member_refutes_a_suspicion_even_if_its_record_is_too_large_for_an_ack() {
     let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
     let word = "w".repeat(60);
     let tags = (10..26).map(|n| (format!("{n}{word}"), word.clone())).collect();
@@ -49,7 +49,7 @@ fn a_record_too_large_for_an_ack_still_refutes() {
 }
 
 #[test]
-fn an_isolated_node_gets_no_member_declared_down() {
+fn an_isolated_node_does_not_cause_healthy_members_to_be_declared_down() {
     for seed in 0..5 {
         let mut network = Network::converged(Profile::Lan, seed, 6, s(10));
         let others = [0, 1, 3, 4, 5];
@@ -127,7 +127,7 @@ fn a_local_stall_discards_collected_evidence() {
 
 /// The resumed node reads a queued claim that a member is down before it reads that member's queued refutation.
 #[test]
-fn a_queued_verdict_is_ignored_after_a_local_stall() {
+fn a_down_claim_queued_during_a_local_stall_is_ignored() {
     let mut network = Network::converged(Profile::Lan, 1, 6, s(10));
     network.pause(1);
     network.run(s(1));
@@ -147,7 +147,7 @@ fn a_queued_verdict_is_ignored_after_a_local_stall() {
 }
 
 #[test]
-fn a_stale_member_learns_from_the_beliefs_on_pings() {
+fn pings_repair_an_outdated_member_record_after_a_lost_broadcast() {
     let mut network = Network::converged(Profile::Lan, 1, 5, s(10));
     let port = |port: u16| vec![format!("/ip4/10.0.0.9/tcp/{port}").parse().unwrap()];
     network.handle(2, Input::Addresses(port(9)));
@@ -192,7 +192,7 @@ fn partitions_heal() {
 }
 
 /// Runs five minutes in which 5 % of the members repeatedly stall for `shortest` to `longest` milliseconds.
-fn stall_some(count: usize, seed: u64, loss: f64, shortest: u64, longest: u64) -> Network {
+fn run_with_stalling_members(count: usize, seed: u64, loss: f64, shortest: u64, longest: u64) -> Network {
     let mut network = Network::converged(Profile::Lan, seed, count, s(10));
     network.loss = loss;
     let stalling = (count / 20).max(1);
@@ -213,18 +213,18 @@ fn stall_some(count: usize, seed: u64, loss: f64, shortest: u64, longest: u64) -
 
 #[test]
 #[ignore = "slow"]
-fn stalling_members_get_no_healthy_member_declared_down() {
+fn stalling_members_do_not_cause_healthy_members_to_be_declared_down() {
     for seed in 0..2 {
-        let mut network = stall_some(40, seed, 0.0, 1_000, 5_000);
+        let mut network = run_with_stalling_members(40, seed, 0.0, 1_000, 5_000);
         network.run(s(10));
         assert!(network.is_complete());
-        stall_some(16, seed, 0.0, 5_000, 30_000);
+        run_with_stalling_members(16, seed, 0.0, 5_000, 30_000);
     }
 }
 
 #[test]
 fn advertised_stalls_prevent_later_false_verdicts() {
-    let network = stall_some(20, 7, 0.0, 3_000, 5_000);
+    let network = run_with_stalling_members(20, 7, 0.0, 3_000, 5_000);
     let first_stall =
         network.events.iter().find(|(_, n, e)| *n == 1 && matches!(e, Event::SelfStalled { .. })).unwrap().0;
     let later = network.accusations(1).into_iter().filter(|(at, _, _)| *at > first_stall + s(10));
@@ -232,7 +232,7 @@ fn advertised_stalls_prevent_later_false_verdicts() {
 }
 
 #[test]
-fn loss_causes_no_false_verdict_and_hides_no_death() {
+fn under_packet_loss_only_a_dead_member_is_declared_down() {
     for (loss, seed) in [(0.05, 1), (0.2, 2), (0.2, 3)] {
         let mut network = Network::converged(Profile::Lan, seed, 16, s(10));
         network.loss = loss;

@@ -39,7 +39,7 @@ fn members_of_an_older_version_stay_known() {
 }
 
 #[test]
-fn only_a_members_own_record_is_accepted() {
+fn a_record_is_accepted_only_with_its_members_own_signature_and_grant() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     let signed_by_another = Record::sign_statement(&keypair(0), grant(2), statement(2, 1, 9));
     assert_eq!(refusal(&mut network, signed_by_another), Some(RecordError::Forged));
@@ -63,7 +63,7 @@ fn only_a_members_own_record_is_accepted() {
 }
 
 #[test]
-fn incarnations_rise_by_bounded_steps() {
+fn a_large_jump_in_incarnation_is_refused() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     assert_eq!(refusal(&mut network, record(2, 1, 1 << 20)), Some(RecordError::Jump));
     assert_eq!(refusal(&mut network, record(9, 1, u64::MAX)), Some(RecordError::Jump));
@@ -94,7 +94,7 @@ fn an_old_record_does_not_revive_a_member() {
 }
 
 #[test]
-fn a_peer_cannot_make_a_live_member_offline_with_its_record() {
+fn an_offline_update_from_a_peer_does_not_mark_a_live_member_offline() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     network.inject(1, 0, Update::Offline(network.record(2)));
     network.inject(1, 0, Update::Offline(record(2, 1, 9)));

@@ -15,7 +15,7 @@ fn converged(count: usize) -> Network {
 }
 
 #[test]
-fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
+fn only_the_machine_whose_link_is_down_reports_itself_offline() {
     for count in [3, 4, 8] {
         let mut network = converged(count);
         assert!((0..count).all(|n| network.isolation(n).is_none()));
@@ -39,7 +39,7 @@ fn a_machine_whose_link_is_down_is_offline_and_the_others_are_not() {
 }
 
 #[test]
-fn with_one_silent_peer_only_a_missing_address_proves_isolation() {
+fn with_one_silent_peer_a_machine_is_offline_only_if_it_has_no_network_address() {
     let mut network = converged(2);
     network.unplug(1);
     network.run(s(12));

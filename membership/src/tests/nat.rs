@@ -112,7 +112,7 @@ fn on_a_lan_no_member_punches_holes_or_relays() {
 }
 
 #[test]
-fn members_behind_nats_do_not_replace_the_only_relay() {
+fn members_behind_nats_keep_using_the_only_public_relay_while_it_stalls() {
     for seed in 0..10 {
         let mut network = internet(seed, 1, 3, Nat::Easy);
         network.nats.insert(3, Nat::Hard);

@@ -28,7 +28,7 @@ fn unreachable_pairs(network: &Network, result: &ReachResult) -> Vec<(usize, usi
 }
 
 #[test]
-fn all_members_answer_within_a_few_round_trips() {
+fn all_members_answer_a_reach_query_within_a_few_round_trips() {
     for n in [1, 2, 5, 40] {
         let mut network = Network::converged(Profile::Lan, 1, n, s(20));
         let result = reach(&mut network, n / 2);
@@ -58,7 +58,7 @@ fn a_reach_query_is_forwarded_in_a_partial_mesh() {
 }
 
 #[test]
-fn a_cut_between_two_members_is_reported() {
+fn a_reach_query_reports_a_cut_link_between_two_members() {
     let mut network = Network::converged(Profile::Lan, 1, 6, s(20));
     network.cut.insert((2, 4));
     let result = reach(&mut network, 0);
@@ -96,7 +96,7 @@ fn a_reach_query_names_a_silent_member_and_times_out() {
 }
 
 #[test]
-fn a_reach_query_from_either_end_of_a_cut_finds_it() {
+fn a_reach_query_from_either_end_of_a_cut_link_reports_the_cut() {
     for (from, to) in [(0, 4), (4, 0)] {
         let mut network = Network::converged(Profile::Lan, 1, 6, s(20));
         network.cut.insert((from, to));

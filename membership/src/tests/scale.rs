@@ -3,7 +3,7 @@
 use crate::tests::network::{Network, World, ms, s};
 use crate::{Event, Input, Profile, State};
 
-fn no_other_down(network: &Network, dead: usize) -> bool {
+fn no_other_member_declared_down(network: &Network, dead: usize) -> bool {
     (0..network.nodes.len())
         .filter(|n| *n != dead)
         .all(|n| !network.accusations(n).iter().any(|(_, _, e)| matches!(e, Event::Down { .. })))
@@ -27,13 +27,13 @@ fn a_crash_is_detected_everywhere() {
             let (suspected, down) = detect(&mut network, 5);
             assert!(suspected <= ms(2_000), "{count}, seed {seed}: suspected after {suspected:?}");
             assert!(down <= ms(7_600), "{count}, seed {seed}: down after {down:?}");
-            assert!(no_other_down(&network, 5));
+            assert!(no_other_member_declared_down(&network, 5));
 
             let mut network = Network::converged(Profile::Lan, seed, count, s(20) + ms(seed * 137));
             network.kill(5);
             let (_, down) = detect(&mut network, 5);
             assert!(down <= ms(1_500), "{count}, seed {seed}: killed, down after {down:?}");
-            assert!(no_other_down(&network, 5));
+            assert!(no_other_member_declared_down(&network, 5));
         }
     }
 }
@@ -46,7 +46,7 @@ fn a_killed_process_is_down_at_once_in_every_profile() {
             network.kill(2);
             let (_, down) = detect(&mut network, 2);
             assert!(down <= ms(1_500), "{profile:?}, {count} nodes: {down:?}");
-            assert!(no_other_down(&network, 2));
+            assert!(no_other_member_declared_down(&network, 2));
         }
     }
 }
@@ -62,7 +62,7 @@ fn the_fast_profile_detects_a_crash_in_about_three_seconds() {
 /// A node connected to a suspect has finished its own check by the time the verdict arrives.
 #[test]
 #[ignore = "slow"]
-fn a_verdict_is_accepted_without_delay() {
+fn all_members_accept_a_true_down_claim_without_delay() {
     for profile in [Profile::Fast, Profile::Lan, Profile::Wan] {
         let mut delays = std::array::from_fn::<_, 21, _>(|seed| {
             let mut network = Network::converged(profile, seed as u64, 16, s(20));

@@ -160,7 +160,7 @@ impl LocalMember {
         match update {
             Update::Version(_) | Update::Claim(_) => self.on_belief(cx, view, from, update.version()),
             Update::Record(record) | Update::Offline(record) => {
-                self.on_own_key(cx, record);
+                self.on_record_with_own_key(cx, record);
                 false
             }
         }
@@ -212,7 +212,7 @@ impl LocalMember {
     ///
     /// Generations follow the wall clock, so a higher one needn't have started later. It is a running copy only if it
     /// has displaced this process in the peers' views, and is neither stopped nor down.
-    fn on_own_key(&self, cx: &mut Context, record: &Record) {
+    fn on_record_with_own_key(&self, cx: &mut Context, record: &Record) {
         let Version { generation, state, .. } = record.version();
         if generation <= self.identity.generation || record.verify(cx.config().overlay).is_err() {
             return;

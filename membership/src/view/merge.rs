@@ -173,7 +173,7 @@ fn bare_version(
         confirm_by_peer(cx, view, id);
     }
     // Suspicion and death need a claim, a shutdown needs its signed record.
-    is_wanted && !reject_if_heard(cx, links, from, id, version.state)
+    is_wanted && !reject_accusation_if_heard(cx, links, from, id, version.state)
 }
 
 /// Handles a claim. Returns whether the record that the claim refers to should be requested.
@@ -182,7 +182,7 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
     match rumour::on_claim(view.version(&id), claim.version()) {
         ClaimDecision::Ignore => return false,
         ClaimDecision::RequestRecord => return true,
-        ClaimDecision::Accept if reject_if_heard(cx, links, from, id, state) => return false,
+        ClaimDecision::Accept if reject_accusation_if_heard(cx, links, from, id, state) => return false,
         // The claim was queued while we stalled, and may have been refuted since. If it still stands, the next digest
         // exchange delivers it again.
         ClaimDecision::Accept if state == State::Down && links.are_inconclusive(cx) => return false,
@@ -206,7 +206,13 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
 
 /// Rejects an accusation of a member that we currently receive frames from, and forwards the accusation so that the
 /// member can refute it. Returns whether the accusation is rejected.
-fn reject_if_heard(cx: &mut Context, links: &Links, from: NodeId, id: NodeId, state: State) -> bool {
+fn reject_accusation_if_heard(
+    cx: &mut Context,
+    links: &Links,
+    from: NodeId,
+    id: NodeId,
+    state: State,
+) -> bool {
     let recent = (links.rto(cx, &id) * 2).max(cx.config().profile.stall_floor());
     let is_heard = links.last_heard(&id).is_some_and(|heard| cx.now().since(heard) < recent);
     let is_rejected = is_heard && cx.is_connected(&id) && state != State::Stopped && from != id;

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pool_is_bounded() {
+    fn the_pool_of_verified_records_is_bounded() {
         let mut verified = Verified::default();
         let record = record(1, 1, 1);
         for n in 0..VERIFIED_RECORDS_MAX as u64 + 10 {

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_member_is_accepted_in_every_state() {
+    fn the_record_of_an_unknown_member_is_accepted_whether_alive_or_stopped() {
         for state in [State::Alive, State::Stopped] {
             assert_eq!(on_record(None, v(3, state)), RecordDecision::Accept);
             assert!(is_wanted(None, v(3, state)));

@@ -38,15 +38,15 @@ pub enum Rule {
     /// The daemon's rule.
     Correct,
     /// Mutant: an admin can evict admins of its own rank.
-    EqualsEvict,
+    EqualRanksEvict,
     /// Mutant: an admin can evict admins of a higher rank.
     AnyoneEvicts,
     /// Mutant: the grants of an evicted admin still admit members.
     EvictedAdminsAdmit,
     /// Mutant: the entries of an evicted node are no longer accepted.
-    RightsEnd,
+    EvictionEndsWriteRights,
     /// Mutant: a second grant readmits an evicted node.
-    GrantsReturn,
+    SecondGrantReadmits,
 }
 
 /// The permissions that result from a set of changes.
@@ -90,7 +90,7 @@ pub fn evaluate(changes: &[AccessChange], rule: Rule) -> Permissions {
     for admins in grants.iter().filter(is_admin).map(|(admins, _)| &admins[..]).chain([&[][..]]) {
         let signer = admins.last().copied().unwrap_or(ROOT);
         let chain = match rule {
-            Rule::EqualsEvict => &admins[admins.len().min(1)..],
+            Rule::EqualRanksEvict => &admins[admins.len().min(1)..],
             Rule::AnyoneEvicts => &[],
             _ => admins,
         };
@@ -115,10 +115,11 @@ pub fn evaluate(changes: &[AccessChange], rule: Rule) -> Permissions {
             let rank = permissions.rank[*subject].unwrap_or(usize::MAX);
             permissions.rank[*subject] = Some(rank.min(admins.len()));
         }
-        permissions.is_admitted[*subject] |= counts || rule == Rule::GrantsReturn && grants_of[*subject] > 1;
+        permissions.is_admitted[*subject] |=
+            counts || rule == Rule::SecondGrantReadmits && grants_of[*subject] > 1;
     }
     permissions.may_write = match rule {
-        Rule::RightsEnd => permissions.is_admitted,
+        Rule::EvictionEndsWriteRights => permissions.is_admitted,
         _ => grants_of.map(|grants| grants > 0),
     };
     permissions
@@ -167,7 +168,7 @@ fn extend(
 /// An admin can't affect admins of its own or a higher rank.
 pub const RANK_IS_RESPECTED: &str = "changes by lower ranks have no effect";
 /// A further change never makes an accepted entry invalid.
-pub const RIGHTS_GROW: &str = "rights to write only grow";
+pub const WRITE_RIGHTS_ONLY_GROW: &str = "rights to write only grow";
 /// Only an admin above the evictor can readmit an evicted node.
 pub const EVICTION_IS_FINAL: &str = "evictions are final";
 /// Every member was admitted by the root or by an admin that is still admitted.
@@ -203,7 +204,7 @@ fn check_properties(set: &[AccessChange], rule: Rule) -> Result<(), &'static str
     for change in set {
         let before = without(&|other| other == change);
         if (1..NODES).any(|node| before.may_write[node] && !now.may_write[node]) {
-            return Err(RIGHTS_GROW);
+            return Err(WRITE_RIGHTS_ONLY_GROW);
         }
         let is_back = |node: &usize| {
             now.is_admitted[*node] && !before.is_admitted[*node] && before.evicted_by[*node].is_some()

@@ -25,7 +25,7 @@ fn the_eviction_rule_holds_for_all_sets_of_six_changes() {
 #[test]
 #[ignore = "slow"]
 fn admins_of_equal_rank_do_not_evict_each_other() {
-    println!("{}", counterexample(Rule::EqualsEvict, RANK_IS_RESPECTED));
+    println!("{}", counterexample(Rule::EqualRanksEvict, RANK_IS_RESPECTED));
 }
 
 #[test]
@@ -35,8 +35,8 @@ fn an_evicted_admin_admits_no_member() {
 
 #[test]
 #[ignore = "slow"]
-fn an_eviction_makes_no_entry_invalid() {
-    println!("{}", counterexample(Rule::RightsEnd, RIGHTS_GROW));
+fn ending_write_rights_on_eviction_invalidates_accepted_entries() {
+    println!("{}", counterexample(Rule::EvictionEndsWriteRights, WRITE_RIGHTS_ONLY_GROW));
 }
 
 #[test]
@@ -48,5 +48,5 @@ fn an_admin_cannot_evict_a_higher_admin() {
 #[test]
 #[ignore = "slow"]
 fn a_second_grant_does_not_readmit_an_evicted_node() {
-    println!("{}", counterexample(Rule::GrantsReturn, EVICTION_IS_FINAL));
+    println!("{}", counterexample(Rule::SecondGrantReadmits, EVICTION_IS_FINAL));
 }

@@ -48,10 +48,11 @@ const COUNTER_LONGER: Bounds = Bounds { writes: 3, writers: &[0, 1], receivers: 
 const SET_LONGER: Bounds = Bounds { writes: 3, ..SET };
 const RESTART_LONGER: Bounds = Bounds { writers: &[0, 1, 2], receivers: &[0, 1, 2], ..RESTART };
 /// Counter writes, and one drop of the floors that counter resets leave behind.
-const DROPS: Bounds = Bounds { drops: 1, ..COUNTER };
-const DROPS_RESTART: Bounds =
-    Bounds { writers: &[0], receivers: &[1, 2], checkpoints: 1, restarts: 1, ..DROPS };
-const DROPS_LONGER: Bounds = Bounds { writers: &[0, 1], receivers: &[1, 2], breaks: 0, writes: 3, ..DROPS };
+const DROP_FLOORS: Bounds = Bounds { drops: 1, ..COUNTER };
+const DROP_FLOORS_RESTART: Bounds =
+    Bounds { writers: &[0], receivers: &[1, 2], checkpoints: 1, restarts: 1, ..DROP_FLOORS };
+const DROP_FLOORS_LONGER: Bounds =
+    Bounds { writers: &[0, 1], receivers: &[1, 2], breaks: 0, writes: 3, ..DROP_FLOORS };
 
 /// One replica writes, another one receives cells.
 const ONE_WAY: Bounds = Bounds { writers: &[0], receivers: &[1], breaks: 0, ..SET };
@@ -68,7 +69,7 @@ fn state_transfer_is_correct_from_one_writer_to_one_receiver() {
 
 #[test]
 #[ignore = "slow"]
-fn state_transfer_has_the_effect_of_entries() {
+fn state_transfer_gives_the_same_state_as_applying_log_entries() {
     println!("set: {}", explore(Replicas::new(Correct, SET), 9_000));
     println!("register: {}", explore(Replicas::new(Correct, REGISTER), 9_000));
     println!("counter: {}", explore(Replicas::new(Correct, COUNTER), 7_500));
@@ -109,15 +110,15 @@ fn state_transfer_is_correct_across_a_restart_of_any_replica() {
 
 #[test]
 #[ignore = "slow"]
-fn dropping_counter_floors_restores_no_increment() {
-    println!("drops: {}", explore(Replicas::new(Correct, DROPS), 10_000));
-    println!("drops and restart: {}", explore(Replicas::new(Correct, DROPS_RESTART), 30_000));
+fn dropping_counter_floors_does_not_undo_a_reset() {
+    println!("drops: {}", explore(Replicas::new(Correct, DROP_FLOORS), 10_000));
+    println!("drops and restart: {}", explore(Replicas::new(Correct, DROP_FLOORS_RESTART), 30_000));
 }
 
 #[test]
 #[ignore = "slow"]
-fn dropping_counter_floors_restores_no_increment_in_three_writes() {
-    println!("longer drops: {}", explore(Replicas::new(Correct, DROPS_LONGER), 130_000));
+fn dropping_counter_floors_does_not_undo_a_reset_with_three_writes() {
+    println!("longer drops: {}", explore(Replicas::new(Correct, DROP_FLOORS_LONGER), 130_000));
 }
 
 #[test]
@@ -136,20 +137,20 @@ fn a_transfer_without_pending_removals_resurrects_a_value() {
 #[test]
 #[ignore = "slow"]
 fn a_transfer_without_counter_floors_gives_a_wrong_total() {
-    let bounds = Bounds { writers: &[0], receivers: &[2], ..DROPS };
-    println!("{}", counterexample(ContextWithoutFloors, bounds, EXACT));
+    let bounds = Bounds { writers: &[0], receivers: &[2], ..DROP_FLOORS };
+    println!("{}", counterexample(ContextWithoutFloors, bounds, COMPLETE_REPLICA_MATCHES_SPEC));
 }
 
 #[test]
 #[ignore = "slow"]
 fn removing_values_outside_a_slice_loses_them() {
-    println!("{}", counterexample(AbsenceCountsEverywhere, ONE_WAY_KEYS, NO_LOST_VALUE));
+    println!("{}", counterexample(RemovesValuesOutsideSlice, ONE_WAY_KEYS, NO_LOST_VALUE));
 }
 
 #[test]
 #[ignore = "slow"]
 fn extending_the_clock_before_the_last_slice_loses_a_value() {
-    println!("{}", counterexample(CoveredTooEarly, ONE_WAY_KEYS, NO_LOST_VALUE));
+    println!("{}", counterexample(ExtendsClockAfterFirstSlice, ONE_WAY_KEYS, NO_LOST_VALUE));
 }
 
 #[test]
@@ -167,28 +168,31 @@ fn resuming_an_abandoned_transfer_resurrects_a_value() {
 
 #[test]
 fn not_logging_an_abandoned_transfer_breaks_recovery() {
-    println!("{}", counterexample(AbandonIsNotLogged, Bounds { breaks: 1, ..ONE_WAY }, RECOVERY_IS_EXACT));
+    println!(
+        "{}",
+        counterexample(AbandonIsNotLogged, Bounds { breaks: 1, ..ONE_WAY }, RECOVERY_GIVES_SAME_REPLICA)
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn dropping_floors_with_increments_in_flight_gives_a_wrong_total() {
-    let bounds = Bounds { sessions: 0, breaks: 0, ..DROPS };
-    println!("{}", counterexample(DropsFloorsWithIncrementsInFlight, bounds, EXACT));
+    let bounds = Bounds { sessions: 0, breaks: 0, ..DROP_FLOORS };
+    println!("{}", counterexample(DropsFloorsWithIncrementsInFlight, bounds, COMPLETE_REPLICA_MATCHES_SPEC));
 }
 
 #[test]
 #[ignore = "slow"]
 fn dropping_the_floor_of_an_open_run_gives_a_wrong_total() {
-    let bounds = Bounds { sessions: 0, breaks: 0, writes: 3, writers: &[0, 1], ..DROPS };
-    println!("{}", counterexample(DropsFloorsOfOpenRuns, bounds, EXACT));
+    let bounds = Bounds { sessions: 0, breaks: 0, writes: 3, writers: &[0, 1], ..DROP_FLOORS };
+    println!("{}", counterexample(DropsFloorsOfOpenRuns, bounds, COMPLETE_REPLICA_MATCHES_SPEC));
 }
 
 #[test]
 #[ignore = "slow"]
 fn omitting_floors_without_runs_gives_a_wrong_total() {
     let bounds = Bounds { writes: 3, writers: &[0, 1], receivers: &[2], breaks: 0, ..COUNTER };
-    println!("{}", counterexample(OmitsFloorsWithoutRuns, bounds, EXACT));
+    println!("{}", counterexample(OmitsFloorsWithoutRuns, bounds, COMPLETE_REPLICA_MATCHES_SPEC));
 }
 
 #[test]

@@ -87,8 +87,8 @@ fn the_delta_rule_holds_across_restarts() {
 
 #[test]
 #[ignore = "slow"]
-fn a_clock_without_gaps_covers_missing_entries() {
-    println!("{}", counterexample(ClockWithoutGaps, SET, COVERED));
+fn a_clock_that_ignores_gaps_wrongly_covers_missing_entries() {
+    println!("{}", counterexample(ClockWithoutGaps, SET, CLOCK_COVERS_APPLIED_ENTRIES));
 }
 
 #[test]
@@ -99,8 +99,8 @@ fn covering_a_removed_dot_before_its_entry_resurrects_a_value() {
 
 #[test]
 #[ignore = "slow"]
-fn forgetting_an_early_removal_makes_replicas_differ() {
-    println!("{}", counterexample(ForgetsPendingRemovals, SET, EQUAL));
+fn forgetting_a_removal_that_arrives_before_its_value_makes_replicas_differ() {
+    println!("{}", counterexample(ForgetsPendingRemovals, SET, SAME_ENTRIES_GIVE_SAME_STATE));
 }
 
 #[test]
@@ -122,8 +122,8 @@ fn sending_staged_entries_reuses_a_dot() {
 }
 
 #[test]
-fn covering_staged_entries_makes_the_clock_wrong() {
-    println!("{}", counterexample(StagedIsCovered, STAGED, COVERED));
+fn a_clock_that_includes_staged_entries_covers_unapplied_writes() {
+    println!("{}", counterexample(StagedIsCovered, STAGED, CLOCK_COVERS_APPLIED_ENTRIES));
 }
 
 #[test]
@@ -141,11 +141,11 @@ fn reusing_a_generation_makes_a_replica_refuse_its_own_writes() {
 #[test]
 #[ignore = "slow"]
 fn counting_duplicates_gives_a_wrong_total() {
-    println!("{}", counterexample(DuplicatesCount, COUNTER, EXACT));
+    println!("{}", counterexample(DuplicatesCount, COUNTER, COUNTER_TOTAL_IS_CORRECT));
 }
 
 #[test]
 #[ignore = "slow"]
 fn ordering_by_timestamp_shows_a_replaced_value() {
-    println!("{}", counterexample(TimestampWins, REGISTER, REPLACED));
+    println!("{}", counterexample(TimestampWins, REGISTER, REGISTER_WINNER_IS_LIVE));
 }

@@ -45,8 +45,8 @@ fn the_update_rules_hold_across_a_restart_with_two_accusations() {
 
 #[test]
 #[ignore = "slow"]
-fn alive_does_not_override_suspect() {
-    println!("{}", counterexample(AliveOverridesSuspect, MONOTONIC));
+fn letting_alive_override_suspect_makes_a_belief_decrease() {
+    println!("{}", counterexample(AliveOverridesSuspect, BELIEFS_NEVER_DECREASE));
 }
 
 #[test]
@@ -56,14 +56,14 @@ fn unchecked_signatures_let_a_forger_raise_the_incarnation() {
 
 #[test]
 #[ignore = "slow"]
-fn only_the_subject_refutes() {
+fn letting_an_observer_refute_creates_an_unsigned_incarnation() {
     println!("{}", counterexample(AnyoneRefutes, ONLY_SUBJECT_INCREMENTS));
 }
 
 #[test]
 #[ignore = "slow"]
 fn refuting_with_the_accused_incarnation_leaves_the_member_accused() {
-    println!("{}", counterexample(SameIncarnationRefutes, RUNNING_ENDS_ALIVE));
+    println!("{}", counterexample(SameIncarnationRefutes, RUNNING_SUBJECT_ENDS_ALIVE));
 }
 
 #[test]
@@ -75,19 +75,19 @@ fn accepting_a_claim_about_a_future_incarnation_is_detected() {
 #[test]
 #[ignore = "slow"]
 fn accepting_a_claim_about_an_old_incarnation_is_detected() {
-    println!("{}", counterexample(AcceptsOldClaims, MONOTONIC));
+    println!("{}", counterexample(AcceptsOldClaims, BELIEFS_NEVER_DECREASE));
 }
 
 #[test]
 #[ignore = "slow"]
 fn ignoring_down_after_suspect_makes_observers_disagree() {
-    println!("{}", refute(Overlay::new(FirstAccusationStays, ONE_GENERATION), AGREE));
+    println!("{}", refute(Overlay::new(FirstAccusationStays, ONE_GENERATION), OBSERVERS_AGREE));
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_suspicion_does_not_override_a_clean_stop() {
-    println!("{}", counterexample(SuspectOverridesStopped, STAY_DEAD));
+    println!("{}", counterexample(SuspectOverridesStopped, REVIVAL_NEEDS_NEW_INCARNATION));
 }
 
 #[test]
@@ -99,5 +99,5 @@ fn refuting_a_future_incarnation_inflates_the_incarnation() {
 #[test]
 #[ignore = "slow"]
 fn reusing_a_generation_leaves_a_restarted_member_down() {
-    println!("{}", counterexample(GenerationIsKept, RUNNING_ENDS_ALIVE));
+    println!("{}", counterexample(GenerationIsKept, RUNNING_SUBJECT_ENDS_ALIVE));
 }

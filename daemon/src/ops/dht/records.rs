@@ -23,7 +23,7 @@ pub(crate) async fn records(state: &State, query: DhtRecordsQuery) -> Result<Dht
 /// Scans at most [`SCAN_RECORDS_MAX`] records, because it runs on the driver's task.
 fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
     let me = node.membership().me();
-    let unasked = unasked_names(node, reporter, node.dht().absent_holders());
+    let unasked = unasked_names(node, reporter, node.dht().unavailable_members());
     let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
     for (scanned, (id, entry, _)) in node.dht().store().after(after).enumerate() {
         if scanned == SCAN_RECORDS_MAX || page.records.len() == limit {

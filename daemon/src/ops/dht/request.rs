@@ -5,7 +5,7 @@ use crate::events::Reporter;
 use chinwag_api::{DhtResponse, DhtTraceEntry, Failure, Kind};
 use chinwag_base::NodeId;
 use chinwag_dht::{
-    Attempt, CellError, DhtError, Outcome, RecordError, RecordKey, RecordOp, Refusal, Verdict,
+    Attempt, AttemptStatus, CellError, DhtError, Outcome, RecordError, RecordKey, RecordOp, Refusal,
 };
 use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
@@ -94,16 +94,16 @@ pub(super) fn record_name(key: &RecordKey) -> String {
 }
 
 fn trace_entry(asked: &Attempt, owners: usize, reporter: &Reporter) -> DhtTraceEntry {
-    let response = match &asked.verdict {
-        Verdict::Waiting => DhtResponse::Waiting,
-        Verdict::Late => DhtResponse::Late,
-        Verdict::Unreachable => DhtResponse::Unreachable,
-        Verdict::Stored => DhtResponse::Stored,
-        Verdict::Holds => DhtResponse::Holds,
-        Verdict::Stale => DhtResponse::Stale,
-        Verdict::Deleted => DhtResponse::Deleted,
-        Verdict::Absent => DhtResponse::Absent,
-        Verdict::Refused(_) => DhtResponse::Refused,
+    let response = match &asked.status {
+        AttemptStatus::Waiting => DhtResponse::Waiting,
+        AttemptStatus::Late => DhtResponse::Late,
+        AttemptStatus::Unreachable => DhtResponse::Unreachable,
+        AttemptStatus::Stored => DhtResponse::Stored,
+        AttemptStatus::HasRecord => DhtResponse::Holds,
+        AttemptStatus::Stale => DhtResponse::Stale,
+        AttemptStatus::Deleted => DhtResponse::Deleted,
+        AttemptStatus::Absent => DhtResponse::Absent,
+        AttemptStatus::Refused(_) => DhtResponse::Refused,
     };
     let micros = |duration: Duration| duration.as_micros() as u64;
     DhtTraceEntry {
@@ -114,8 +114,8 @@ fn trace_entry(asked: &Attempt, owners: usize, reporter: &Reporter) -> DhtTraceE
         after_us: micros(asked.after),
         took_us: asked.took.map(micros),
         response,
-        why: match &asked.verdict {
-            Verdict::Refused(why) => Some(why.to_string()),
+        why: match &asked.status {
+            AttemptStatus::Refused(why) => Some(why.to_string()),
             _ => None,
         },
     }

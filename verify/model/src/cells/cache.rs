@@ -35,7 +35,7 @@ impl Snapshot {
 
 /// The result of comparing a replica's visible content with the reference definition in `writes`, given all writes made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verdict {
+pub struct SpecComparison {
     /// The replica's clock covers all writes.
     pub covers_all: bool,
     /// The replica lacks a value that its clock covers and that no write has replaced or removed.
@@ -80,7 +80,7 @@ struct Tables {
     snapshots: Vec<Arc<Snapshot>>,
     numbers: HashMap<StateKey, SnapshotId>,
     steps: HashMap<(SnapshotId, Step), Option<After>>,
-    verdicts: HashMap<(SnapshotId, BTreeSet<WriteId>), Verdict>,
+    comparisons: HashMap<(SnapshotId, BTreeSet<WriteId>), SpecComparison>,
     by_entries: HashMap<BTreeSet<WriteId>, Arc<ComparedState>>,
 }
 
@@ -229,9 +229,9 @@ impl<R: Rules> StateCache<R> {
     }
 
     /// Compares a replica's visible content with the reference definition, given the writes `made`.
-    pub(crate) fn compare_with_spec(&self, id: SnapshotId, made: &BTreeSet<WriteId>) -> Verdict {
+    pub(crate) fn compare_with_spec(&self, id: SnapshotId, made: &BTreeSet<WriteId>) -> SpecComparison {
         let mut tables = self.tables();
-        if let Some(known) = tables.verdicts.get(&(id, made.clone())) {
+        if let Some(known) = tables.comparisons.get(&(id, made.clone())) {
             return *known;
         }
         let snapshot = tables.snapshots[id].clone();
@@ -248,14 +248,14 @@ impl<R: Rules> StateCache<R> {
             };
             total == writes.sum(&live, key)
         });
-        let mut verdict = Verdict {
+        let mut comparison = SpecComparison {
             covers_all: covered == *made,
             hides_live: covered.iter().any(|id| live.contains(id) && !shown.contains(id)),
             shows_dead: shown.iter().any(|id| writes.is_overwritten(*id, &covered)),
             is_exact: is_exact && shown == live,
             equals_replay: true,
         };
-        if verdict.covers_all {
+        if comparison.covers_all {
             let Tables { sent, by_entries, .. } = &mut *tables;
             let expected = by_entries.entry(made.clone()).or_insert_with(|| {
                 let mut replica = Replica::new(replica_id(8, 1));
@@ -264,10 +264,10 @@ impl<R: Rules> StateCache<R> {
                 }
                 Arc::new(ComparedState::of(&replica))
             });
-            verdict.equals_replay = **expected == ComparedState::of(snapshot.replica());
+            comparison.equals_replay = **expected == ComparedState::of(snapshot.replica());
         }
-        tables.verdicts.insert((id, made.clone()), verdict);
-        verdict
+        tables.comparisons.insert((id, made.clone()), comparison);
+        comparison
     }
 }
 

@@ -38,7 +38,7 @@ pub mod rules;
 pub mod writes;
 
 use crate::deltas::writes::ClientOp;
-use cache::{Snapshot, SnapshotId, StateCache, Verdict};
+use cache::{Snapshot, SnapshotId, SpecComparison, StateCache};
 use process::Step;
 use rules::Rules;
 use stateright::{Model, Property};
@@ -49,13 +49,13 @@ use writes::WriteId;
 /// A replica that covers all writes equals a new one that has read all entries: reads, digest, clock, pending removals.
 pub const CELLS_EQUAL_ENTRIES: &str = "cells have the effect of their entries";
 /// Property: a replica whose clock covers all writes shows exactly the values and totals of the reference definition.
-pub const EXACT: &str = "a replica that covers all writes is exact";
+pub const COMPLETE_REPLICA_MATCHES_SPEC: &str = "a replica that covers all writes is exact";
 /// A value removed by a covered write isn't shown.
 pub const NO_RESURRECTION: &str = "removed values stay removed";
 /// A covered value that no write has removed is shown.
 pub const NO_LOST_VALUE: &str = "covered live values are shown";
 /// Recovery from a disk gives the replica that wrote it, except for dropped floors.
-pub const RECOVERY_IS_EXACT: &str = "recovery gives the same replica";
+pub const RECOVERY_GIVES_SAME_REPLICA: &str = "recovery gives the same replica";
 /// Entries, transfer contexts and slices of correct replicas are accepted.
 pub const NOTHING_REFUSED: &str = "no correct message is refused";
 
@@ -144,7 +144,7 @@ impl<R: Rules> Replicas<R> {
         run.replicas.map(|id| self.cache.snapshot(id))
     }
 
-    fn every(&self, run: &Run, holds: impl Fn(Verdict) -> bool) -> bool {
+    fn every(&self, run: &Run, holds: impl Fn(SpecComparison) -> bool) -> bool {
         run.replicas.iter().all(|id| holds(self.cache.compare_with_spec(*id, &run.made)))
     }
 
@@ -247,18 +247,18 @@ impl<R: Rules> Model for Replicas<R> {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(CELLS_EQUAL_ENTRIES, |model, run: &Run| {
-                model.every(run, |verdict| verdict.equals_replay)
+                model.every(run, |comparison| comparison.equals_replay)
             }),
-            Property::always(EXACT, |model, run: &Run| {
-                model.every(run, |verdict| verdict.is_exact || !verdict.covers_all)
+            Property::always(COMPLETE_REPLICA_MATCHES_SPEC, |model, run: &Run| {
+                model.every(run, |comparison| comparison.is_exact || !comparison.covers_all)
             }),
             Property::always(NO_RESURRECTION, |model, run: &Run| {
-                model.every(run, |verdict| !verdict.shows_dead)
+                model.every(run, |comparison| !comparison.shows_dead)
             }),
             Property::always(NO_LOST_VALUE, |model, run: &Run| {
-                model.every(run, |verdict| !verdict.hides_live)
+                model.every(run, |comparison| !comparison.hides_live)
             }),
-            Property::always(RECOVERY_IS_EXACT, |model, run: &Run| {
+            Property::always(RECOVERY_GIVES_SAME_REPLICA, |model, run: &Run| {
                 model.snapshots(run).iter().all(|snapshot| snapshot.is_on_disk)
             }),
             Property::always(NOTHING_REFUSED, |model, run: &Run| {
@@ -270,7 +270,7 @@ impl<R: Rules> Model for Replicas<R> {
                     run.made.len() == usize::from(model.bounds.writes)
                         && run.count.sessions == model.bounds.sessions
                         && model.snapshots(run).iter().all(|snapshot| snapshot.replica().session().is_none())
-                        && model.every(run, |verdict| verdict.covers_all)
+                        && model.every(run, |comparison| comparison.covers_all)
                 },
             ),
         ]

@@ -35,9 +35,9 @@ impl Rules for ContextWithoutFloors {
 
 /// A value that is absent from a slice counts as removed even outside the slice's range.
 #[derive(Debug, Clone, Copy)]
-pub struct AbsenceCountsEverywhere;
+pub struct RemovesValuesOutsideSlice;
 
-impl Rules for AbsenceCountsEverywhere {
+impl Rules for RemovesValuesOutsideSlice {
     fn joined(&self, slice: &Slice) -> Vec<Slice> {
         let everywhere = Extent::Range { after: None, until: None };
         vec![Slice { extent: everywhere, cells: slice.cells.clone() }, slice.clone()]
@@ -46,9 +46,9 @@ impl Rules for AbsenceCountsEverywhere {
 
 /// The clock is extended after the first slice.
 #[derive(Debug, Clone, Copy)]
-pub struct CoveredTooEarly;
+pub struct ExtendsClockAfterFirstSlice;
 
-impl Rules for CoveredTooEarly {
+impl Rules for ExtendsClockAfterFirstSlice {
     fn is_last(&self, _: &Slice) -> bool {
         true
     }

@@ -6,7 +6,7 @@
 //! combinations of three replicas consist of few replica states.
 
 use super::rules::Rules;
-use super::writes::{ClientOp, Verdict, Write, WriteId, Writes};
+use super::writes::{ClientOp, SpecComparison, Write, WriteId, Writes};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Dot, Entry, Hlc, Op, Read, Replica, Staged};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -49,7 +49,7 @@ pub struct Snapshot {
     /// The staged entries.
     pub staged: Vec<WriteId>,
     /// The result of comparing the replica's read with the reference definition.
-    pub verdict: Verdict,
+    pub comparison: SpecComparison,
     /// Whether the replica differs from a new replica that has read the same entries in the order of their ids.
     pub differs: bool,
     /// Whether the replica has refused an entry.
@@ -76,7 +76,7 @@ pub struct StateCache<R> {
 }
 
 /// Offset of the first replica's wall clock.
-const AHEAD_MS: u64 = 3_600_000;
+const CLOCK_AHEAD_MS: u64 = 3_600_000;
 
 impl<R: Rules> StateCache<R> {
     pub(crate) fn new(rules: R) -> Self {
@@ -232,7 +232,7 @@ impl<R: Rules> StateCache<R> {
             .expect("a script that can be played, because its last step was tried");
         let delivered: BTreeSet<WriteId> = committed.iter().copied().collect();
         let read = self.rules.read(&replica, &self.key, &arrived);
-        let verdict = tables.writes.compare_with_spec(&delivered, read.as_ref());
+        let comparison = tables.writes.compare_with_spec(&delivered, read.as_ref());
         let differs = !self.equals_replay(tables, &replica, &read, &delivered);
         // A probe write reveals the replica's next dot and timestamp. The probe is never committed, so it stays invisible.
         let probe = "probe".parse().expect("a key, because it is a short word");
@@ -257,7 +257,7 @@ impl<R: Rules> StateCache<R> {
             committed,
             delivered,
             staged,
-            verdict,
+            comparison,
             differs,
             has_refused,
         };
@@ -297,5 +297,5 @@ fn replica_id(at: usize, generation: u64) -> ReplicaId {
 
 /// The wall clock of replica `at`. The clocks stand still, because nothing depends on time, and replica 0 is an hour ahead.
 fn wall(at: usize) -> WallTime {
-    WallTime::from_unix_ms(1_700_000_000_000).plus_ms(if at == 0 { AHEAD_MS } else { 0 })
+    WallTime::from_unix_ms(1_700_000_000_000).plus_ms(if at == 0 { CLOCK_AHEAD_MS } else { 0 })
 }

@@ -39,17 +39,17 @@ use std::sync::Arc;
 use writes::{ClientOp, WriteId};
 
 /// Replicas that received the same entries have equal digests, clocks and reads.
-pub const EQUAL: &str = "the same entries make the same state";
+pub const SAME_ENTRIES_GIVE_SAME_STATE: &str = "the same entries make the same state";
 /// The clock covers a dot if and only if its entry was received and is durable.
-pub const COVERED: &str = "the clock covers what was applied, and nothing else";
+pub const CLOCK_COVERS_APPLIED_ENTRIES: &str = "the clock covers what was applied, and nothing else";
 /// No read shows a value that an applied write has replaced or removed.
 pub const NO_RESURRECTION: &str = "removed values stay removed";
 /// Every read shows the values that no applied write has replaced or removed.
 pub const NO_LOST_VALUE: &str = "values that no remove has seen survive";
 /// Once all entries are delivered, a counter equals the sum of all increments that no reset has seen.
-pub const EXACT: &str = "a counter is exact once all is delivered";
+pub const COUNTER_TOTAL_IS_CORRECT: &str = "a counter is exact once all is delivered";
 /// The value that a register shows as its winner hasn't been replaced by a later write.
-pub const REPLACED: &str = "a write that has seen another replaces it";
+pub const REGISTER_WINNER_IS_LIVE: &str = "a write that has seen another replaces it";
 /// No two sent writes have the same dot.
 pub const DOTS_ARE_UNIQUE: &str = "a dot names one write";
 /// Entries of correct replicas are accepted.
@@ -123,7 +123,7 @@ impl<R: Rules> Replicas<R> {
     }
 
     /// Whether a replica's clock covers exactly the entries that it received.
-    fn clock_is_right(&self, run: &Run, snapshot: &Snapshot) -> bool {
+    fn clock_matches_delivered(&self, run: &Run, snapshot: &Snapshot) -> bool {
         let exists = run.network.iter().chain(&snapshot.staged);
         exists.into_iter().all(|id| self.cache.covers(snapshot, *id) == snapshot.delivered.contains(id))
     }
@@ -188,21 +188,23 @@ impl<R: Rules> Model for Replicas<R> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(EQUAL, |model, run: &Run| model.every(run, |snapshot| !snapshot.differs)),
-            Property::always(COVERED, |model, run: &Run| {
-                model.every(run, |snapshot| model.clock_is_right(run, snapshot))
+            Property::always(SAME_ENTRIES_GIVE_SAME_STATE, |model, run: &Run| {
+                model.every(run, |snapshot| !snapshot.differs)
+            }),
+            Property::always(CLOCK_COVERS_APPLIED_ENTRIES, |model, run: &Run| {
+                model.every(run, |snapshot| model.clock_matches_delivered(run, snapshot))
             }),
             Property::always(NO_RESURRECTION, |model, run: &Run| {
-                model.every(run, |snapshot| !snapshot.verdict.shows_dead)
+                model.every(run, |snapshot| !snapshot.comparison.shows_dead)
             }),
             Property::always(NO_LOST_VALUE, |model, run: &Run| {
-                model.every(run, |snapshot| !snapshot.verdict.hides_live)
+                model.every(run, |snapshot| !snapshot.comparison.hides_live)
             }),
-            Property::always(EXACT, |model, run: &Run| {
-                model.every(run, |snapshot| snapshot.verdict.is_exact || snapshot.delivered != run.network)
+            Property::always(COUNTER_TOTAL_IS_CORRECT, |model, run: &Run| {
+                model.every(run, |snapshot| snapshot.comparison.is_exact || snapshot.delivered != run.network)
             }),
-            Property::always(REPLACED, |model, run: &Run| {
-                model.every(run, |snapshot| snapshot.verdict.winner_is_live)
+            Property::always(REGISTER_WINNER_IS_LIVE, |model, run: &Run| {
+                model.every(run, |snapshot| snapshot.comparison.winner_is_live)
             }),
             Property::always(DOTS_ARE_UNIQUE, |model, run: &Run| {
                 let dots: BTreeSet<_> = run.network.iter().map(|id| model.cache.dot(*id)).collect();

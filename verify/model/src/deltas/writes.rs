@@ -123,7 +123,7 @@ impl Writes {
     }
 
     /// Compares a read with the reference definition, given the writes `seen`.
-    pub(crate) fn compare_with_spec(&self, seen: &BTreeSet<WriteId>, read: Option<&Read>) -> Verdict {
+    pub(crate) fn compare_with_spec(&self, seen: &BTreeSet<WriteId>, read: Option<&Read>) -> SpecComparison {
         let live = self.live(seen);
         let dots_of = |kind| -> BTreeSet<Dot> {
             let of_kind = live.iter().map(|id| &self.all[*id]).filter(|write| write.op.adds() == Some(kind));
@@ -132,8 +132,8 @@ impl Writes {
         let (values, elements) = (dots_of(Kind::Register), dots_of(Kind::Set));
         let amounts = live.iter().map(|id| &self.all[*id]).filter(|write| write.op == ClientOp::Increment);
         let total: i128 = amounts.map(|write| 10_i128.pow(write.at as u32)).sum();
-        let mut verdict =
-            Verdict { shows_dead: false, hides_live: false, is_exact: true, winner_is_live: true };
+        let mut comparison =
+            SpecComparison { shows_dead: false, hides_live: false, is_exact: true, winner_is_live: true };
         let (mut shown, mut shows_set, mut count) = (BTreeSet::new(), false, 0);
         let reads = match read {
             Some(Read::Conflict(reads)) => reads.iter().collect(),
@@ -143,26 +143,26 @@ impl Writes {
         for read in reads {
             match read {
                 Read::Register { siblings, .. } => {
-                    verdict.winner_is_live =
+                    comparison.winner_is_live =
                         siblings.first().is_some_and(|first| values.contains(&first.dot));
                     shown = siblings.iter().map(|sibling| sibling.dot).collect();
                 }
                 Read::Set(_) => shows_set = true,
                 Read::Counter(sum) => count = *sum,
                 // No operation of this model writes a flag or a map.
-                Read::Flag | Read::Map(_) | Read::Conflict(_) => verdict.is_exact = false,
+                Read::Flag | Read::Map(_) | Read::Conflict(_) => comparison.is_exact = false,
             }
         }
-        verdict.shows_dead = !shown.is_subset(&values) || shows_set && elements.is_empty();
-        verdict.hides_live = !values.is_subset(&shown) || !shows_set && !elements.is_empty();
-        verdict.is_exact &= count == total;
-        verdict
+        comparison.shows_dead = !shown.is_subset(&values) || shows_set && elements.is_empty();
+        comparison.hides_live = !values.is_subset(&shown) || !shows_set && !elements.is_empty();
+        comparison.is_exact &= count == total;
+        comparison
     }
 }
 
 /// The result of comparing a read with the reference definition.
 #[derive(Debug, Clone, Copy)]
-pub struct Verdict {
+pub struct SpecComparison {
     /// The read shows a value or an element that was replaced or removed.
     pub shows_dead: bool,
     /// The read lacks a live value or element.

@@ -43,15 +43,15 @@ use stateright::{Model, Property};
 use std::sync::Arc;
 
 /// An observer's version of the subject never decreases.
-pub const MONOTONIC: &str = "beliefs never decrease";
+pub const BELIEFS_NEVER_DECREASE: &str = "beliefs never decrease";
 /// When no delivery changes anything any more, both observers have the same belief.
-pub const AGREE: &str = "after all deliveries, all agree";
+pub const OBSERVERS_AGREE: &str = "after all deliveries, all agree";
 /// When no delivery changes anything any more, a running subject is alive in the views of both observers.
-pub const RUNNING_ENDS_ALIVE: &str = "a running member ends up alive everywhere";
+pub const RUNNING_SUBJECT_ENDS_ALIVE: &str = "a running member ends up alive everywhere";
 /// No observer believes in an incarnation or a generation that the subject hasn't signed.
 pub const ONLY_SUBJECT_INCREMENTS: &str = "only the subject raises its incarnation";
 /// A member that was down or stopped is online again only with a later incarnation or generation.
-pub const STAY_DEAD: &str = "a dead member returns only with a later incarnation";
+pub const REVIVAL_NEEDS_NEW_INCARNATION: &str = "a dead member returns only with a later incarnation";
 /// The incarnation increases by one per change of the record, and by one per accused incarnation of this generation.
 pub const INCARNATION_BOUNDED: &str = "false accusations do not inflate incarnations";
 
@@ -82,7 +82,7 @@ pub enum Action {
     /// An observer's failure detector accuses the subject.
     Accuse(usize, State),
     /// An observer marks the suspected subject as alive without a record from it. Only a mutant allows this.
-    Vouch(usize),
+    ClearSuspect(usize),
     /// The subject receives a claim about itself.
     ReceiveClaim(Version),
     /// The subject refutes the last accusation.
@@ -175,8 +175,8 @@ impl<R: Rules> Model for Overlay<R> {
             if run.accusations < self.bounds.accusations {
                 actions.extend([State::Suspect, State::Down].map(|state| Action::Accuse(at, state)));
             }
-            if self.rules.may_vouch() {
-                actions.push(Action::Vouch(at));
+            if self.rules.may_clear_suspect() {
+                actions.push(Action::ClearSuspect(at));
             }
         }
         if run.subject.is_running {
@@ -208,7 +208,7 @@ impl<R: Rules> Model for Overlay<R> {
                 run.observers[at].believe(Some(Version { state, ..known }));
                 run.network.insert(Message::Claim(Version { state, ..known }));
             }
-            Action::Vouch(at) => {
+            Action::ClearSuspect(at) => {
                 let known = run.observers[at].known?;
                 if known.state != State::Suspect {
                     return None;
@@ -251,7 +251,7 @@ impl<R: Rules> Model for Overlay<R> {
                 format!("observer {at} receives the claim `{}`", version(v))
             }
             Action::Accuse(at, state) => format!("observer {at} finds it {state}"),
-            Action::Vouch(at) => format!("observer {at} clears it"),
+            Action::ClearSuspect(at) => format!("observer {at} clears it"),
             Action::ReceiveClaim(v) => format!("the subject receives the claim `{}`", version(v)),
             Action::Refute => "the subject refutes".to_owned(),
             Action::Change => "the subject changes its record".to_owned(),
@@ -263,15 +263,15 @@ impl<R: Rules> Model for Overlay<R> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(MONOTONIC, |_, run: &Run| {
+            Property::always(BELIEFS_NEVER_DECREASE, |_, run: &Run| {
                 run.observers.iter().all(|observer| observer.known >= observer.peak)
             }),
             Property::always(ONLY_SUBJECT_INCREMENTS, |_, run: &Run| {
                 let signed = state::epoch(run.subject.own);
                 run.observers.iter().filter_map(|o| o.known).all(|v| state::epoch(v) <= signed)
             }),
-            Property::always(STAY_DEAD, |_, run: &Run| {
-                run.observers.iter().all(|observer| observer.is_present_after(observer.last_absent))
+            Property::always(REVIVAL_NEEDS_NEW_INCARNATION, |_, run: &Run| {
+                run.observers.iter().all(|observer| observer.is_offline_or_newer_than(observer.last_absent))
             }),
             Property::always(INCARNATION_BOUNDED, |_, run: &Run| {
                 let own = run.subject.own;
@@ -279,11 +279,11 @@ impl<R: Rules> Model for Overlay<R> {
                 let refuted = run.accused_incarnations(own.generation);
                 own.incarnation.get() <= 1 + u64::from(run.changes) + stop_record + refuted
             }),
-            Property::always(AGREE, |model, run: &Run| {
+            Property::always(OBSERVERS_AGREE, |model, run: &Run| {
                 let [one, other] = &run.observers;
                 one.known == other.known || !model.is_quiescent(run)
             }),
-            Property::always(RUNNING_ENDS_ALIVE, |model, run: &Run| {
+            Property::always(RUNNING_SUBJECT_ENDS_ALIVE, |model, run: &Run| {
                 let Subject { is_running, own, .. } = run.subject;
                 let is_due = is_running && own.state == State::Alive;
                 !is_due
@@ -297,9 +297,11 @@ impl<R: Rules> Model for Overlay<R> {
                     && model.is_quiescent(run)
             }),
             Property::sometimes("the subject returns after it was down", |_, run: &Run| {
-                run.observers
-                    .iter()
-                    .any(|o| o.last_absent.is_some() && o.is_present_after(o.last_absent) && o.sees_present())
+                run.observers.iter().any(|o| {
+                    o.last_absent.is_some()
+                        && o.is_offline_or_newer_than(o.last_absent)
+                        && o.sees_subject_online()
+                })
             }),
         ]
     }

@@ -35,7 +35,7 @@ impl Rules for SignaturesUnchecked {
 pub struct AnyoneRefutes;
 
 impl Rules for AnyoneRefutes {
-    fn may_vouch(&self) -> bool {
+    fn may_clear_suspect(&self) -> bool {
         true
     }
 }

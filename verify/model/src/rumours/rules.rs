@@ -37,7 +37,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     /// Whether an observer may mark a suspect as alive without a record from the suspect.
-    fn may_vouch(&self) -> bool {
+    fn may_clear_suspect(&self) -> bool {
         false
     }
 }

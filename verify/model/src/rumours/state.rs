@@ -75,13 +75,13 @@ impl Observer {
     }
 
     /// Whether the observer considers the subject online.
-    pub(crate) fn sees_present(&self) -> bool {
+    pub(crate) fn sees_subject_online(&self) -> bool {
         matches!(self.known, Some(version) if version.state.is_online())
     }
 
     /// Whether the observer considers the subject offline, or online at a later incarnation or generation than `before`.
-    pub(crate) fn is_present_after(&self, before: Option<Version>) -> bool {
-        !self.sees_present() || self.known.map(epoch) > before.map(epoch)
+    pub(crate) fn is_offline_or_newer_than(&self, before: Option<Version>) -> bool {
+        !self.sees_subject_online() || self.known.map(epoch) > before.map(epoch)
     }
 }
 
