@@ -44,23 +44,23 @@ impl Address {
         Network::of(self.socket.ip())
     }
 
-    /// Whether only this machine can use it.
+    /// Whether this is a loopback address, which only this machine can dial.
     pub fn is_loopback(&self) -> bool {
         self.network() == Network::Loopback
     }
 
-    /// Whether it is an address of the internet, and not of a private network.
+    /// Whether this is an internet address, and not one of a private network.
     pub fn is_public(&self) -> bool {
         !self.network().is_near()
     }
 
-    /// Whether it should accept connections from anywhere: a TCP port of a public IPv4 address. A member behind a NAT announces
-    /// only a QUIC address of its router, and most routers drop IPv6 connections from outside.
+    /// Whether this address should accept connections from anywhere: a TCP port of a public IPv4 address. A member behind a
+    /// NAT announces only a QUIC address of its router, and most routers drop IPv6 connections from outside.
     pub fn is_open(&self) -> bool {
         self.transport == Transport::Tcp && self.network() == Network::Public
     }
 
-    /// Whether a connection can be opened to it, here or elsewhere.
+    /// Whether some machine can dial this address.
     pub fn is_usable(&self) -> bool {
         self.network() != Network::Unusable && self.socket.port() != 0
     }
@@ -83,7 +83,7 @@ pub enum Network {
     Bridge,
     /// A cable or a Wi-Fi without DHCP: 169.254.0.0/16 (RFC 3927).
     LinkLocal,
-    /// This machine alone.
+    /// A loopback address, reachable only from the same machine.
     Loopback,
     /// Can't be dialled: unspecified, multicast and broadcast addresses, and IPv6 link-local ones, which need an
     /// interface that an [`Address`] does not have.
@@ -121,13 +121,13 @@ impl Network {
         }
     }
 
-    /// Whether the network is private or local, so that a refused or reset TCP connection is detected at once.
+    /// Whether the network is private or local. On such a network, a refused or reset TCP connection is detected at once.
     pub const fn is_near(self) -> bool {
         !matches!(self, Network::Public | Network::Public6)
     }
 }
 
-/// Whether two addresses seem to be on one network. Prefix lengths are not known here; these are the usual ones.
+/// Whether two addresses seem to be on the same subnet. The real prefix lengths are unknown, so the usual lengths are assumed.
 fn is_neighbour(a: IpAddr, b: IpAddr) -> bool {
     let network = Network::of(a);
     if network != Network::of(b) {
@@ -143,7 +143,7 @@ fn is_neighbour(a: IpAddr, b: IpAddr) -> bool {
     }
 }
 
-/// Whether `addresses` are those of a process on the machine that has the addresses `own`.
+/// Whether `addresses` belong to a process on the local machine, whose addresses are `own`.
 pub fn is_here(addresses: &[Address], own: &[Address]) -> bool {
     addresses.iter().all(|address| address.is_loopback() || is_own(address, own))
 }
@@ -155,8 +155,8 @@ fn is_own(address: &Address, own: &[Address]) -> bool {
 /// Sorts the addresses of one member, the most useful to a machine with the addresses `own` first: those on a network of
 /// that machine, then by [`Network`]. Addresses that are alike stay in their order.
 ///
-/// An address that both have, such as that of a bridge, leads back to the machine itself and comes late. For a member on the
-/// same machine loopback comes first, because it works on whatever network the machine is.
+/// An address that both machines have, such as that of a bridge, leads back to the machine itself and comes late. For a member
+/// on the same machine loopback comes first, because it works on whatever network the machine is.
 pub fn sort(addresses: &mut [Address], own: &[Address]) {
     let here = is_here(addresses, own);
     addresses.sort_by_cached_key(|address| {
@@ -168,8 +168,8 @@ pub fn sort(addresses: &mut [Address], own: &[Address]) {
     });
 }
 
-/// Shortens a sorted list to [`ADDRESSES_MAX`], and keeps its order. It drops the last addresses whose IP address has
-/// not worked.
+/// Shortens a sorted list to [`ADDRESSES_MAX`] and keeps its order. Drops addresses from the end, sparing those for which
+/// `has_worked` returns true.
 pub fn cut(addresses: &mut Vec<Address>, has_worked: impl Fn(IpAddr) -> bool) {
     let has_worked = |address: &Address| has_worked(address.socket.ip());
     let mut free =
@@ -297,14 +297,14 @@ mod tests {
             ("100.101.102.103", Network::Shared), // Tailscale
             ("100.128.0.1", Network::Public),
             ("2001:db8::1", Network::Public6),
-            ("2001:db8::a1b2:c3d4:e5f6:1", Network::Public6), // temporary, which its text does not show
+            ("2001:db8::a1b2:c3d4:e5f6:1", Network::Public6), // a temporary address, which looks like any other
             ("fd7a:115c:a1e0::1", Network::Private6),
             ("172.17.0.1", Network::Bridge),
             ("172.20.0.1", Network::Bridge),
             ("192.168.122.1", Network::Bridge),
             ("169.254.7.8", Network::LinkLocal),
             ("127.0.0.1", Network::Loopback),
-            ("127.0.1.1", Network::Loopback), // Debian's own name
+            ("127.0.1.1", Network::Loopback), // the host name on Debian
             ("::1", Network::Loopback),
             ("::ffff:127.0.0.1", Network::Loopback),
             ("fe80::1", Network::Unusable),
@@ -322,19 +322,19 @@ mod tests {
     #[test]
     fn sort_puts_the_most_reachable_address_first() {
         for (own, theirs) in [
-            // A neighbour in the Wi-Fi, both with Docker; sorted as the kernel lists them.
+            // A peer on the same Wi-Fi; both machines run Docker.
             ("127.0.0.1 192.168.1.7 172.17.0.1", "192.168.1.20 2001:db8::1 172.17.0.1 127.0.0.1"),
             // A peer on another network is reached by the VPN that both are in.
             ("127.0.0.1 10.0.0.7 100.64.3.4", "100.99.1.2 192.168.1.20 2001:db8::1 172.17.0.1 127.0.0.1"),
-            // A server, seen from anywhere and from its own rack.
+            // A server, seen from the internet and from its own rack.
             ("192.168.1.7", "203.0.113.5 10.1.2.3 172.18.0.1 127.0.0.1"),
             ("10.1.2.9", "10.1.2.3 203.0.113.5 172.18.0.1 127.0.0.1"),
-            // Two laptops and a cable.
+            // Two laptops connected by a cable, without DHCP.
             ("169.254.1.1 127.0.0.1", "169.254.9.9 127.0.0.1"),
             ("fd00:1:2:3::1", "fd00:1:2:4::1 2001:db8::1 ::1"),
             // Another process of this machine.
             ("127.0.0.1 192.168.1.7 172.17.0.1", "127.0.0.1 192.168.1.7 172.17.0.1"),
-            // Own addresses, for whichever machine will read them.
+            // A member sorts its own addresses without knowing which machine will dial them.
             ("", "192.168.1.7 2001:db8::1 fd00::1 172.17.0.1 169.254.1.1 127.0.0.1 fe80::1"),
         ] {
             let parse = |text: &str| text.split_whitespace().map(at).collect::<Vec<_>>();

@@ -27,7 +27,7 @@ impl BlobHash {
     }
 }
 
-/// All 64 digits. `{:#}` prints the first eight, for comparison by people: `9c1fa07e…`.
+/// Prints all 64 digits. `{:#}` prints the first eight, for comparison by people: `9c1fa07e…`.
 impl fmt::Display for BlobHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if f.alternate() {

@@ -32,7 +32,7 @@ pub enum DecodeError {
 /// Encodes a value, in bincode's standard form (little-endian, variable-length integers).
 ///
 /// # Panics
-/// Only for a type whose own `Serialize` fails; ours do not.
+/// Only for a type whose own `Serialize` fails; no type of chinwag does.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     /// Initial capacity: most frames and rows fit without reallocation.
     const INITIAL_CAPACITY: usize = 256;
@@ -80,8 +80,8 @@ fn short(text: &str) -> String {
     crate::key::printable(text).chars().take(CHARS_MAX).collect()
 }
 
-/// Bytes as one block instead of a sequence of numbers: the same encoding, but faster. For `#[serde(with = "…")]` on an
-/// `Arc<[u8]>`.
+/// Serializes bytes as one block instead of a sequence of numbers: the same encoding, but faster. For `#[serde(with = "…")]`
+/// on an `Arc<[u8]>`.
 pub mod bytes {
     use serde::de::{Deserializer, Error, SeqAccess, Visitor};
     use serde::ser::Serializer;
@@ -185,7 +185,7 @@ mod tests {
         let hint = bincode::serde::decode_from_slice::<Hint, _>(&claim, bincode::config::standard());
         assert_eq!(hint.unwrap().0, Hint(Some(1_000_000)), "bincode passes the length on");
         assert_eq!(decode::<64, Hint>(&claim), Ok(Hint(None)));
-        // At any depth: in an option, in a tuple, in a variant.
+        // The size hint is also withheld for a nested list: here inside a tuple, an option and an enum variant.
         let deep = encode(&(7_u8, Some(Ok::<u32, u8>(1_000_000))));
         let deep = decode::<64, (u8, Option<Result<Hint, u8>>)>(&deep);
         assert_eq!(deep, Ok((7, Some(Ok(Hint(None))))));

@@ -14,7 +14,7 @@ use std::str::FromStr;
 pub struct Digest(u128);
 
 impl Digest {
-    /// The digest of nothing.
+    /// The digest of the empty set.
     pub const EMPTY: Digest = Digest(0);
 
     /// The digest of one item. `domain` separates different kinds of items.

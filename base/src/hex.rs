@@ -33,7 +33,7 @@ pub(crate) fn parse<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
     decode(text).and_then(|bytes| bytes.try_into().ok()).ok_or(HexError { digits: 2 * N })
 }
 
-/// Writes a value as text where people read the format, such as JSON, and otherwise as its plain content.
+/// Serializes `text` in human-readable formats such as JSON, and `plain` in binary formats.
 pub(crate) fn serialize<S: Serializer>(
     s: S,
     text: &impl Display,

@@ -18,7 +18,7 @@ const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId([u8; 32]);
 
-/// Compares like arrays, but without a call of `memcmp` per step of a search.
+/// Compares like byte arrays, but avoids a `memcmp` call at each step of a search.
 impl Ord for NodeId {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
@@ -124,7 +124,7 @@ impl Signature {
         Signature(bytes)
     }
 
-    /// Its bytes.
+    /// The signature's bytes.
     pub const fn as_bytes(&self) -> &[u8; 64] {
         &self.0
     }
@@ -197,7 +197,8 @@ impl fmt::Debug for Keypair {
     }
 }
 
-/// One run of a node's process. Each process start durably stores a higher one before its first write.
+/// Identifies one run of a node's process. At each start, the process durably stores a higher generation before its first
+/// write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Generation(u64);
@@ -213,7 +214,8 @@ impl Generation {
         self.0
     }
 
-    /// When the generation was opened, by the node's wall clock. It is later than that if the clock had been set back.
+    /// When the generation started, by the node's wall clock. If the clock had been set back, the result is later than the
+    /// clock's reading.
     pub const fn opened(self) -> WallTime {
         WallTime::from_unix_ms(self.0 >> Self::RANDOM_BITS)
     }
@@ -236,7 +238,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// A member's version number within one generation. Only the member itself increases it, for example to refute.
+/// A member's version number within one generation. Only the member itself increases it, for example to refute a suspicion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Incarnation(u64);
@@ -269,12 +271,12 @@ impl fmt::Display for Incarnation {
 pub struct ReplicaId {
     /// The node.
     pub node: NodeId,
-    /// The run of its process.
+    /// The run of the node's process.
     pub generation: Generation,
 }
 
 impl ReplicaId {
-    /// Sorts before every other; no node has it.
+    /// Sorts before every other replica id; no real node has this id.
     pub const ZERO: ReplicaId =
         ReplicaId { node: NodeId::from_bytes([0; 32]), generation: Generation::new(0) };
 }
@@ -365,7 +367,7 @@ mod tests {
         assert!(!NodeId::from_bytes([0xff; 32]).verify(b"hello", &signature));
     }
 
-    /// Under the neutral element as a key, one signature fits every message.
+    /// If the public key is the curve's neutral element, one forged signature matches every message.
     #[test]
     fn a_key_of_small_order_verifies_nothing() {
         let mut neutral = [0; 32];

@@ -13,13 +13,13 @@ use std::sync::Arc;
 /// Why a key or a value is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// Empty.
+    /// The key is empty.
     #[error("a key needs at least one character")]
     Empty,
-    /// Too long.
+    /// The key is longer than [`KEY_BYTES_MAX`].
     #[error("a key has at most {KEY_BYTES_MAX} bytes, this one has {len}")]
     TooLong {
-        /// Its length in bytes.
+        /// The key's length in bytes.
         len: usize,
     },
     /// A character that could control a terminal or change the text direction. It is printed escaped.
@@ -27,7 +27,7 @@ pub enum KeyError {
     Character {
         /// The first offending character.
         found: char,
-        /// Its position in bytes.
+        /// The character's position in the key, in bytes.
         at: usize,
     },
     /// A field without a name.
@@ -39,7 +39,7 @@ pub enum KeyError {
     /// A value over its limit.
     #[error("a value has at most {VALUE_BYTES_MAX} bytes, this one has {len}")]
     ValueTooLong {
-        /// Its length in bytes.
+        /// The value's length in bytes.
         len: usize,
     },
 }
@@ -73,7 +73,7 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Key(Arc<str>);
 
-/// Compares like the texts; implemented here to be inlined, because maps of keys are compared constantly.
+/// Compares keys as text. Written by hand so that it is inlined, because map lookups compare keys constantly.
 impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
@@ -109,17 +109,17 @@ impl Key {
         self.0.split(FIELD).next().unwrap_or_default()
     }
 
-    /// The names of the fields down to this one; empty for a root key.
+    /// The field names on the path from the root key to this key; empty for a root key.
     pub fn fields(&self) -> impl Iterator<Item = &str> {
         self.0.split(FIELD).skip(1)
     }
 
-    /// Whether it is the key of a field.
+    /// Whether this key names a field of a map.
     pub fn has_fields(&self) -> bool {
         self.0.as_bytes().contains(&(FIELD as u8))
     }
 
-    /// The field of this name beneath it.
+    /// Returns the key of the field `name` beneath this key.
     ///
     /// # Errors
     /// A name that is empty or has control characters, too many levels, or more than [`KEY_BYTES_MAX`] in all.
@@ -131,12 +131,12 @@ impl Key {
         key.check().map(|()| key)
     }
 
-    /// A bound for ranges: the lowest key after its root and all fields of that.
+    /// A bound for range scans: the lowest key that sorts after this key's root and all of the root's fields.
     pub fn after_root(&self) -> Key {
         Key(format!("{}{}", self.root_str(), char::from(FIELD as u8 + 1)).into())
     }
 
-    /// Whether it is a field of `other`, at any depth.
+    /// Whether this key is a field of `other`, at any depth.
     pub fn is_beneath(&self, other: &Key) -> bool {
         self.0.strip_prefix(&*other.0).is_some_and(|rest| rest.starts_with(FIELD))
     }
@@ -215,7 +215,7 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        /// Copies the text only once.
+        /// A visitor that builds the key with a single copy of the text.
         struct Text;
         impl Visitor<'_> for Text {
             type Value = Key;
@@ -378,7 +378,7 @@ mod tests {
         assert_eq!(json.as_bytes(), [1, 2, 3]);
     }
 
-    /// Formats without a type for bytes give a sequence of numbers.
+    /// Deserializes a value from a sequence of numbers, as formats without a byte-string type (such as JSON) provide it.
     fn serde_json_like(numbers: &[u8]) -> Value {
         use serde::de::value::{Error, SeqDeserializer};
         let seq = SeqDeserializer::<_, Error>::new(numbers.iter().copied());

@@ -74,7 +74,7 @@ pub trait Core {
     type Input;
     /// The actions that the driver carries out.
     type Output;
-    /// The input of an expired deadline.
+    /// The input that the driver passes in when the deadline has expired.
     const TICK: Self::Input;
 
     /// Handles an input. `now` never decreases.
@@ -87,7 +87,7 @@ pub trait Core {
     fn next_deadline(&self) -> Option<Moment>;
 }
 
-/// A client's request, numbered by the driver; unique while it is open.
+/// Identifies a client's request. The driver assigns the number, which is unique among open requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 

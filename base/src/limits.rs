@@ -3,31 +3,32 @@
 //! Everything that a peer can grow (a queue, map, frame or retry) has its limit here, so that the cost of a malicious
 //! peer can be added up.
 
-/// A probe frame carries a ping or an ack with piggybacked updates and must fit one Ethernet packet after framing.
+/// Size of a probe frame: a ping or an ack with piggybacked updates, which must fit one Ethernet packet after framing.
 pub const PROBE_FRAME_BYTES_MAX: usize = 1_200;
 /// A gossip frame carries pushed deltas: one value of the largest size with its key and the dots that it removes.
 pub const GOSSIP_FRAME_BYTES_MAX: usize = 128 * 1024;
 /// A bulk frame carries one chunk of a reconciliation; small enough that a slow link still answers within seconds.
 pub const BULK_FRAME_BYTES_MAX: usize = 1024 * 1024;
 
-/// Keys are typed by people and kept in memory; 512 bytes is far above any readable path.
+/// Length of a key. Keys are typed by people and kept in memory; 512 bytes is far above any readable path.
 pub const KEY_BYTES_MAX: usize = 512;
-/// Every member keeps every value in memory, so values are small; larger ones belong into the DHT.
+/// Size of a value. Every member keeps every value in memory, so larger data belongs in the DHT.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;
-/// A set keeps its elements in one cell; elements are names and ids rather than documents.
+/// Size of a set's element. A set keeps all its elements in one cell, so they should be names and ids rather than documents.
 pub const ELEMENT_BYTES_MAX: usize = 4 * 1024;
-/// A delete of a whole set names every dot that it removes in one log entry, which must fit a bulk frame.
+/// Elements in a set. Deleting a set names every removed dot in one log entry, which must fit a bulk frame.
 pub const SET_ELEMENTS_MAX: usize = 10_000;
-/// Levels of fields beneath a key: each is one more name in a key's [`KEY_BYTES_MAX`], and a reader's recursion.
+/// Nesting depth of fields beneath a key. Each level adds a name to the key ([`KEY_BYTES_MAX`]) and a recursive call to a
+/// read.
 pub const MAP_DEPTH_MAX: usize = 8;
-/// Maximum duration of a lease in milliseconds: ten years. Values that are needed for longer shouldn't have one.
+/// Maximum duration of a lease in milliseconds: ten years. Values that are needed for longer shouldn't have a lease.
 pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 3_600 * 1_000;
 /// Fields of a map, including nested ones. Deleting a map is a batch with one write per field.
 pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
-/// Values, elements and fields after which the driver interrupts a page of cells for other work: about half a millisecond.
-/// One key is always read at once.
+/// Values, elements and fields that the driver reads for a page of a listing before it does other work: about half a
+/// millisecond. A single key is never split.
 pub const QUERY_STEP_VALUES_MAX: usize = 512;
-/// One log entry, encoded. It must fit a bulk frame beside the frame's own head.
+/// Encoded size of one log entry. The entry must fit a bulk frame together with the frame's header.
 pub const ENTRY_BYTES_MAX: usize = 512 * 1024;
 /// Dots of one replica that an encoded removal may name: bounded by the largest set and its concurrent copies.
 pub const REMOVED_DOTS_MAX: usize = 4 * SET_ELEMENTS_MAX;
@@ -35,7 +36,7 @@ pub const REMOVED_DOTS_MAX: usize = 4 * SET_ELEMENTS_MAX;
 /// are refused, except for deletes. Received entries are accepted up to twice the limit, because they are already
 /// durable elsewhere; beyond that, none are accepted and the replica falls behind.
 pub const STATE_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// One key as JSON, in a reply or in a line of an export. A map can take all of the state, and base64 adds a third.
+/// Size of one key's content as JSON, in a reply or an export line. One map can hold the whole state, and base64 adds a third.
 pub const CELL_JSON_BYTES_MAX: usize = 2 * STATE_BYTES_MAX;
 /// Writes and received entries that may wait for the disk before new writes are refused.
 pub const STAGED_ENTRIES_MAX: usize = 8_192;
@@ -49,28 +50,28 @@ pub const COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const BUNDLE_ENTRIES_MAX: usize = 64;
 /// Bytes of entries in one bundle (a single entry may exceed it): half a frame of the gossip lane.
 pub const BUNDLE_BYTES_MAX: usize = GOSSIP_FRAME_BYTES_MAX / 2;
-/// Valid signatures that are remembered: at 500 commits a second, those of the last two minutes, or those of several of the
-/// largest sets of the DHT. 32 bytes each.
+/// Valid signatures in the verifier's cache, 32 bytes each. Enough for two minutes at 500 commits a second, or for several of
+/// the DHT's largest sets.
 pub const VERIFIED_SIGNATURES_MAX: usize = 65_536;
 /// Operations in one client request.
 pub const BATCH_OPS_MAX: usize = 1_024;
-/// Gaps per replica in a clock. An entry that would open a further one isn't accepted until others have closed;
-/// received clocks are rounded down (see `crdt::clock`).
+/// Gaps per replica in a clock. An entry that would open another gap is refused until some gaps have closed; received clocks
+/// are rounded down (see `crdt::clock`).
 pub const CLOCK_GAPS_MAX: usize = 4_096;
-/// Replicas (node, generation) in one encoded clock, and replicas of one peer's clock that are stored although our own
-/// clock doesn't have them: 1.5 MiB. A larger clock is sent and stored in pieces.
+/// Replicas (node, generation) in one encoded clock; also the replicas stored of a peer's clock that the local clock lacks:
+/// 1.5 MiB. A larger clock is sent and stored in pieces.
 pub const CLOCK_REPLICAS_MAX: usize = 65_536;
-/// Gaps stored of one peer's clock in addition to those in our own.
+/// Gaps stored of one peer's clock, in addition to the gaps of the local clock.
 pub const PEER_CLOCK_GAPS_MAX: usize = 16_384;
 /// Generations in a replica's clock: about 100 MiB. Each generation that wrote stays in every clock forever (`crdt::clock`
 /// explains why). Beyond the limit only present members' generations are added, which their signed records prove.
 pub const GENERATIONS_MAX: usize = 1024 * 1024;
-/// Generations of one node that may write immediately. A later one must run for a minute first, so that a crash loop
-/// doesn't fill every member's clock. A daemon that restarts ten times a day takes four years to reach this.
+/// Generations of one node that may write immediately. Each further generation must run for a minute first, so that a crash
+/// loop doesn't fill every member's clock. A daemon that restarts ten times a day takes four years to reach this.
 pub const UNTHROTTLED_GENERATIONS_MAX: usize = 16_384;
-/// One piece of the context of a state transfer. It fits a bulk frame beside the largest sketch.
+/// Size of one piece of a state transfer's context. A piece fits a bulk frame together with the largest sketch.
 pub const TRANSFER_CONTEXT_PIECE_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
-/// The clock of a transfer context, which is kept in memory until all its pieces have arrived: [`GENERATIONS_MAX`]
+/// Size of the clock of a transfer context, which is kept in memory until all its pieces have arrived: [`GENERATIONS_MAX`]
 /// generations of 64 bytes each, and as much again for gaps.
 pub const TRANSFER_CLOCK_BYTES_MAX: usize = 2 * 64 * GENERATIONS_MAX;
 /// Size of a row in the store. The largest is a clock of [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each on disk, while the
@@ -81,18 +82,19 @@ pub const JOURNAL_BYTES_MAX: usize = 1024 * 1024;
 /// Size of one commit in the journal. A larger one goes to the database directly: writing it twice would cost more than
 /// the second fsync.
 pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
-/// Pending removals: dots stored because the removed writes haven't arrived. An entry that would exceed the limit waits until
-/// they have. Larger than the largest entry, so that a single entry always fits.
+/// Pending removals: dots that were removed before their writes arrived. An entry that would exceed the limit waits for those
+/// writes; a single entry always fits.
 pub const PENDING_REMOVALS_MAX: usize = 65_536;
 /// Bytes of deleted values saved in the data directory, in all: twice the size of the replicated state.
 pub const REPLACED_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
-/// Bytes of all snapshots together: a few of a state as large as the memory of a small machine.
+/// Total size of all snapshots: room for a few snapshots of a state that fills a small machine's memory.
 pub const SNAPSHOTS_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 /// Bytes on the disk that a snapshot leaves free, for the store and for everything else.
 pub const SNAPSHOT_FREE_BYTES_MIN: u64 = 1024 * 1024 * 1024;
-/// Retention of saved values: longer than a holiday.
+/// How long values that a state transfer deleted or overwrote stay saved on disk: longer than a holiday.
 pub const REPLACED_KEPT_MS: u64 = 30 * 24 * 3_600 * 1_000;
-/// A received timestamp that is further ahead of local time is kept but flagged, and doesn't advance the local clock.
+/// Maximum lead of a received timestamp over the local wall clock. A timestamp further ahead is kept and flagged, but doesn't
+/// advance the local hybrid clock.
 pub const CLOCK_AHEAD_MS_MAX: u64 = 500;
 /// Dots that one read may wait for: the tokens of a few writes of maximum size, or of thousands of small ones.
 pub const AWAITED_DOTS_MAX: usize = 2 * BATCH_OPS_MAX;
@@ -102,49 +104,49 @@ pub const TRACED_WRITES_MAX: usize = 4_096;
 pub const TRACES_OPEN_MAX: usize = 16;
 /// Default timeout of a `--wait`. Longer than the detection of a silent member on a local network.
 pub const WAIT_DEFAULT_MS: u64 = 10_000;
-/// Time for which a `--wait` that the online members can't meet still collects their confirmations: a round trip and an fsync
-/// on a slow link, and short enough to feel immediate.
+/// How long a `--wait` still collects confirmations when too few members are online to satisfy it. Covers a round trip and an
+/// fsync on a slow link, and still feels immediate.
 pub const WAIT_UNREACHABLE_MS: u64 = 1_000;
 /// Time without progress after which a difference with a connected peer is a health problem. Several timeouts
 /// and retries of an exchange fit into it.
 pub const SYNC_STUCK_MS: u64 = 60_000;
-/// Minimum time between two writes of the members' acknowledged clocks. After a crash, the writes of this time may be
-/// counted as being only on this machine.
+/// Minimum time between two disk writes of the members' acknowledged clocks. After a crash, writes acknowledged within this
+/// time may be reported as existing only on this machine.
 pub const ACKNOWLEDGED_STORE_MS: u64 = 10_000;
 /// Clients with an open `--wait`. Each costs a row and a scan per acknowledgement.
 pub const WAITS_MAX: usize = 4_096;
 
-/// Members in one overlay. Every view contains all of them.
+/// Members in one overlay. Every member's view lists all members.
 pub const MEMBERS_MAX: usize = 10_000;
-/// Appointments between the root and an admin: each grant carries those of its signers.
+/// Appointments between the root and an admin. Limited because each grant carries the grants of all admins in its chain.
 pub const RANK_MAX: usize = 8;
 /// Maximum distance between a writer's known counter and one that another member claims to have seen: 2^31. A returning
 /// member is never that far behind, and a writer that has to skip counters survives four billion such claims.
 pub const COUNTER_AHEAD_MAX: u64 = 1 << 31;
-/// Evictions, and grants that replace those of an evicted admin: one for each member, and as many evictions.
+/// Evictions and grants in the access list: room for one eviction and one replacement grant per member.
 pub const ACCESS_CHANGES_MAX: usize = 2 * MEMBERS_MAX;
-/// Leaves in the access list. Invites are refused at half as many, so the leave of every member still fits.
+/// Leaves in the access list. Invites are refused once half of the limit is used, so the leave of every member still fits.
 pub const LEAVES_MAX: usize = 2 * MEMBERS_MAX;
 /// Records of former members, which are kept for their names and in case a grant admits them again.
 pub const FORMER_MEMBERS_MAX: usize = ACCESS_CHANGES_MAX + LEAVES_MAX;
-/// The members file, with the largest records and access changes that the bounds above admit: each has less than 4 KiB.
+/// Size of the members file when it has the maximum number of records and access changes, at less than 4 KiB each.
 pub const MEMBERS_FILE_BYTES_MAX: usize = (MEMBERS_MAX + 2 * FORMER_MEMBERS_MAX) * 4_096;
 /// Changes of the access list in one frame. Each takes up to nine signatures to check, and the driver checks them.
 pub const ACCESS_CHANGES_PER_FRAME_MAX: usize = 64;
-/// Verified records shared by the nodes of one process, so that each is checked and stored once: per member the latest
-/// and the three before, which some nodes may still have.
+/// Verified member records cached for all nodes of one process, so that each record is checked and stored once. Allows four
+/// per member: the latest, and three older ones that some nodes may still have.
 pub const VERIFIED_RECORDS_MAX: usize = 4 * MEMBERS_MAX;
-/// Member names are typed after `-n` and shown in a table column.
+/// Length of a member's name, which is typed after `-n` and shown in a table column.
 pub const NAME_BYTES_MAX: usize = 63;
-/// Overlay names are part of invite tokens.
+/// Length of an overlay's name, which is part of every invite token.
 pub const OVERLAY_NAME_BYTES_MAX: usize = 24;
-/// A multiaddr with two IPv6 hops and a peer id fits.
+/// Length of an address as text: enough for a multiaddr with two IPv6 hops and a peer id.
 pub const ADDRESS_BYTES_MAX: usize = 160;
 /// Addresses that a member advertises: two transports on a handful of interfaces.
 pub const ADDRESSES_MAX: usize = 16;
-/// Members with evidence for `explain`: more than are in doubt at the same time.
+/// Members whose failure-detection evidence is kept for `explain`: more than are suspected at the same time.
 pub const EVIDENCE_MEMBERS_MAX: usize = 256;
-/// Pieces of evidence per member: the rounds before a verdict, and what followed.
+/// Pieces of evidence kept per member: the probe rounds before it was declared down, and the events after that.
 pub const EVIDENCE_PER_MEMBER_MAX: usize = 48;
 /// Reach queries (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
 pub const REACH_QUERIES_MAX: usize = 16;
@@ -152,7 +154,7 @@ pub const REACH_QUERIES_MAX: usize = 16;
 pub const REACH_QUERIES_PER_PEER_MAX: usize = 2;
 /// Reach queries remembered for some seconds, to recognise duplicates.
 pub const REACH_QUERIES_SEEN_MAX: usize = 256;
-/// Silent members listed in one reach report. It also contains the number of further ones.
+/// Silent members listed in one reach report. Further silent members are only counted.
 pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command. Excess events are dropped.
 pub const HOOK_QUEUE_MAX: usize = 256;
@@ -169,7 +171,7 @@ pub const TAG_BYTES_MAX: usize = 64;
 pub const INCARNATION_STEP_MAX: u64 = 1 << 16;
 /// Updates in one frame of gossip or view exchange; the frame size limits it further.
 pub const UPDATES_PER_FRAME_MAX: usize = 1_024;
-/// Concurrent investigations of one node.
+/// Unresponsive members that one node investigates at the same time.
 pub const INVESTIGATIONS_MAX: usize = 64;
 /// Concurrent indirect probes that a node runs for other members.
 pub const INDIRECT_PROBES_MAX: usize = 256;
@@ -182,9 +184,9 @@ pub const ADMISSION_BYTES_MAX: usize = 64 * 1024;
 pub const ADMISSION_MS_MAX: u64 = 5_000;
 /// Connections in the admission exchange at the same time.
 pub const ADMISSIONS_MAX: usize = 32;
-/// Time for which a refused connection stays open, so that the refusal arrives.
+/// Time for which a refused connection stays open, so that the peer receives the refusal.
 pub const ADMISSION_LINGER_MS: u64 = 1_000;
-/// Established connections in total; further members are reached through others.
+/// Established connections in total; further members are reached through other members.
 pub const CONNECTIONS_MAX: usize = 512;
 /// Established connections opened by peers. The rest is reserved for members that this node needs to dial.
 pub const CONNECTIONS_INBOUND_MAX: usize = CONNECTIONS_MAX - CONNECTIONS_MAX / 8;
@@ -197,7 +199,7 @@ pub const CIRCUITS_PER_QUIC_MAX: usize = 32;
 /// Circuits that each end may open on one TCP connection. Fewer, because each substream that Yamux allows lets an
 /// unauthenticated peer fill 256 KiB before admission.
 pub const CIRCUITS_PER_TCP_MAX: usize = 8;
-/// Gossip frames queued for a slow peer; the oldest is dropped.
+/// Gossip frames queued for a slow peer. When the queue is full, its oldest frame is dropped.
 pub const GOSSIP_QUEUE_FRAMES_MAX: usize = 256;
 /// Bytes of gossip frames queued for a slow peer.
 pub const GOSSIP_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -206,17 +208,18 @@ pub const GOSSIP_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const BULK_QUEUE_FRAMES_MAX: usize = 4_096;
 /// Bytes of bulk frames queued for a slow peer: 32 of the largest records, which a slow link transfers in seconds.
 pub const BULK_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Received frames of one lane of a peer that wait for the driver. Beyond it the lane isn't read. As many as the driver handles
-/// in one turn.
+/// Received frames waiting for the driver, per peer and lane; at the limit, reading from that lane pauses. The driver handles
+/// this many frames in one turn.
 pub const INBOX_FRAMES_MAX: usize = 64;
-/// Bytes of a peer's frames that wait, without probes. Another one is read below it, so it holds the largest frame.
+/// Bytes of one peer's frames waiting for the driver, not counting probes. Below the limit another frame is read, whatever its
+/// size, so the largest frame always fits.
 pub const INBOX_PEER_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of all peers' frames that wait for the driver.
 pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Share of the driver's time for answering one peer's requests for entries and cells. A newcomer needs about ten times
-/// as long to store an answer as we need to build it, so it hardly waits.
+/// Share of the driver's time spent answering one peer's requests for entries and cells. A new member takes about ten times
+/// longer to store an answer than the sender takes to build it, so the limit barely delays it.
 pub const ANSWER_PERCENT_MAX: u32 = 10;
-/// Time for such answers that a peer may use at once: enough for more than 160,000 cells.
+/// Driver time that answers to one peer's requests may take in a single burst: enough for more than 160,000 cells.
 pub const ANSWER_BURST_MS_MAX: u64 = 250;
 /// Undecodable frames after which a connection is closed.
 pub const BAD_FRAMES_MAX: u32 = 8;
@@ -225,7 +228,7 @@ pub const BAD_FRAMES_MAX: u32 = 8;
 pub const INVITES_MAX: usize = 1_024;
 /// Uses of one invite.
 pub const INVITE_USES_MAX: u32 = 1_024;
-/// Maximum ttl of an invite, in seconds: 30 days. A token is a key for any machine that reads it.
+/// Maximum ttl of an invite, in seconds: 30 days. Any machine that learns the token can join until it expires.
 pub const INVITE_TTL_S_MAX: u64 = 30 * 24 * 3_600;
 
 /// Bytes of one HTTP request's body: a batch of operations with its values, in JSON.
@@ -242,68 +245,72 @@ pub const API_RECEIVE_MS_MAX: u64 = 30_000;
 pub const API_UNREAD_MS_MAX: u64 = 120_000;
 /// Bytes that one connection to the API buffers in each direction: a request's header, and an answer in small parts.
 pub const API_BUFFER_BYTES_MAX: usize = 128 * 1024;
-/// Bytes of all request bodies that are being received or worked on: eight of the largest.
+/// Bytes of all request bodies that are being received or worked on: eight bodies of the maximum size.
 pub const API_REQUESTS_BYTES_MAX: usize = 8 * API_BODY_BYTES_MAX;
-/// Bytes of all answers that clients have not read yet: two of the largest, a set of 10,000 elements of 4 KiB in base64.
+/// Bytes of all API answers that clients have not read yet. Fits two of the largest answers: a set of 10,000 elements of 4 KiB
+/// in base64.
 pub const API_ANSWERS_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// An answer of at most this size doesn't count against [`API_ANSWERS_BYTES_MAX`], so that a daemon whose large answers stay
-/// unread still reports its status. With every connection taken such answers are 32 MiB.
+/// unread still reports its status. With all connections in use, small answers take at most 32 MiB.
 pub const API_SMALL_ANSWER_BYTES: usize = 64 * 1024;
-/// Changes that a daemon keeps for its watchers, slow ones and those that come back: minutes of a busy overlay, hours of a
-/// quiet one. A watcher that is further behind starts over.
+/// Changes that a daemon keeps for slow or reconnecting watchers: minutes of a busy overlay, hours of a quiet one. A watcher
+/// that is further behind starts over.
 pub const WATCH_KEPT_MAX: usize = 4_096;
-/// Bytes of those changes, encoded, for all watchers together: four group commits of the largest size.
+/// Encoded bytes of the changes kept for all watchers together: four group commits of the largest size.
 pub const WATCH_KEPT_BYTES_MAX: usize = 4 * COMMIT_BYTES_MAX;
 /// Bytes of replaced values that one change lists. A deleted set may have had 40 MiB of elements.
 pub const CHANGE_OLD_VALUES_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
-/// Events that a daemon keeps while a client reads them. A reader that is further behind gets the number of those that
-/// it missed.
+/// Events that a daemon buffers for a client that streams them. A client that falls further behind receives a count of the
+/// missed events.
 pub const EVENTS_KEPT_MAX: usize = 2_048;
-/// Bytes of those events, encoded.
+/// Encoded bytes of the events buffered for streaming clients.
 pub const EVENTS_KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of past events from `info` up that a daemon keeps for `chinwag logs`, encoded: about 10,000 events, which are months
-/// of a quiet overlay or an hour under load. Their file has twice as many at most.
+/// of a quiet overlay or an hour under load. The backlog file on disk is at most twice as large.
 pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Bytes of past `debug` events that a daemon keeps, in memory only: about 1,000, enough to look at an incident right after it.
 pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
-/// Lines about the replicated state that the default log has within any second: about what a person can follow.
+/// Lines per second about the replicated state in the default log: about what a person can follow.
 pub const LOG_LINES_PER_SECOND_MAX: usize = 10;
 /// Keys with new conflicts that wait to be logged. Further ones are only counted; `keys --conflicts` lists all.
 pub const LOG_CONFLICTS_MAX: usize = 1_024;
-/// Members with a row of their own in a daemon's history: 600 KiB of memory. All others share one row.
+/// Members with a row of their own in a daemon's history: 600 KiB of memory. All further members share one row.
 pub const HISTORY_ROWS_MAX: usize = 256;
 /// Changes in the list of latest writes: more than a screen shows.
 pub const LATEST_WRITES_MAX: usize = 256;
-/// Bytes of a value in that list: a line on a screen.
+/// Bytes shown of each value in the list of latest writes: one line on a screen.
 pub const LATEST_VALUE_BYTES_MAX: usize = 128;
 
-/// A commit that takes longer than this counts as stuck: clients give up after as long.
+/// Duration after which a commit counts as stuck. Clients time out after the same duration.
 pub const COMMIT_STUCK_MS: u64 = 10_000;
-/// A compaction rewrites the store's file, of some gigabytes at most, and commits wait for it.
+/// Duration after which a compaction counts as stuck. A compaction rewrites the store's file, up to some gigabytes, and blocks
+/// commits meanwhile.
 pub const COMPACTION_STUCK_MS: u64 = 600_000;
-/// The tasks that own the node and the network take a turn every second; after this time without one they hang.
+/// Time without progress after which the driver or network task counts as stuck. Both normally run every second.
 pub const TASK_STUCK_MS: u64 = 10_000;
 /// Timeout of a query for free disk space.
 pub const DISK_QUERY_STUCK_MS: u64 = 10_000;
 /// An idle daemon that receives health checks tests its disk with a write at most this often.
 pub const DISK_PROBE_MS: u64 = 10_000;
-/// Free disk space below which a daemon is not healthy: one value of the largest size with the pages on the way to it.
+/// Free disk space below which a daemon is unhealthy: enough for the largest value and the database pages that its write
+/// touches.
 pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
 /// Path length of a Unix socket that every system supports.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// Restarts of one daemon above a generation that its peers remember. Peers may remember different ones; a daemon that needs
-/// more is competing with a running copy of its data directory.
+/// Times that one daemon restarts with a higher generation because a peer remembers a later generation of it. A daemon that
+/// needs more restarts is competing with a running copy of its data directory.
 pub const GENERATION_RAISES_MAX: usize = 3;
-/// Stored arrival times of leases. A generation needs a few hundred at most. Leases without one count their ttl from the
-/// start of the process.
+/// Lease arrival times stored on disk; one generation needs a few hundred at most. A lease without a stored arrival time
+/// counts its ttl from the start of the process.
 pub const LEASE_ARRIVALS_MAX: usize = 32_768;
 
 /// Size of one DHT record. Larger data is split.
 pub const RECORD_BYTES_MAX: usize = 256 * 1024;
-/// Owners of one record.
+/// Owners of one DHT record: the members that store a copy.
 pub const OWNERS_MAX: usize = 20;
-/// Lifetime of a record from outside unless it is put again: one day as in Kademlia's paper, plus one in reserve.
+/// Lifetime of a record that a non-member stored, unless it is put again: one day as in the Kademlia paper, plus one day in
+/// reserve.
 pub const RECORD_TTL_MS_MAX: u64 = 48 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a
 /// laptop that is found in a drawer; a member that is off forever must not fill the owners' memory.
@@ -321,20 +328,21 @@ pub const RECORD_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub const BLOB_STORE_BYTES_MAX: usize = 64 * 1024 * 1024 * 1024;
 /// Records of one publisher on one owner: a quarter of the total, so that no single publisher fills an owner.
 pub const PUBLISHER_RECORDS_MAX: usize = RECORDS_MAX / 4;
-/// Bytes of one publisher's records on one owner: a quarter of the total, for the same reason.
+/// Bytes of one publisher's records on one owner: a quarter of the total, so that no single publisher fills an owner's disk.
 pub const PUBLISHER_BYTES_MAX: usize = BLOB_STORE_BYTES_MAX / 4;
 /// Live values of one cell: elements of a set, or concurrent values of a register. Each costs a dot on every owner.
 pub const CELL_ITEMS_MAX: usize = 4_096;
-/// Removals of one cell that haven't seen each other: one for each of a thousand members that write at the same time.
+/// Concurrent removals in one DHT cell: one for each of a thousand members that write at the same time.
 pub const CELL_REMOVALS_MAX: usize = 1_024;
-/// Size of a cell joined by owners, with its signatures. Larger than a client's put, because concurrent puts may both have
-/// been acknowledged, and owners that refused them could never converge. A quarter of the frame is left as a reserve.
+/// Size of a DHT cell after owners have merged it, with its signatures; a quarter of the frame stays in reserve. It exceeds
+/// the limit of a single put, because owners must be able to merge concurrent puts that were both acknowledged.
 pub const JOINED_CELL_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 4 * 3;
-/// Counters kept by a coordinator, by a key's id. Keys that share one have gaps in their contexts.
+/// Write counters that a DHT coordinator keeps, selected by a key's id. Keys that share a counter have gaps in their causal
+/// contexts.
 pub const COUNTERS_MAX: usize = 65_536;
-/// Open client operations. Each holds a record and asks several owners.
+/// Open DHT operations of clients. Each keeps a record in memory and queries several owners.
 pub const DHT_OPERATIONS_MAX: usize = 4_096;
-/// Total size of these operations in bytes.
+/// Total size in bytes of the open DHT operations.
 pub const DHT_OPERATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Recently seen cells cached by a coordinator, so that the next put needs no read.
 pub const SEEN_CELLS_MAX: usize = 1_024;
@@ -350,20 +358,21 @@ pub const SCAN_RECORDS_MAX: usize = 256;
 pub const OFFER_RECORDS_MAX: usize = 1_024;
 /// Blobs that the Kademlia interface requests from the overlay at the same time.
 pub const KAD_FETCHES_MAX: usize = 16;
-/// Fetched blobs that it caches in memory for further requests: 8 MiB.
+/// Fetched blobs that the Kademlia interface caches in memory for further requests: 8 MiB.
 pub const KAD_FETCHED_BLOBS_MAX: usize = 32;
 /// Records in flight to one owner during a hand-off, so that they don't fill its bulk lane.
 pub const HAND_OFF_RECORDS_MAX: usize = 4;
 
-/// Peers to which a writer pushes directly, if there are no more. In a larger overlay entries travel along a tree, in
-/// which no node forwards to more peers than this.
+/// Peers up to which a writer pushes its entries to all of them directly. In a larger overlay entries travel along a broadcast
+/// tree, in which no node forwards to more peers than this.
 pub const PUSH_PEERS_MAX: usize = 32;
-/// Eager connections at the start. Fewer give a deep tree, more give more copies of the first entry.
+/// Peers that start as eager (push) peers in the broadcast tree. Fewer make the tree deep; more cause more duplicates of the
+/// first entry.
 pub const INITIAL_EAGER_PEERS: usize = 12;
 /// Entries whose first sender along the tree is recorded, to recognise superfluous connections.
 pub const RELAYED_MAX: usize = 4_096;
-/// Peers asked at once for an announced entry that didn't arrive: a frame was already lost, and the next one may be
-/// too.
+/// Peers asked at the same time for an announced entry that didn't arrive. More than one, because a frame was already lost and
+/// a request may be lost too.
 pub const GRAFTS_AT_ONCE_MAX: usize = 3;
 /// Entries in one chunk of an exchange: a quarter of a group commit, so that chunks of several peers share an fsync.
 pub const CHUNK_ENTRIES_MAX: usize = 1_024;
@@ -377,18 +386,18 @@ pub const PULL_ENTRIES_MAX: usize = 4_096;
 pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
 /// Symbols in the sketch of all cells, which can decode about 2,400 differences. They fit one frame.
 pub const CELL_SYMBOLS_MAX: usize = 8_192;
-/// Recently changed cells whose former id is remembered: as many as may change during an exchange.
+/// Recently changed cells whose previous id is remembered: as many cells as may change during one exchange.
 pub const FORMER_CELL_IDS_MAX: usize = 4_096;
 /// Cells in one request of a state transfer.
 pub const REQUESTED_CELLS_MAX: usize = 512;
 /// Size of one part of a clock in bytes; a larger clock is sent in several parts.
 pub const CLOCK_PART_BYTES_MAX: usize = 256 * 1024;
-/// Parts in one clock report: half of the bulk queue for a slow peer, and about 70,000 replicas. A larger clock is sent
-/// in turns, one section per exchange.
+/// Parts in one clock report: half of the bulk queue for a slow peer, and about 70,000 replicas. A larger clock is sent over
+/// several exchanges, one section in each.
 pub const REPORT_PARTS_MAX: usize = BULK_QUEUE_BYTES_MAX / CLOCK_PART_BYTES_MAX / 2;
 /// Size of the clock in one acknowledgement, in bytes.
 pub const ACK_BYTES_MAX: usize = 64 * 1024;
-/// Runs of refused dots in back-off.
+/// Ranges of refused dots that are in back-off before they are requested again.
 pub const REFUSED_RUNS_MAX: usize = 4_096;
 /// Symbols in one sketch: 1.5 MiB in memory, which can decode a difference of about 48,000. Up to this length the
 /// arithmetic of `crdt::sketch` fits 64 bits.
@@ -399,7 +408,8 @@ pub const SKETCH_SYMBOLS_MAX: usize = 65_536;
 /// Addresses in one announcement on the local network: both transports on a few ports of one interface, so that it fits
 /// one Ethernet frame.
 pub const LAN_ADDRESSES_MAX: usize = 8;
-/// DNS records in one packet; a packet with more is ignored. Ours has two; other programs may put theirs first.
+/// DNS records in one mDNS packet; a packet with more is ignored. chinwag sends two, but other programs may put their records
+/// first.
 pub const LAN_RECORDS_MAX: usize = 64;
 /// Bytes read per packet: the maximum in RFC 6762, section 17.
 pub const LAN_PACKET_BYTES_MAX: usize = 9_000;
@@ -423,9 +433,10 @@ pub const GATEWAY_CONNECTIONS_MAX: usize = 32;
 /// Connections at the gateway that are still in their handshake: a quarter of the total, so that slow ones don't
 /// occupy all slots.
 pub const GATEWAY_PENDING_MAX: usize = 8;
-/// Connections per client: one, and one that replaces it.
+/// Gateway connections per client: one in use, and one that replaces it.
 pub const GATEWAY_CONNECTIONS_PER_PEER_MAX: usize = 2;
-/// Connections per IP address. A client can create keys for free, but not addresses; the programs on a laptop share one.
+/// Gateway connections per IP address. A client can create keys for free but not addresses, and the programs on one laptop
+/// share an address.
 pub const GATEWAY_CONNECTIONS_PER_IP_MAX: usize = 8;
 /// Substreams per connection at the gateway: identify and ping in both directions, and a dozen requests.
 pub const GATEWAY_STREAMS_MAX: usize = 16;

@@ -2,19 +2,19 @@
 //!
 //! The daemon's history stores one for each member and second; `chinwag top` and the web page draw them.
 
-/// A member's state, as one observer sees it. Values are ordered by severity, so a coarser picture is the maximum of a
-/// finer one, and a fault of one second remains visible.
+/// A member's state, as the local daemon sees it. Values are ordered by severity, so taking the maximum over an interval keeps
+/// a one-second fault visible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MemberHealth(u8);
 
-/// The kind of a [`MemberHealth`], without its degree.
+/// The kind of a [`MemberHealth`], without the degree (writes behind, or suspicion level).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HealthKind {
-    /// Nothing is recorded: the observer was off or paused, or did not know the member yet.
+    /// Nothing is recorded: the local daemon was off or paused, or did not know the member yet.
     Blank,
     /// The member is stopped.
     Stopped,
-    /// The member is alive according to others. The observer is not connected to it.
+    /// Other members report the member as alive. The local daemon is not connected to it.
     Indirect,
     /// The member answers and has every write.
     InSync,
@@ -33,14 +33,14 @@ impl MemberHealth {
     pub const BLANK: MemberHealth = MemberHealth(0x00);
     /// The member is stopped.
     pub const STOPPED: MemberHealth = MemberHealth(0x10);
-    /// The member is alive according to others.
+    /// Other members report the member as alive; the local daemon is not connected to it.
     pub const INDIRECT: MemberHealth = MemberHealth(0x20);
     /// The member has every write.
     pub const IN_SYNC: MemberHealth = MemberHealth(0x30);
     /// The member is down.
     pub const DOWN: MemberHealth = MemberHealth(0x60);
 
-    /// A member that lacks this many writes; the degree is 1 + log₂ of them.
+    /// The state of a member that lacks `writes` writes. The degree is 1 + log₂(`writes`).
     pub const fn behind(writes: u64) -> MemberHealth {
         match writes.checked_ilog2() {
             None => MemberHealth::IN_SYNC,
@@ -63,7 +63,7 @@ impl MemberHealth {
         self.0
     }
 
-    /// Decodes a byte. An unknown byte, of a later version, is the nearest less severe kind.
+    /// Decodes a byte. A byte defined by a later version maps to the nearest less severe kind.
     pub const fn from_byte(byte: u8) -> MemberHealth {
         MemberHealth(byte)
     }
@@ -83,7 +83,7 @@ impl MemberHealth {
     }
 }
 
-/// φ as a degree of 0 to 15.
+/// Clamps the suspicion level φ to 0..=15, so that it fits four bits.
 fn degree(phi: f64) -> u8 {
     phi.clamp(0.0, 15.0) as u8
 }

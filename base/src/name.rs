@@ -9,13 +9,13 @@ use std::sync::Arc;
 /// Why a name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Empty.
+    /// The name is empty.
     #[error("a name needs at least one character")]
     Empty,
-    /// Too long.
+    /// The name is too long.
     #[error("a name has at most {max} bytes, this one has {len}")]
     TooLong {
-        /// Its length in bytes.
+        /// The name's length in bytes.
         len: usize,
         /// The limit in bytes.
         max: usize,
@@ -39,7 +39,7 @@ pub enum NameError {
 pub struct Name(Arc<str>);
 
 impl Name {
-    /// The name as text. Without control characters and spaces, it can be printed as it is.
+    /// The name as text. It contains no control characters or spaces, so it is safe to print unescaped.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -18,7 +18,7 @@ pub struct Pattern(String);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a pattern has at most {KEY_BYTES_MAX} bytes, this one has {len}")]
 pub struct PatternError {
-    /// Its length in bytes.
+    /// The pattern's length in bytes.
     pub len: usize,
 }
 
@@ -41,7 +41,7 @@ impl Pattern {
     /// Whether the whole key matches.
     pub fn matches(&self, key: &str) -> bool {
         let (mut pattern, mut text) = (self.0.as_str(), key);
-        // After the last star: the pattern from there, and the text that the star has not taken yet.
+        // The backtracking point: the pattern after the last star, and the text that this star has not consumed yet.
         let mut retry: Option<(&str, &str)> = None;
         loop {
             let mut rest = pattern.chars();

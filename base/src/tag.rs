@@ -14,7 +14,7 @@ pub type Tags = BTreeMap<String, String>;
 /// Why a tag is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TagError {
-    /// No `=`.
+    /// The text has no `=`.
     #[error("a tag is written NAME=VALUE, such as role=db")]
     Form,
     /// The name is empty, too long, or has a forbidden character.
@@ -31,9 +31,9 @@ pub enum TagError {
 /// One tag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tag {
-    /// Its name.
+    /// The tag's name.
     pub name: String,
-    /// Its value.
+    /// The tag's value.
     pub value: String,
 }
 
@@ -41,7 +41,7 @@ impl Tag {
     /// A tag with this name and value.
     ///
     /// # Errors
-    /// If one of them is too long or has a forbidden character.
+    /// If the name or the value is too long or has a forbidden character.
     pub fn new(name: &str, value: &str) -> Result<Self, TagError> {
         let is_of_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         if name.is_empty() || name.len() > TAG_BYTES_MAX || !name.chars().all(is_of_name) {
@@ -54,7 +54,7 @@ impl Tag {
         Ok(Tag { name: name.to_owned(), value: value.to_owned() })
     }
 
-    /// Whether `tags` contains it.
+    /// Whether `tags` contains this name with this value.
     pub fn is_in(&self, tags: &Tags) -> bool {
         tags.get(&self.name) == Some(&self.value)
     }

@@ -35,7 +35,7 @@ impl Moment {
         self.nanos / 1_000_000
     }
 
-    /// The time since `earlier`; zero if it is in the future.
+    /// The time since `earlier`; zero if `earlier` is in the future.
     pub const fn since(self, earlier: Moment) -> Duration {
         Duration::from_nanos(self.nanos.saturating_sub(earlier.nanos))
     }
@@ -67,8 +67,8 @@ impl fmt::Display for Moment {
     }
 }
 
-/// Milliseconds since 1970 by a node's wall clock. It orders concurrent writes, hides expired values and ends grants.
-/// It deletes nothing: see [`Uptime`].
+/// Milliseconds since 1970 by a node's wall clock, used to order concurrent writes, hide expired values and expire grants.
+/// Deletions never depend on it: they use [`Uptime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime {
@@ -93,7 +93,8 @@ impl WallTime {
 }
 
 /// The running time of a node by its monotonic clock, summed over its processes. No wall clock affects it, and it never
-/// advances by more than the time that really passes, so it can decide what can't be undone. Not comparable between nodes.
+/// advances by more than the time that really passes, so irreversible actions such as deletions can rely on it. Not comparable
+/// between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Uptime {
@@ -109,7 +110,7 @@ impl Uptime {
         Uptime { nanos: self.nanos.saturating_add(ms.saturating_mul(1_000_000)) }
     }
 
-    /// The time since `earlier`; zero if it is in the future.
+    /// The time since `earlier`; zero if `earlier` is in the future.
     pub const fn since(self, earlier: Uptime) -> Duration {
         Duration::from_nanos(self.nanos.saturating_sub(earlier.nanos))
     }
@@ -130,7 +131,8 @@ pub struct UptimeClock {
 }
 
 impl UptimeClock {
-    /// The clock of a process that `started` then, after earlier ones had run for `before`.
+    /// Creates the clock of a process that started at `started`, after the node's earlier processes had run for `before` in
+    /// total.
     pub const fn new(started: Moment, before: Uptime) -> Self {
         UptimeClock { started, before }
     }
@@ -140,7 +142,7 @@ impl UptimeClock {
         self.before + now.since(self.started)
     }
 
-    /// The moment of an uptime; the start of this process if it is earlier.
+    /// The moment at which the node reaches `uptime`; the start of this process if that uptime was reached earlier.
     pub fn moment_of(self, uptime: Uptime) -> Moment {
         self.started + uptime.since(self.before)
     }

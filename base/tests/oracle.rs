@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use wincode::config::Configuration;
 
-/// Checks that `value` in our codec equals `shape` in the other one. Returns the bytes.
+/// Asserts that chinwag's codec encodes `value` as `wincode` encodes `shape`. Returns the bytes.
 macro_rules! same {
     ($value:expr, $shape:expr) => {{
         let ours = codec::encode($value);
@@ -36,7 +36,7 @@ fn ids_and_grants_encode_as_in_wincode() {
     same!(&overlay, overlay.as_bytes());
     same!(&"ada-laptop".parse::<Name>().unwrap(), &"ada-laptop");
     let admin = Grant::by_root(&root, ada.id(), Role::Admin);
-    // Roles, the absent admin, and the signature in two halves.
+    // A grant's encoding contains a role, an empty chain of admins, and a signature in two halves.
     let written = codec::encode(&admin);
     let terms = (*overlay.as_bytes(), *ada.id().as_bytes(), Err::<(), ()>(()), None::<u64>);
     let theirs = wincode::config::serialize(&terms, Configuration::default().with_varint_encoding()).unwrap();

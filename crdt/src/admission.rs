@@ -26,14 +26,14 @@ use chinwag_base::limits::{
 use chinwag_base::{Key, ReplicaId};
 
 impl Replica {
-    /// Whether the clock's limits allow an uncovered dot, which may need a new generation or a new gap. Other dots
-    /// needn't be requested.
+    /// Whether the clock's limits on generations and gaps leave room for an uncovered dot. A dot without room needn't be
+    /// requested from peers.
     pub fn can_accept(&self, dot: Dot) -> bool {
         self.can_add_generation(dot.replica)
             && (self.clock().gaps_of(dot.replica) < CLOCK_GAPS_MAX || self.is_adjacent(dot))
     }
 
-    /// Whether the dot is adjacent to a covered or staged one, and so opens no gap.
+    /// Whether the dot is adjacent to a covered or staged dot, and so opens no gap in the clock.
     fn is_adjacent(&self, dot: Dot) -> bool {
         let has = |counter: u64| self.is_known(Dot::new(dot.replica, counter));
         dot.counter <= 1 || has(dot.counter - 1) || dot.counter.checked_add(1).is_some_and(has)
@@ -73,14 +73,14 @@ impl Replica {
         self.check_memory(weight)
     }
 
-    /// The bound on gaps, as if each staged entry opened one.
+    /// Checks the limit on gaps in the clock, assuming that each staged entry opens a gap.
     fn check_gaps(&self, dot: Dot) -> Result<(), Refusal> {
         let gaps = self.clock().gaps_of(dot.replica) + self.staging().count_of(dot.replica);
         if gaps >= CLOCK_GAPS_MAX && !self.is_adjacent(dot) { Err(Refusal::TooManyGaps) } else { Ok(()) }
     }
 
-    /// Whether no writer can have reached a counter, given what we have of it. Otherwise a malicious member could leave
-    /// a writer no unused dots.
+    /// Whether `counter` is implausibly far beyond the last known write of `replica`. Without this check, a malicious member
+    /// could use up all of a writer's dots.
     fn is_too_far(&self, replica: ReplicaId, counter: u64) -> bool {
         counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
     }
@@ -98,12 +98,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether a peer's context, or a piece of it, is acceptable. `is_current` returns whether a replica is the latest
-    /// generation of a member. Only these are protected from counters that are too far ahead: other generations write no more,
-    /// and entries can have raised their counters step by step, which a newcomer can't verify.
+    /// Checks whether a peer's transfer context, or a piece of it, is acceptable; `is_current` returns whether a replica is a
+    /// member's latest generation. Only current generations are checked for implausibly high counters: older ones write no
+    /// more, and a new member can't verify how their counters rose.
     ///
     /// # Errors
-    /// The violation. Nothing has changed.
+    /// The reason for the refusal. Nothing has changed.
     pub fn admit_context(
         &self,
         context: &TransferContext,
@@ -142,10 +142,10 @@ impl Replica {
         if context.floors.is_empty() { Ok(()) } else { self.check_memory(context.weight()) }
     }
 
-    /// Whether a peer's slice is acceptable.
+    /// Checks whether a slice of cells from a peer is acceptable.
     ///
     /// # Errors
-    /// The violation, or the memory limit. Nothing has changed.
+    /// The slice is invalid or exceeds the memory limit. Nothing has changed.
     pub fn admit_slice(&self, slice: &Slice) -> Result<(), Refusal> {
         slice.check()?;
         let ours = self.clock().last(self.me());

@@ -1,4 +1,4 @@
-//! An audit recomputes and compares all derived state of a replica: cells, clock, markers, log and digests.
+//! An audit recomputes and compares all derived state of a replica: cells, clock, pending removals, log and digests.
 //!
 //! All of these are updated incrementally, and peers rely on them: the clock determines what an absent value means, the
 //! digests which replicas are equal. If a disk, the memory or this program is suspected, an audit checks everything
@@ -33,13 +33,13 @@ pub struct Audit {
 /// An inconsistency.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// A cell doesn't match its digest.
+    /// A cell's content doesn't match its stored digest.
     #[error("the digest of {key} does not match its content")]
     Cell {
-        /// Its key.
+        /// The cell's key.
         key: Key,
     },
-    /// The state digest doesn't match the cells and markers.
+    /// The state digest doesn't match the cells and pending removals.
     #[error("the digest of the state does not match its cells and pending removals")]
     State,
     /// The sketch used to find differing cells doesn't match the cells.
@@ -48,10 +48,10 @@ pub enum Fault {
     /// The clock digest doesn't match the clock.
     #[error("the clock's digest does not match the clock")]
     Clock,
-    /// A cell contains a dot that the clock doesn't cover, so that peers would send it again.
+    /// A cell contains a dot that the clock doesn't cover, so that peers would send that write again.
     #[error("{key} holds {dot}, which the clock does not cover")]
     Uncovered {
-        /// Its key.
+        /// The cell's key.
         key: Key,
         /// The uncovered dot.
         dot: Dot,
@@ -59,11 +59,11 @@ pub enum Fault {
     /// A cell contains a dot that a log entry has removed.
     #[error("{key} holds {dot}, which {by} in the log has removed")]
     Survived {
-        /// Its key.
+        /// The cell's key.
         key: Key,
         /// The removed dot.
         dot: Dot,
-        /// The entry that removes it.
+        /// The log entry that removed the dot.
         by: Dot,
     },
     /// A dot has arrived but is still marked as removed before its arrival.
@@ -114,7 +114,7 @@ impl Audit {
         audit
     }
 
-    /// Compares cells and markers with what is derived from them.
+    /// Recomputes the cell digests, the state digest and the sketch, and records each mismatch as a fault.
     pub(crate) fn compare_sums(&mut self, cells: &CellStore) {
         let mut sums = Vec::with_capacity(cells.len());
         let mut all = cells.pending_removals().recount();
@@ -154,7 +154,7 @@ impl Audit {
     }
 
     fn compare_log(&mut self, replica: &Replica) {
-        // A large set has many entries, so it is scanned once.
+        // A large set has many log entries, so each key's live dots are collected only once.
         let mut live: BTreeMap<&Key, BTreeSet<Dot>> = BTreeMap::new();
         for dot in replica.logged_after(0).map(|(_, dot)| dot) {
             if !replica.clock().covers(dot) {

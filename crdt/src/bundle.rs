@@ -40,7 +40,7 @@ impl TryFrom<UncheckedBundle> for Bundle {
     }
 }
 
-/// An entry in a bundle without a signature, for a replica that is used without a [`Signer`]. It is never sent to other
+/// Wraps an entry in an unsigned bundle, for a replica that is used without a [`Signer`]. Such a bundle is never sent to other
 /// members.
 impl From<Arc<Entry>> for Bundle {
     fn from(entry: Arc<Entry>) -> Self {
@@ -75,7 +75,7 @@ impl Bundle {
         &self.entries
     }
 
-    /// The dots of its entries, ascending.
+    /// The dots of the bundle's entries, ascending.
     pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         self.entries.iter().map(|entry| entry.dot)
     }
@@ -85,7 +85,7 @@ impl Bundle {
         self.entries[0].dot
     }
 
-    /// The node that wrote its entries.
+    /// The node that wrote the bundle's entries.
     pub fn author(&self) -> NodeId {
         self.first().replica.node
     }
@@ -96,7 +96,8 @@ impl Bundle {
         self.entries.get(usize::try_from(at).ok()?).filter(|entry| entry.dot == dot)
     }
 
-    /// Whether it may be sent to other members. Entries of a node without an overlay have no signature.
+    /// Whether the bundle has a signature, and so may be sent to other members. Entries of a node without an overlay have
+    /// none.
     pub fn is_signed(&self) -> bool {
         self.signature != UNSIGNED
     }
@@ -120,7 +121,7 @@ fn fits(entries: usize, weight: usize) -> bool {
     entries <= BUNDLE_ENTRIES_MAX && weight <= BUNDLE_BYTES_MAX
 }
 
-/// The domain of signed bundles.
+/// The domain-separation string in the signatures of bundles.
 const DOMAIN: &str = "chinwag bundle 1";
 
 /// The bytes that an author signs. The domain distinguishes kinds of content.
@@ -147,8 +148,8 @@ impl Signer {
         self.keypair.id()
     }
 
-    /// The signature of this content. A node without an overlay is its own root: it returns [`UNSIGNED`], and signs what it
-    /// has written once it has joined one.
+    /// Signs `content`. A node that hasn't joined an overlay gets [`UNSIGNED`] instead, and signs its earlier writes once it
+    /// joins.
     pub fn sign_content(&self, domain: &str, content: &impl Serialize) -> Signature {
         if OverlayId::of_root(&self.id()) == self.overlay {
             return UNSIGNED;
@@ -179,11 +180,12 @@ impl Signer {
 }
 
 /// Checks signatures, and remembers the valid ones: a bundle arrives from several peers, and a check takes some fifty
-/// microseconds. Clones share their memory.
+/// microseconds. Clones share the cache.
 #[derive(Debug, Clone, Default)]
 pub struct Verifier(Arc<Mutex<SignatureCache>>);
 
-/// Hashes of signed contents with their author and valid signature. Once `new` is full, it replaces `old`.
+/// Hashes of verified (content, author, signature) triples. When `new` is full it replaces `old`, which evicts the oldest
+/// half.
 #[derive(Debug, Default)]
 struct SignatureCache {
     new: BTreeSet<[u8; 32]>,
@@ -208,7 +210,8 @@ impl Verifier {
         let mut hasher = blake3::Hasher::new();
         hasher.update(author.as_bytes()).update(signature.as_bytes()).update(&signed);
         let hash = *hasher.finalize().as_bytes();
-        // The sets are consistent at every moment, so a poisoned lock is harmless. It isn't held during the check.
+        // The sets are consistent at every moment, so a poisoned lock is harmless. The lock is released during the signature
+        // check.
         let valid = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if valid().contains(&hash) {
             return true;
@@ -234,7 +237,7 @@ impl SignatureCache {
     }
 }
 
-/// Verifiers are equal if they share their memory.
+/// Verifiers are equal if they share the same cache.
 impl PartialEq for Verifier {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -254,7 +257,7 @@ mod tests {
         Signer::new(Keypair::from_secret([n; 32]), HERE)
     }
 
-    /// The first writes of the node with this secret.
+    /// The first `count` writes of test node `n`.
     fn writes(n: u8, count: u64) -> Vec<Arc<Entry>> {
         let replica = ReplicaId { node: Keypair::from_secret([n; 32]).id(), generation: Generation::new(1) };
         let write = |counter| Entry {
@@ -307,7 +310,7 @@ mod tests {
         assert!(!verifier.verify(&bundle, OverlayId::from_bytes([2; 16])));
     }
 
-    /// A valid bundle is remembered, and not the entries with any other signature.
+    /// The cache key includes the signature, so the same entries with another signature are checked again.
     #[test]
     fn a_cached_bundle_is_not_valid_with_another_signature() {
         let (verifier, bundle) = (Verifier::default(), signer(1).sign(&writes(1, 1)).remove(0));

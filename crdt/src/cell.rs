@@ -15,11 +15,11 @@ use chinwag_base::{Digest, Key, Value};
 #[derive(Debug, Clone, Default)]
 pub struct Cell {
     pub(crate) register: Register,
-    // Boxed, because most cells are registers. `None` if all of it is empty.
+    // Boxed, because most cells are registers. `None` if the set, counter, flag and leases are all empty.
     rest: Option<Box<OtherKinds>>,
     /// The digest of the live content, maintained by the replica.
     pub(crate) sum: Digest,
-    /// Whether it has changed since the last checkpoint.
+    /// Whether the cell has changed since the last checkpoint.
     pub(crate) is_dirty: bool,
 }
 
@@ -61,7 +61,7 @@ impl Cell {
         Kind::ALL.into_iter().filter(|&kind| self.is_live_as(kind))
     }
 
-    /// Whether anything is live.
+    /// Whether the cell has a live value of any kind.
     pub fn is_live(&self) -> bool {
         // Equals `kinds().next().is_some()`, but faster.
         self.register.is_live()
@@ -97,12 +97,12 @@ impl Cell {
         self.rest.as_ref().map(|rest| &rest.counter).filter(|counter| !counter.is_empty())
     }
 
-    /// Whether a share of the counter consists of a floor only.
+    /// Whether some replica's share of the counter has a floor (a reset) but no run of increments.
     pub(crate) fn has_lone_floors(&self) -> bool {
         self.counter().is_some_and(Counter::has_lone_floors)
     }
 
-    /// Whether it is a flag that is on.
+    /// Whether the cell contains an enabled flag.
     pub(crate) fn is_on(&self) -> bool {
         self.rest.as_ref().is_some_and(|rest| rest.flag.is_live())
     }
@@ -119,14 +119,14 @@ impl Cell {
         self.rest.get_or_insert_default()
     }
 
-    /// Frees empty parts.
+    /// Frees the box of non-register kinds if all of them are empty.
     fn shrink(&mut self) {
         if self.rest.as_ref().is_some_and(|rest| rest.is_empty()) {
             self.rest = None;
         }
     }
 
-    /// A copy of the cell of `key`, without some dots.
+    /// Returns a copy of this cell, stored under `key`, with `dots` removed.
     pub(crate) fn without(&self, dots: &Dots, key: &Key) -> Cell {
         let mut cell = self.clone();
         cell.remove(dots, &mut CellDelta::of_copy(key));
@@ -144,8 +144,8 @@ impl Cell {
         }
     }
 
-    /// Applies an entry: removes the dots that it names, then adds its content, unless an earlier applied entry has
-    /// removed its own dot (`is_removed`). Counters have runs instead of dots, so `is_removed` doesn't affect them.
+    /// Applies an entry: removes the dots that it names, then adds its content. If an earlier entry already removed this
+    /// entry's dot (`is_removed`), nothing is added, except to counters, which have runs instead of dots.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {
@@ -245,7 +245,7 @@ impl Cell {
         }
     }
 
-    /// The change for a reader after dots were removed and nothing was added.
+    /// The change that readers see after an entry removed dots and added nothing.
     fn removal_change(&self, removed: Removed, one_element: bool) -> ChangeKind {
         if !removed.values.is_empty() {
             return ChangeKind::Deleted {
@@ -292,12 +292,12 @@ impl Cell {
         }
     }
 
-    /// Its parts, ascending.
+    /// The cell's parts, in ascending order of id.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part> + '_ {
         self.parts_after(None)
     }
 
-    /// Its parts after a given one, ascending. Sets aren't scanned from the start.
+    /// The cell's parts that sort after `after`, ascending. Seeks into a set instead of scanning it from the start.
     pub(crate) fn parts_after(&self, after: Option<PartId>) -> impl Iterator<Item = Part> + '_ {
         let is_after = move |part: &Part| after.is_none_or(|after| part.id() > after);
         let (has_set, from) = match after {
@@ -374,8 +374,7 @@ mod tests {
     use crate::register::StoredValue;
     use crate::tests::world::{NOON, replica_id, set};
 
-    /// The size of a register besides the text of key and value. Fixed here, so that an increase is a deliberate
-    /// decision.
+    /// Pins a register's memory overhead, excluding the bytes of key and value, so that an increase is a deliberate decision.
     #[test]
     fn a_register_takes_few_bytes_besides_its_key_and_value() {
         let text = size_of::<Value>();

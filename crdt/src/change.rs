@@ -3,18 +3,18 @@
 use crate::{Dot, Hlc, Kind};
 use chinwag_base::{Key, Value};
 
-/// A change that readers see, or an entry without any.
+/// The effect of one write or transferred cell on what readers see, which may be no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// The key.
     pub key: Key,
-    /// The write that caused it. `None` for removals found in a state transfer, which doesn't name their writer.
+    /// The write that caused the change. `None` for removals found in a state transfer, which doesn't name their writer.
     pub dot: Option<Dot>,
-    /// When it was written, by the writer's clock. In a state transfer known only for register values.
+    /// The write's timestamp, by the writer's clock. In a state transfer, only register values have one.
     pub hlc: Option<Hlc>,
     /// The change.
     pub what: ChangeKind,
-    /// Whether this replica wrote it.
+    /// Whether this replica made the write.
     pub local: bool,
 }
 
@@ -25,16 +25,16 @@ pub enum ChangeKind {
     Set {
         /// The value.
         value: Value,
-        /// The values that it replaced on this replica.
+        /// The values that the new value replaced on this replica.
         was: Vec<Value>,
-        /// Whether concurrently written values exist besides it.
+        /// Whether the register also has concurrently written values.
         concurrent: bool,
-        /// Whether readers now see this value, and not a concurrent one.
+        /// Whether readers now see this value, rather than a concurrent value.
         shown: bool,
     },
     /// Values of a register or elements of a set were removed, or a flag was disabled.
     Deleted {
-        /// The kind.
+        /// The kind of the deleted content.
         kind: Kind,
         /// The removed values. A flag has none.
         was: Vec<Value>,
@@ -43,7 +43,7 @@ pub enum ChangeKind {
     },
     /// A counter changed.
     Incremented {
-        /// The change as seen here. Entries carry sums, so one may include several increments.
+        /// The change of the total on this replica. Entries carry sums, so one entry may include several increments.
         by: i128,
         /// The new total.
         total: i128,

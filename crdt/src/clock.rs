@@ -36,8 +36,8 @@ use track::Track;
 /// [`CLOCK_REPLICAS_MAX`] are omitted. The receiver then sends some entries twice, but never too few.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Clock {
-    /// Shared until modified: a thousand peers in sync all refer to this very clock, and most others share the items of
-    /// most nodes with it.
+    /// Copy-on-write: all peers that are in sync share this allocation, and most other peers' clocks share most nodes'
+    /// generations.
     nodes: Arc<Nodes>,
 }
 
@@ -57,7 +57,7 @@ fn generation_at(generations: &Generations, generation: Generation) -> Result<us
     generations.binary_search_by(|(other, _)| other.cmp(&generation))
 }
 
-/// The generations of a node, empty if it is new.
+/// Returns the generations of a node, and inserts an empty list if the node is new.
 fn generations_mut(nodes: &mut Nodes, node: NodeId) -> &mut Generations {
     let at = node_at(nodes, node).unwrap_or_else(|at| {
         nodes.insert(at, (node, Arc::default()));
@@ -175,7 +175,8 @@ impl Clock {
         self.cover(dot).is_some()
     }
 
-    /// Covers a dot. Returns whether it is the first of its replica; `None` if it was covered or names no write.
+    /// Adds a dot, and returns whether it is the first dot of its replica. `None` if the dot was already covered or has
+    /// counter 0.
     pub(crate) fn cover(&mut self, dot: Dot) -> Option<bool> {
         if dot.counter == 0 || self.covers(dot) {
             return None;
@@ -210,7 +211,7 @@ impl Clock {
         if !new.is_empty() {
             let nodes = Arc::make_mut(&mut self.nodes);
             nodes.append(&mut new);
-            // Two sorted runs: this merges them.
+            // The list now has two sorted runs, which the stable sort merges in linear time.
             nodes.sort_by_key(|(node, _)| *node);
         }
     }
@@ -254,7 +255,7 @@ impl Clock {
         other.minus(self).next().is_none()
     }
 
-    /// A canonical digest: clocks that cover the same dots have the same one.
+    /// A canonical digest: clocks that cover the same dots have equal digests.
     pub fn digest(&self) -> Digest {
         self.tracks().fold(Digest::EMPTY, |sum, (replica, track)| sum + term(replica, track))
     }
@@ -283,7 +284,7 @@ impl Clock {
         self.nodes.iter().map(|(_, generations)| generations.len()).sum()
     }
 
-    /// Whether its encoding omits nothing.
+    /// Whether the clock has few enough replicas and gaps to be encoded without omitting any dots.
     pub fn encodes_exactly(&self) -> bool {
         self.len() <= CLOCK_REPLICAS_MAX && self.tracks().all(|(_, track)| track.gaps() <= CLOCK_GAPS_MAX)
     }
@@ -309,7 +310,7 @@ impl Clock {
         }
         let known: BTreeSet<NodeId> = nodes.iter().map(|(node, _)| *node).collect();
         nodes.extend(new.iter().filter(|(node, _)| !known.contains(node)).cloned());
-        // Two sorted runs: this merges them.
+        // The list now has two sorted runs, which the stable sort merges in linear time.
         nodes.sort_by_key(|(node, _)| *node);
     }
 
@@ -326,8 +327,8 @@ impl Clock {
         }
     }
 
-    /// Covers what `other` covers of one replica, with at most `gaps_max` gaps; dots above those are omitted. Returns
-    /// whether all of it is covered now. For many replicas, call [`Clock::reserve`] before and [`Clock::drop_empty`] after.
+    /// Adds the dots of `replica` that `other` covers, omitting those above the first `gaps_max` gaps; returns whether none
+    /// were omitted. For many replicas, call [`Clock::reserve`] before and [`Clock::drop_empty`] after.
     pub fn merge_replica(&mut self, other: &Clock, replica: ReplicaId, gaps_max: usize) -> bool {
         let Some(theirs) = other.track(replica) else { return true };
         if let Some(ours) = self.track(replica)
@@ -380,7 +381,7 @@ impl<'de> Deserialize<'de> for Clock {
     }
 }
 
-/// Correct senders list replicas in ascending order, each once. Other input is normalised.
+/// Sorts decoded tracks by replica and merges duplicates. Correct senders already list each replica once, in ascending order.
 fn sorted(mut tracks: Vec<(ReplicaId, Track)>) -> Vec<(ReplicaId, Track)> {
     if !tracks.is_sorted_by(|(one, _), (next, _)| one < next) {
         tracks.sort_by_key(|(replica, _)| *replica);

@@ -62,7 +62,7 @@ impl CompactDot {
         Dot::new(self.writer.id(), self.counter)
     }
 
-    /// Compares like the dots.
+    /// Compares with a full dot, in the order of [`Dot`].
     pub(crate) fn cmp_dot(&self, dot: &Dot) -> Ordering {
         (&*self.writer.0, self.counter).cmp(&(&dot.replica, dot.counter))
     }
@@ -75,13 +75,13 @@ impl CompactDot {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Writers {
     known: Vec<Writer>,
-    /// The position of the last one found: writes of one writer usually come together.
+    /// The index of the writer that was looked up last. Consecutive writes usually have the same writer.
     last: usize,
-    /// Length at which the next sweep starts.
+    /// The length of `known` at which unused writers are next dropped.
     sweep_at: usize,
 }
 
-/// Shorter lists aren't swept.
+/// Unused writers aren't dropped while the list is shorter than this.
 const SWEEP_LEN_MIN: usize = 64;
 
 impl Writers {
@@ -118,7 +118,7 @@ impl Writers {
     }
 }
 
-/// For a temporary copy of a cell: an unshared writer.
+/// Creates an unshared writer, for a temporary copy of a cell.
 impl From<ReplicaId> for Writer {
     fn from(id: ReplicaId) -> Self {
         Writer(Arc::new(id))
@@ -154,7 +154,7 @@ mod tests {
     }
 
     proptest! {
-        /// Regardless of which list they come from, and of the order of arrival.
+        /// The order doesn't depend on which `Writers` list a dot comes from, or on the order of insertion.
         #[test]
         fn compact_dots_compare_like_dots(dots in vec((1_u8..6, 1_u64..6), 2..20)) {
             let mut writers = [Writers::default(), Writers::default()];

@@ -20,7 +20,7 @@ pub enum Condition {
     /// The key is a register with exactly this value. False with several concurrent values, because the write would
     /// replace the others too.
     Value(Value),
-    /// The key has this [version](crate::Replica::version): nothing has changed since it was read.
+    /// The key has this [version](crate::Replica::version): the key hasn't changed since that version was read.
     Version(Digest),
 }
 
@@ -31,9 +31,9 @@ pub enum Found {
     Nothing,
     /// A register, with the value that readers see.
     Register {
-        /// That value.
+        /// The value that readers see.
         value: Value,
-        /// Number of concurrent values, including this one.
+        /// Number of concurrent values, including `value`.
         values: usize,
     },
     /// A counter, and its total.

@@ -10,14 +10,14 @@ use chinwag_base::Key;
 /// The conflicting results of concurrent writes to a key or field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Conflict {
-    /// A register's values, the one that a read shows first. At least two of them differ.
+    /// A register's concurrent values, starting with the value that readers see. At least two of the values differ.
     Values(Vec<Sibling>),
     /// Two or more kinds.
     Kinds(Vec<Kind>),
 }
 
 impl Replica {
-    /// The conflict on a key, or else on the nearest map that contains it, with the key that has it.
+    /// Returns the conflict on `key`, or else on the nearest map that contains `key`, together with the conflicting key.
     pub fn conflict(&self, key: &Key) -> Option<(Key, Conflict)> {
         let indexed = self.store().conflicts();
         if indexed.is_empty() {
@@ -27,7 +27,7 @@ impl Replica {
         keys.find_map(|key| self.visible_conflict(&key).map(|conflict| (key, conflict)))
     }
 
-    /// The root keys with a conflict in them or in a field, sorted, from the first one after `after`, which needn't be a valid
+    /// The root keys after `after` that have a conflict, on the key itself or on a field, sorted. `after` needn't be a valid
     /// key.
     pub fn conflicts_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = Key> + 'a {
         let indexed = self.store().conflicts();
@@ -46,7 +46,7 @@ impl Replica {
         let crate::Read::Register { value, siblings } = self.store().shown(key).register.read()? else {
             return None;
         };
-        // Members that have written the same value agree.
+        // Concurrent writes of the same value are not a conflict.
         siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
     }
 }

@@ -34,17 +34,18 @@ pub(crate) struct Share {
 const SHARE_BYTES: usize = size_of::<Writer>() + size_of::<Share>();
 
 impl Counter {
-    /// Whether there is nothing at all, not even a floor.
+    /// Whether the counter has neither runs nor floors.
     pub(crate) fn is_empty(&self) -> bool {
         self.shares.is_empty()
     }
 
-    /// Whether a run exceeds its floor.
+    /// Whether some replica has increments that no reset has removed.
     pub(crate) fn is_live(&self) -> bool {
         self.shares.values().any(|share| share.run.is_some())
     }
 
-    /// The sum of what exceeds the floors. Exact: each share is below 2^65, and there are far fewer than 2^62.
+    /// The counter's value: the sum of all increments that no reset has removed. It can't overflow: each share is below 2^65,
+    /// and there are far fewer than 2^62 shares.
     pub(crate) fn total(&self) -> i128 {
         self.shares.values().map(Share::value).fold(0, i128::saturating_add)
     }
@@ -53,8 +54,8 @@ impl Counter {
         self.is_live().then(|| Read::Counter(self.total()))
     }
 
-    /// The run of `dot`'s replica extended by `by` in the write `dot`, or a new run if none exceeds its floor. `None`
-    /// if the sum exceeds 64 bits.
+    /// Returns the writer's run after the write `dot` adds `by`; starts a new run if the previous run was completely reset.
+    /// `None` if the sum exceeds 64 bits.
     pub(crate) fn extended(&self, dot: Dot, by: i64) -> Option<Run> {
         let fresh = Run { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
         let mut run = self.shares.get(&dot.replica).and_then(|share| share.run).unwrap_or(fresh);
@@ -64,7 +65,7 @@ impl Counter {
         Some(run)
     }
 
-    /// The floors for a reset made now: each live run as it is.
+    /// The floors that a reset would record now: the current state of each live run.
     pub(crate) fn floors(&self) -> BTreeMap<ReplicaId, Run> {
         self.shares.iter().filter_map(|(writer, share)| share.run.map(|run| (writer.id(), run))).collect()
     }
@@ -82,7 +83,7 @@ impl Counter {
         self.shares.iter().map(|(writer, &share)| (writer.id(), share))
     }
 
-    /// Whether a share consists of a floor only.
+    /// Whether some replica's share has a floor (a reset) but no run of increments.
     pub(crate) fn has_lone_floors(&self) -> bool {
         self.shares.values().any(|share| share.run.is_none())
     }
@@ -91,7 +92,7 @@ impl Counter {
         self.shares.get(&replica).copied()
     }
 
-    /// Removes a share that no longer counts and that no future entry can restore.
+    /// Removes a replica's share. Use it only if the share no longer affects the total and no future entry can restore it.
     pub(crate) fn forget(&mut self, replica: ReplicaId, delta: &mut CellDelta<'_>) {
         if let Some(share) = self.shares.remove(&replica) {
             delta.subtract(|key| share.term(key, replica), SHARE_BYTES);
@@ -118,7 +119,8 @@ impl Counter {
 }
 
 impl Share {
-    /// The later run and the later floor, normalised. Normalising drops only what no later run or floor can restore.
+    /// Merges two shares: takes the later run and the later floor. Drops the run if the floor resets all of it, and the floor
+    /// if it belongs to an earlier run.
     fn joined(self, other: Share) -> Share {
         let mut joined = Share { run: self.run.max(other.run), floor: self.floor.max(other.floor) };
         if let (Some(run), Some(floor)) = (joined.run, joined.floor) {
@@ -137,8 +139,8 @@ impl Share {
         (i128::from(run.plus) - i128::from(plus)) - (i128::from(run.minus) - i128::from(minus))
     }
 
-    /// A floor without a run is a marker that each replica drops once it is no longer needed. Readers can't see it, so
-    /// it isn't part of the digest.
+    /// The share's contribution to the digest. A floor without a run contributes nothing, because readers can't see it and
+    /// each replica drops it at a different time.
     fn term(&self, key: &Key, replica: ReplicaId) -> Digest {
         if self.run.is_none() {
             return Digest::EMPTY;

@@ -8,7 +8,8 @@ use crate::lease::LeaseChange;
 use crate::{Dot, Run};
 use chinwag_base::{Digest, Key, ReplicaId};
 
-/// The bytes hashed for a term. Every variable part is preceded by its length, so no two items have the same bytes.
+/// Builds the bytes that are hashed into one term of a digest. Variable-length fields are length-prefixed, so different items
+/// never have the same bytes.
 pub(crate) struct TermBuilder(Vec<u8>);
 
 /// Initial capacity: enough for a key and a value of usual length without reallocation.
@@ -56,11 +57,11 @@ impl TermBuilder {
 /// The effect of one change on the digest and the size of its key's cell.
 pub(crate) struct CellDelta<'a> {
     pub(crate) key: &'a Key,
-    /// The cell's digest before; `None` if the digest isn't needed.
+    /// The cell's digest before the change; `None` if the digest isn't needed.
     before: Option<Digest>,
     /// The shared writer ids; `None` for a copy that isn't kept.
     writers: Option<&'a mut Writers>,
-    /// To be added to the digests of the cell and the state. Sums wrap, so it may represent a decrease.
+    /// The amount to add to the digests of the cell and the state. Sums wrap, so it may represent a decrease.
     pub(crate) digest: Digest,
     /// Bytes of metadata added.
     pub(crate) bytes_more: usize,
@@ -71,12 +72,12 @@ pub(crate) struct CellDelta<'a> {
 }
 
 impl<'a> CellDelta<'a> {
-    /// For a cell with this digest.
+    /// Creates an empty delta for a stored cell whose digest is `before`.
     pub(crate) fn new(key: &'a Key, before: Digest, writers: &'a mut Writers) -> Self {
         CellDelta { before: Some(before), writers: Some(writers), ..CellDelta::of_copy(key) }
     }
 
-    /// For a temporary copy whose digest isn't needed: no terms are computed.
+    /// Creates a delta for a temporary copy of a cell. It computes no digest terms.
     pub(crate) fn of_copy(key: &'a Key) -> Self {
         CellDelta {
             key,
@@ -115,7 +116,7 @@ impl<'a> CellDelta<'a> {
         self.bytes_less += bytes;
     }
 
-    /// Subtracts the last term of a cell, which equals the cell's digest and needn't be computed again.
+    /// Records the removal of all of a cell's content. Subtracts the cell's known digest instead of hashing the content again.
     pub(crate) fn subtract_all(&mut self, bytes: usize) {
         if let Some(before) = self.before {
             self.digest = Digest::EMPTY - before;

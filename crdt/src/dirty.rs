@@ -1,7 +1,7 @@
 //! The cells changed since the last checkpoint.
 //!
-//! Each cell has a flag for this, so that a frequently changed one isn't looked up each time. Keys of deleted cells are
-//! kept until a checkpoint has recorded the deletion.
+//! Each cell has a dirty flag, so that a frequently changed cell isn't looked up each time. Keys of deleted cells are kept
+//! until a checkpoint has recorded the deletion.
 
 use chinwag_base::Key;
 use std::collections::BTreeSet;
@@ -26,12 +26,12 @@ impl Dirty {
         }
     }
 
-    /// A deleted key has a cell again. Returns whether it is marked as changed.
+    /// Records that a key has a cell again. Returns whether the key is already marked as changed.
     pub(crate) fn recreated(&mut self, key: &Key) -> bool {
         self.without_cell.remove(key)
     }
 
-    /// A changed cell was deleted. Returns whether the key wasn't in the list of deleted ones.
+    /// Records that a changed key no longer has a cell. Returns whether this wasn't recorded before.
     pub(crate) fn deleted(&mut self, key: &Key) -> bool {
         self.without_cell.insert(key.clone())
     }

@@ -21,7 +21,7 @@ impl Dot {
     }
 }
 
-/// `12D3…q7Vf.19a0:7`: node, generation, counter.
+/// Prints node, generation and counter: `12D3…q7Vf.19a0:7`.
 impl fmt::Display for Dot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}:{}", self.replica, self.counter)

@@ -23,12 +23,12 @@ pub struct Dots(Repr);
 #[derive(Clone, PartialEq, Eq)]
 enum Repr {
     One(Dot),
-    /// None, or more than one, so that equal sets are equal values: ascending replicas with their counters.
+    /// Ascending replicas with their counters. Never exactly one dot, so that equal sets have equal representations.
     Groups(Vec<(ReplicaId, Vec<u64>)>),
 }
 
 impl Dots {
-    /// No dots.
+    /// Creates an empty set of dots.
     pub const fn new() -> Self {
         Dots(Repr::Groups(Vec::new()))
     }
@@ -198,7 +198,7 @@ impl Serialize for Dots {
 impl<'de> Deserialize<'de> for Dots {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut groups = Vec::<(ReplicaId, Vec<u64>)>::deserialize(deserializer)?;
-        // A group costs at least an id, so one entry can't contain more groups than this.
+        // Each group encodes at least a node id, so a valid entry can't contain more groups than this.
         if groups.len() > ENTRY_BYTES_MAX / (REPLICA_ID_BYTES - NUMBER_BYTES) {
             return Err(de::Error::custom("too many replicas in a set of dots"));
         }

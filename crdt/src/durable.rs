@@ -13,13 +13,13 @@ pub enum Row {
     TransferBegun(TransferContext),
     /// Some cells were merged ([`Replica::join`](crate::Replica::join)).
     Slice(Slice),
-    /// The session was completed ([`Replica::complete_transfer`](crate::Replica::complete_transfer)).
+    /// The state transfer was completed ([`Replica::complete_transfer`](crate::Replica::complete_transfer)).
     TransferCompleted,
-    /// The session was abandoned ([`Replica::abort_transfer`](crate::Replica::abort_transfer)).
+    /// The state transfer was abandoned ([`Replica::abort_transfer`](crate::Replica::abort_transfer)).
     TransferAborted,
     /// Damaged cells were given up, because no member can restore them ([`Replica::accept_damage`](crate::Replica::forsake)).
     DamageAccepted,
-    /// A damaged row.
+    /// A row that was damaged on disk and couldn't be read.
     Lost,
     /// The entries of a bundle were applied.
     Bundle(Arc<Bundle>),
@@ -39,7 +39,7 @@ pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     pub session: Option<Session>,
     /// Whether cells may contain more than the clock covers.
     pub unsettled: bool,
-    /// The digest of all cells and markers, if known, including damaged ones.
+    /// The digest of all cells, including damaged cells, and of the pending removals; `None` if unknown.
     pub digest: Option<Digest>,
     /// Dots that were removed before they arrived, with their keys.
     pub pending_removals: Vec<(Dot, Key)>,

@@ -14,20 +14,20 @@ use std::collections::BTreeMap;
 pub struct Entry {
     /// The dot of this write.
     pub dot: Dot,
-    /// When it was written, for ordering concurrent writes.
+    /// The write's timestamp, which orders concurrent writes.
     pub hlc: Hlc,
     /// The key.
     pub key: Key,
-    /// The content that it adds.
+    /// The content that the write adds.
     pub effect: Effect,
-    /// The dots of this key that it replaces.
+    /// The dots of this key that the write removes.
     pub removed: Dots,
 }
 
 /// The content that an entry adds to its cell, besides removing dots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
-    /// Nothing: deletes a register, a set or a flag.
+    /// Adds no content: the entry's removed dots delete a register, a set or a flag.
     Delete,
     /// A value of a register.
     Set {
@@ -39,7 +39,7 @@ pub enum Effect {
         /// The element.
         element: Value,
     },
-    /// Nothing: removes one element from a set.
+    /// Adds no content: the entry's removed dots remove one element from a set.
     Remove,
     /// An increment of a counter: the writer's whole run up to this dot. The last such entry of a run includes all
     /// earlier ones.
@@ -47,9 +47,9 @@ pub enum Effect {
         /// The run as of this entry; `run.last` is the entry's own counter.
         run: Run,
     },
-    /// A reset of a counter: how far it has seen each replica's run. Later increments still count.
+    /// A reset of a counter, which removes the increments that its writer had seen. Concurrent increments still count.
     Reset {
-        /// Per replica, the run as seen.
+        /// Each replica's run of increments, as the writer of the reset saw it.
         floors: BTreeMap<ReplicaId, Run>,
     },
     /// Enables a flag. (Disabling it is a [`Delete`](Effect::Delete).)
@@ -68,9 +68,9 @@ pub enum Effect {
 /// run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Run {
-    /// The counter of the dot that started it.
+    /// The counter of the dot that started the run.
     pub start: u64,
-    /// The counter of the last dot that extended it.
+    /// The counter of the last dot that extended the run.
     pub last: u64,
     /// Sum of the positive increments.
     pub plus: u64,
@@ -79,7 +79,7 @@ pub struct Run {
 }
 
 impl Effect {
-    /// The kind that it writes; `None` for a delete, which may be of any kind.
+    /// The kind of value that this effect writes; `None` for a delete, which applies to any kind.
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
             Effect::Set { .. } => Some(Kind::Register),
@@ -93,7 +93,7 @@ impl Effect {
 }
 
 impl Run {
-    /// Whether it is valid: dots count from 1, and the first isn't after the last.
+    /// Whether the run is valid: `1 <= start <= last`.
     pub(crate) fn is_possible(&self) -> bool {
         1 <= self.start && self.start <= self.last
     }
@@ -104,13 +104,13 @@ impl Run {
     }
 }
 
-/// Why a received entry is refused. It changes nothing, and its dot stays uncovered.
+/// Why a received entry is refused. A refused entry changes nothing, and the clock doesn't cover its dot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Its dot, or a dot that it removes, has counter 0, which names no write.
+    /// The entry's dot, or a dot that it removes, has counter 0, which names no write.
     #[error("a dot has counter 0")]
     CounterZero,
-    /// It removes its own dot.
+    /// The entry removes its own dot.
     #[error("it removes itself")]
     RemovesItself,
     /// A run that begins before 1 or after its end, or does not end at its entry's own dot.
@@ -122,7 +122,7 @@ pub enum Refusal {
     /// An element over its limit.
     #[error("an element has at most {ELEMENT_BYTES_MAX} bytes, this one has {len}")]
     ElementTooLong {
-        /// Its length in bytes.
+        /// The element's length in bytes.
         len: usize,
     },
     /// More removed dots of one replica than any honest write names.
@@ -131,37 +131,38 @@ pub enum Refusal {
         /// The number of dots.
         count: usize,
     },
-    /// More bytes than an entry may have.
+    /// The entry exceeds [`ENTRY_BYTES_MAX`].
     #[error("it has up to {bytes} bytes, at most {ENTRY_BYTES_MAX} are allowed")]
     TooLarge {
-        /// Its size in bytes, at most.
+        /// An upper bound of the entry's size in bytes.
         bytes: usize,
     },
     /// A slice whose cells are out of order, or outside its extent.
     #[error("its cells are not in order")]
     SliceMalformed,
-    /// It bears our own replica id, and we did not write it: two processes run with one key and generation.
+    /// The entry has this replica's id, but this replica did not write it: two processes run with the same key and generation.
     #[error("it bears our own replica id, but we did not write it")]
     OwnReplicaId,
-    /// It claims to have seen writes of this replica that don't exist.
+    /// The entry claims to have seen writes that this replica has not made.
     #[error("it has seen our write {counter}, which we have not made")]
     FromOurFuture {
-        /// The future counter.
+        /// The counter of the write that doesn't exist.
         counter: u64,
     },
-    /// It claims to have seen a write that its writer can't have reached.
+    /// The entry claims to have seen a write whose counter is implausibly far beyond that writer's last known write.
     #[error("it has seen write {counter} of a member that is far from it")]
     TooFarAhead {
         /// The counter.
         counter: u64,
     },
-    /// Its generation is unknown and not a present member's, and the clock has too many generations.
+    /// The clock has too many generations, and the entry's generation is neither in the clock nor a current member's.
     #[error("its generation is unknown, and there are {GENERATIONS_MAX} already")]
     TooManyGenerations,
-    /// It would open too many gaps. Accepted once others have closed.
+    /// The entry would open too many gaps in the clock. It is accepted once other gaps have closed.
     #[error("it leaves a gap, and its writer has {CLOCK_GAPS_MAX} already")]
     TooManyGaps,
-    /// It removes dots that haven't arrived, and too many of those are stored. Accepted once they have arrived.
+    /// The entry removes dots that haven't arrived, and too many pending removals are stored. It is accepted once those dots
+    /// arrive.
     #[error("it removes {count} writes that are not here yet, and too many of those are remembered")]
     TooManyPendingRemovals {
         /// Number of dots that haven't arrived.
@@ -181,7 +182,7 @@ pub enum Refusal {
 /// Maximum encoded size of dot, HLC, the effect's tag, and the lengths of key and value.
 const HEAD_BYTES: usize = REPLICA_ID_BYTES + 5 * NUMBER_BYTES;
 const RUN_BYTES: usize = 4 * NUMBER_BYTES;
-/// A lease with its tag, and the tag of its content.
+/// Encoded size of a lease, including the enum tags of the lease and of its content.
 const LEASE_BYTES: usize = 2 + NUMBER_BYTES;
 
 impl Entry {
@@ -203,7 +204,7 @@ impl Entry {
         matches!(self.effect, Effect::Delete | Effect::Remove | Effect::Reset { .. })
     }
 
-    /// Checks the entry by itself.
+    /// Validates the entry without looking at any replica's state.
     ///
     /// # Errors
     /// The first violation.

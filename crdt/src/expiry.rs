@@ -10,7 +10,7 @@ use std::time::Duration;
 /// A register's value, a set's element or a flag that has a lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expiry {
-    /// The key or field that holds it.
+    /// The key or field that contains the leased value.
     pub key: Key,
     /// Register, set or flag.
     pub kind: Kind,
@@ -42,7 +42,7 @@ impl Replica {
         (shown.read(), matches!(shown, Cow::Owned(_)))
     }
 
-    /// The digest of one cell, including its hidden values.
+    /// The digest of one cell, including values that are hidden because their lease is over.
     pub fn cell_digest(&self, key: &Key) -> Digest {
         self.store().cell(key).sum
     }
@@ -68,7 +68,7 @@ impl Replica {
     }
 }
 
-/// The values with a lease in one cell, whose hidden dots have been removed.
+/// Lists the leased values of one cell. The caller must have removed the cell's hidden dots.
 pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<Expiry> {
     let leases: BTreeMap<Dot, Lease> =
         cell.leases().map(|(dot, lease)| (dot, lease_index.by_local_clock(dot, lease))).collect();

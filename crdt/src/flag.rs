@@ -9,7 +9,7 @@ use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
 use chinwag_base::{Digest, Key};
 
-/// Sorted. More than one dot only after concurrent enables.
+/// The live dots that enabled a flag, sorted. There are several only after concurrent enables.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Flag(Vec<CompactDot>);
 

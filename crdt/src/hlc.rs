@@ -30,22 +30,22 @@ impl Hlc {
         Hlc(millis << LOGICAL_BITS | logical as u64)
     }
 
-    /// Its milliseconds since 1970.
+    /// The timestamp's milliseconds since 1970.
     pub const fn millis(self) -> u64 {
         self.0 >> LOGICAL_BITS
     }
 
-    /// Its logical counter.
+    /// The timestamp's logical counter.
     pub const fn logical(self) -> u16 {
         self.0 as u16
     }
 
-    /// Its wall time.
+    /// The timestamp's wall-clock part.
     pub const fn wall(self) -> WallTime {
         WallTime::from_unix_ms(self.millis())
     }
 
-    /// Its lead over `wall` in milliseconds, if that is more than [`CLOCK_AHEAD_MS_MAX`].
+    /// How many milliseconds the timestamp is ahead of `wall`, if that is more than [`CLOCK_AHEAD_MS_MAX`].
     pub fn ahead_ms(self, wall: WallTime) -> Option<u64> {
         Some(self.millis().saturating_sub(wall.unix_ms())).filter(|&ahead| ahead > CLOCK_AHEAD_MS_MAX)
     }
@@ -80,12 +80,12 @@ impl HlcClock {
         if let Some(recovered) = self.recovered.take() {
             self.observe(recovered, wall);
         }
-        // A full counter carries into the milliseconds: 65,536 writes within one of them.
+        // After 65,536 writes in one millisecond, the logical counter overflows into the milliseconds.
         self.last = Hlc::new(wall.unix_ms(), 0).max(Hlc(self.last.0.saturating_add(1)));
         self.last
     }
 
-    /// The current time: the wall clock's, unless this clock is ahead.
+    /// The current time: the later of the wall clock and the last timestamp. Doesn't advance this clock.
     pub fn now(&self, wall: WallTime) -> Hlc {
         Hlc::new(wall.unix_ms(), 0).max(self.last)
     }

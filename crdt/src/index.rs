@@ -16,14 +16,15 @@ use std::sync::OnceLock;
 /// The id of a cell with its current content.
 pub type CellId = u64;
 
-/// All members of an overlay must hash ids with the same key. A member that could exploit it to hide a difference could
-/// as well write.
+/// The sketch's hash key, which must be equal on all members. It needn't be secret: a member that could use it to hide a
+/// difference can also just write.
 const SKETCH_KEY: [u8; 16] = *b"chinwag cell ids";
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CellIndex {
     sketch: OnceLock<Sketch>,
-    /// Recent former ids with their keys: a peer that received an old id gets the current cell. Oldest first.
+    /// The previous ids of recently changed cells with their keys, oldest first. A peer that requests an old id gets the
+    /// current cell.
     former_ids: VecDeque<(CellId, Key)>,
     /// The last change, not yet in the sketch: a large set often changes many times in one commit.
     pending: Option<(Key, Digest, Digest)>,
@@ -31,7 +32,7 @@ pub(crate) struct CellIndex {
     changed: Vec<(CellId, i64)>,
 }
 
-/// Number of ids from which the sketch is updated without waiting for [`CellIndex::settle`].
+/// Number of queued id changes at which the sketch is updated without waiting for [`CellIndex::settle`].
 const CHANGED_MAX: usize = 2_048;
 
 /// The id of a cell with this digest; `None` if nothing is live in it.
@@ -58,7 +59,7 @@ impl CellIndex {
         }
     }
 
-    /// Updates the sketch.
+    /// Applies all queued changes to the sketch.
     pub(crate) fn settle(&mut self) {
         if let Some((key, before, after)) = self.pending.take() {
             self.record_change(key, before, after);
@@ -89,8 +90,8 @@ impl CellIndex {
         }
     }
 
-    /// Adds the ids of another index, none of which has been sent to a peer. Both must have built their sketch, unless this
-    /// one has no ids.
+    /// Adds the ids of another index, which must not have been sent to a peer yet. Both indexes must have built their sketch,
+    /// unless `self` has no ids.
     pub(crate) fn append(&mut self, other: CellIndex) {
         match (self.sketch.get_mut(), other.sketch.get()) {
             (Some(ours), Some(theirs)) => ours.append(theirs),
@@ -109,7 +110,7 @@ impl CellIndex {
         })
     }
 
-    /// Recent former ids with their keys, oldest first.
+    /// The previous ids of recently changed cells with their keys, oldest first.
     pub(crate) fn former_ids(&self) -> impl Iterator<Item = (CellId, &Key)> {
         self.former_ids.iter().map(|(id, key)| (*id, key))
     }

@@ -38,21 +38,21 @@ use std::collections::BTreeMap;
 pub enum Term {
     /// A ttl in milliseconds.
     Ms(u64),
-    /// As long as the writing process is a live member.
+    /// The lease lasts as long as the writing process is a live member.
     Ephemeral,
 }
 
 /// The limit on how long readers see a written value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lease {
-    /// Until a point in time.
+    /// The lease ends at a point in time.
     Until {
         /// Milliseconds since 1970, by the writer's clock.
         unix_ms: u64,
         /// Milliseconds from the write to the end.
         ttl_ms: u64,
     },
-    /// As long as the generation that wrote it is a live member in the reader's view.
+    /// The lease lasts as long as the generation that wrote it is a live member in the reader's view.
     Ephemeral,
 }
 
@@ -68,7 +68,7 @@ pub enum LeasedContent {
 }
 
 impl LeasedContent {
-    /// The part of an effect that can have a lease, if it has one.
+    /// The content of an effect that can be leased; `None` for counter updates and removals.
     pub(crate) fn of(effect: &Effect) -> Option<Self> {
         match effect {
             Effect::Set { value } => Some(LeasedContent::Value(value.clone())),
@@ -142,7 +142,7 @@ impl Leases {
 /// Hidden dots that one write removes at most, so that its entry stays within the size that peers accept.
 const HIDDEN_REMOVED_MAX: usize = 4_096;
 
-/// Truncates hidden dots to the number that one write may remove.
+/// Truncates a set of hidden dots to the number that one write may remove.
 pub(crate) fn capped(dots: Dots) -> Dots {
     if dots.len() <= HIDDEN_REMOVED_MAX { dots } else { dots.iter().take(HIDDEN_REMOVED_MAX).collect() }
 }

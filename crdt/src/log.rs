@@ -41,18 +41,18 @@ impl Log {
         self.last
     }
 
-    /// Number of entries, and of rows without any, that were added since this process started.
+    /// Number of entries added since this process started. A row without entries counts as one.
     pub(crate) fn logged(&self) -> u64 {
         self.logged
     }
 
-    /// Counts a row without a bundle.
+    /// Advances the log position for a row that has no bundle, such as a step of a state transfer.
     pub(crate) fn advance(&mut self) {
         self.last += 1;
         self.logged += 1;
     }
 
-    /// Advances to `position` for the next row: the rows before it are lost or were dropped.
+    /// Makes `position` the position of the next row. The skipped rows are lost or were dropped.
     pub(crate) fn skip_to(&mut self, position: u64) {
         self.last = self.last.max(position.saturating_sub(1));
     }
@@ -63,7 +63,7 @@ impl Log {
         self.insert(self.last, bundle);
     }
 
-    /// Stores the bundle of an earlier row, in order of positions.
+    /// Stores the bundle of the row at `position`. Ignores a position that isn't after the last stored bundle's.
     pub(crate) fn insert(&mut self, position: u64, bundle: Arc<Bundle>) {
         if self.order.back().is_some_and(|(last, _)| *last >= position) {
             return;
@@ -71,7 +71,8 @@ impl Log {
         self.bytes += bytes_of(&bundle);
         self.len += bundle.entries().len();
         let by_counter = self.entries.entry(bundle.first().replica).or_default();
-        // An author that signs an entry twice, in different bundles, only makes its own entries harder to get.
+        // If an author signs one entry in two bundles, the first bundle is kept. That only makes the author's own entries
+        // harder to fetch.
         for dot in bundle.dots() {
             if by_counter.get(dot.counter).is_none() {
                 by_counter.insert(dot.counter, bundle.clone());
@@ -85,7 +86,7 @@ impl Log {
         self.floor
     }
 
-    /// At start-up: notes that the row at this position is still on disk.
+    /// At start-up, lowers the log's floor below `position`, because that row is still on disk.
     pub(crate) fn begin_before(&mut self, position: u64) {
         self.floor = self.floor.min(position.saturating_sub(1));
     }
@@ -186,8 +187,7 @@ impl Replica {
         self.log().last()
     }
 
-    /// Number of entries, and of steps of state transfers, that were applied since the checkpoint that this process
-    /// started with.
+    /// Number of entries and state-transfer steps applied since the checkpoint from which this process started.
     pub fn logged(&self) -> u64 {
         self.log().logged()
     }
@@ -216,9 +216,9 @@ impl Replica {
 /// A map from one writer's counters to items. Entries usually arrive in order, and leave from one of the two ends.
 #[derive(Debug)]
 pub(crate) struct ByCounter<T> {
-    /// Items that arrived after all earlier ones: ascending.
+    /// Items that arrived in ascending order of counter.
     in_order: VecDeque<(u64, T)>,
-    /// Items that arrived late.
+    /// Items that arrived after an item with a higher counter.
     late: BTreeMap<u64, T>,
 }
 
@@ -242,7 +242,7 @@ impl<T> ByCounter<T> {
         }
     }
 
-    /// Removes the item of this counter, which arrived before or after all others.
+    /// Removes the item with this counter, which must be the first or the last item to have arrived.
     pub(crate) fn remove(&mut self, counter: u64) {
         let is_it = |item: Option<&(u64, T)>| item.is_some_and(|(at, _)| *at == counter);
         if is_it(self.in_order.front()) {
@@ -298,7 +298,7 @@ mod tests {
     }
 
     proptest! {
-        /// Regardless of the order of arrival, entries are found by dot and by range, and listed in that order.
+        /// Regardless of the order of arrival, entries are found by dot and by range, and listed in order of arrival.
         #[test]
         fn entries_are_found_in_any_order_of_arrival(
             bundles in vec((1_u8..4, 1_u64..30, 1_u64..4), 0..60),

@@ -16,14 +16,14 @@ use std::borrow::Cow;
 use std::iter::Peekable;
 use std::ops::{Add as _, Bound};
 
-/// Reading.
+/// Reading keys and maps.
 impl Replica {
     /// The value of a key; `None` if nothing is visible.
     pub fn get(&self, key: &Key) -> Option<Read> {
         self.read(key, self.store().cell(key), &mut self.store().beneath(key).peekable())
     }
 
-    /// The value of a key with this cell. Takes the cells beneath it from the front of `rest`.
+    /// Reads `key`, whose own cell is `cell`. Consumes the cells of the key's fields from the front of `rest`.
     fn read<'a>(
         &self,
         key: &Key,
@@ -76,7 +76,7 @@ impl Replica {
         cells.filter_map(version).reduce(Digest::add)
     }
 
-    /// The dots of the writes whose values a key and its fields contain. Of a counter, the last write of each replica.
+    /// The dots of the writes whose values a key and its fields contain. For a counter, the last write of each replica.
     pub fn writes_in<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = crate::Dot> + 'a {
         let cells = std::iter::once((key, self.store().cell(key))).chain(self.store().beneath(key));
         cells.flat_map(|(_, cell)| cell.parts()).map(|part| part.newest())
@@ -108,7 +108,7 @@ impl Replica {
 
     /// The keys with visible content that start with `prefix`, sorted, without fields.
     pub fn keys_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = Key> + 'a {
-        // A prefix that isn't a valid key is either empty and matches all keys, or matches none.
+        // An empty prefix matches all keys. Any other prefix that isn't a valid key matches no key.
         let from = match prefix.parse::<Key>() {
             Ok(key) => Bound::Included(key),
             Err(_) => Bound::Unbounded,

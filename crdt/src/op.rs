@@ -20,7 +20,7 @@ pub enum Op {
         /// Its value.
         value: Value,
     },
-    /// Deletes a register, a set, a flag or a map, or resets a counter, as far as this replica has seen it.
+    /// Deletes a register, a set, a flag or a map, or resets a counter. Removes only the writes that this replica has seen.
     Delete {
         /// The key.
         key: Key,
@@ -34,7 +34,7 @@ pub enum Op {
         /// The amount; negative to subtract.
         by: i64,
     },
-    /// Adds an element to a set. If present, it is confirmed: a concurrent remove loses.
+    /// Adds an element to a set. Adding an existing element is still a write, and wins over a concurrent remove.
     Add {
         /// The set.
         key: Key,
@@ -48,7 +48,7 @@ pub enum Op {
         /// The element.
         element: Value,
     },
-    /// Enables a flag. If enabled, it is confirmed: a concurrent disable loses.
+    /// Enables a flag. Enabling an enabled flag is still a write, and wins over a concurrent disable.
     Enable {
         /// The flag.
         key: Key,
@@ -60,12 +60,12 @@ pub enum Op {
     },
     /// Writes a value, an element or a flag with a lease.
     Leased {
-        /// The duration.
+        /// The lease's duration.
         term: Term,
         /// The operation.
         op: Box<Op>,
     },
-    /// Performs an operation if a condition holds, evaluated after everything staged before.
+    /// Performs an operation only if a condition is true. The condition sees the effects of all earlier staged writes.
     If {
         /// The condition.
         condition: Condition,
@@ -94,7 +94,7 @@ impl Op {
         self.unfold().2
     }
 
-    /// Conditions, duration and bare operation.
+    /// Splits the operation into its conditions, its lease duration and the innermost operation.
     pub(crate) fn unfold(&self) -> (Vec<&Condition>, Option<Term>, &Op) {
         let (mut conditions, mut term, mut op) = (Vec::new(), None, self);
         loop {
@@ -112,7 +112,7 @@ impl Op {
         }
     }
 
-    /// The kind that its key must have or will get; `None` if any kind is allowed.
+    /// The kind that the operation's key must have or will get; `None` if any kind is allowed.
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
             Op::Set { .. } => Some(Kind::Register),
@@ -184,7 +184,7 @@ impl Op {
     }
 }
 
-/// The result of one operation. It is exact, because staging an operation determines the state that its entry is applied to.
+/// The result of one operation, as it will be after the commit. Staging already fixes the state that the entry is applied to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// The operation has no further result.
@@ -227,7 +227,7 @@ fn plan_add(key: &Key, element: &Value, cell: &Cell) -> Result<Plan, OpError> {
     Ok((Effect::Add { element: element.clone() }, removed))
 }
 
-/// A cell accepts operations of its own kind, or of any kind if nothing is live.
+/// Checks that the cell is of the `wanted` kind or has no live value.
 fn expect_kind(key: &Key, cell: &Cell, wanted: Kind) -> Result<(), OpError> {
     let kinds: Vec<Kind> = cell.kinds().collect();
     match kinds[..] {
@@ -255,10 +255,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them, in the order in which a conflict lists them.
+    /// All kinds, in the order in which a conflict lists them.
     pub const ALL: [Kind; 5] = [Kind::Register, Kind::Counter, Kind::Set, Kind::Flag, Kind::Map];
 
-    /// Its name.
+    /// The kind's name, in lower case.
     pub const fn as_str(self) -> &'static str {
         match self {
             Kind::Register => "register",

@@ -31,14 +31,15 @@ use std::marker::PhantomData;
 /// there.
 pub(crate) const TABLE_ROW_BYTES: usize = 6;
 
-/// Maximum length of the prefix shared with the previous key. Each byte of memory must be bounded by encoded bytes.
+/// Maximum length of the prefix that a key shares with the previous key. It limits how much memory a few encoded bytes can
+/// expand to.
 const SHARED_BYTES_MAX: usize = 64;
 
 /// The replicas named in a message, ascending, each once.
 #[derive(Debug, Default)]
 struct ReplicaTable(Vec<ReplicaId>);
 
-/// Per node its generations, each as the difference to the previous one.
+/// The replica table on the wire: each node with its generations, each generation as the difference to the previous one.
 type WireTable = Vec<(NodeId, Vec<u64>)>;
 
 impl ReplicaTable {
@@ -92,12 +93,12 @@ impl ReplicaTable {
 
 /// A dot: the index of its replica in the table, and the difference to that replica's last counter.
 type WireDot = (u32, i64);
-/// A timestamp: the difference to the last one in milliseconds, and its counter.
+/// An encoded timestamp: the difference to the previous timestamp in milliseconds, and the logical counter.
 type WireHlc = (i64, u16);
-/// A key: the length of the prefix shared with the last one, and the rest.
+/// An encoded key: the length of the prefix shared with the previous key, and the remaining text.
 type WireKey<'a> = (u8, Cow<'a, str>);
 
-/// The last values, which the next ones refer to.
+/// The most recent counters, timestamp and key, against which the next item is delta-encoded.
 #[derive(Debug)]
 struct Previous<K> {
     counters: Vec<u64>,
@@ -111,11 +112,11 @@ impl<K: Default> Previous<K> {
     }
 }
 
-/// The encoder.
+/// Delta-encodes the dots, timestamps and keys of one message.
 #[derive(Debug)]
 struct Encoder<'a> {
     table: &'a ReplicaTable,
-    /// The index of the last replica.
+    /// The table index of the replica that was encoded last.
     at: usize,
     last: Previous<&'a str>,
 }
@@ -171,7 +172,7 @@ impl Decoder {
         Decoder { table, last, remaining: BULK_FRAME_BYTES_MAX }
     }
 
-    /// Adds the weight of a decoded item.
+    /// Charges a decoded item's size to the message. Fails once the total exceeds the size of a bulk frame.
     fn weigh(&mut self, weight: usize) -> Result<(), &'static str> {
         self.remaining = self.remaining.checked_sub(weight).ok_or("it is more than a frame may have")?;
         Ok(())
@@ -205,13 +206,14 @@ impl Decoder {
     }
 }
 
-/// Reads the table, a single value, and a list, whose elements are weighed one by one as they are read.
+/// Reads a message: the replica table, a header, and a list whose elements are passed to a callback one by one.
 struct MessageVisitor<'a, X, T, F>(&'a mut F, PhantomData<(X, T)>);
 
-/// The list of a [`MessageVisitor`].
+/// Reads the list of a [`MessageVisitor`], and passes each element to the callback.
 struct List<'a, T, F>(Decoder, &'a mut F, PhantomData<T>);
 
-/// Reads the output of [`ReplicaTable::to_wire`], a single value, and a list. Passes each element to `f`.
+/// Reads a message: the output of [`ReplicaTable::to_wire`], a header, and a list. Passes each element to `f`, and returns the
+/// header.
 fn read<'de, D, X, T>(
     deserializer: D,
     mut f: impl FnMut(&mut Decoder, T) -> Result<(), &'static str>,

@@ -12,7 +12,7 @@ pub enum Part {
     Sibling {
         /// The write.
         dot: Dot,
-        /// When it was written, by the writer's clock.
+        /// When the value was written, by the writer's clock.
         hlc: Hlc,
         /// The value.
         value: Value,
@@ -28,7 +28,7 @@ pub enum Part {
     Share {
         /// The replica.
         replica: ReplicaId,
-        /// The sum of its increments.
+        /// The sum of the replica's increments.
         run: Option<Run>,
         /// The part of the run that has been reset.
         floor: Option<Run>,
@@ -40,7 +40,7 @@ pub enum Part {
     },
     /// The lease of another part.
     Lease {
-        /// The write of both.
+        /// The write that created both the lease and the leased part.
         dot: Dot,
         /// The lease.
         lease: Lease,
@@ -63,7 +63,7 @@ pub enum PartId {
 }
 
 impl Part {
-    /// Its identity.
+    /// The part's identity within its cell.
     pub fn id(&self) -> PartId {
         match self {
             Part::Sibling { dot, .. } => PartId::Sibling(*dot),
@@ -74,7 +74,7 @@ impl Part {
         }
     }
 
-    /// Its write, or the last one that it includes.
+    /// The dot of the write that created this part. For a counter's share, the last write that the share includes.
     pub fn newest(&self) -> Dot {
         match self {
             Part::Sibling { dot, .. }
@@ -87,7 +87,7 @@ impl Part {
         }
     }
 
-    /// The replica, if it is a share with a run.
+    /// The share's replica, if this part is a counter's share with a run of increments.
     pub(crate) fn has_run(&self) -> Option<ReplicaId> {
         match self {
             Part::Share { replica, run: Some(_), .. } => Some(*replica),
@@ -95,7 +95,7 @@ impl Part {
         }
     }
 
-    /// Its dot; `None` for a share, which has a run instead.
+    /// The part's dot; `None` for a counter's share, which has a run instead.
     pub(crate) fn dot(&self) -> Option<Dot> {
         match self {
             Part::Share { .. } => None,
@@ -103,7 +103,7 @@ impl Part {
         }
     }
 
-    /// A cheap upper bound of its encoded size in bytes.
+    /// A cheap upper bound of the part's encoded size in bytes.
     pub fn weight(&self) -> usize {
         use crate::dots::{NUMBER_BYTES, REPLICA_ID_BYTES};
         const DOT_BYTES: usize = REPLICA_ID_BYTES + NUMBER_BYTES;

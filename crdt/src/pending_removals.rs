@@ -5,9 +5,9 @@ use crate::delta::TermBuilder;
 use chinwag_base::{Digest, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Each dot that an applied entry removes and whose own entry hasn't arrived, with the keys that it was removed from:
-/// exactly one, unless a sender is malicious. The markers are dropped when the dot's entry arrives, whatever its key.
-/// So they too depend only on the set of applied entries.
+/// Each dot that an applied entry removes and whose own entry hasn't arrived, with its key (several keys only if a sender is
+/// malicious). A dot is dropped when its entry arrives under any key, so this state too depends only on the set of applied
+/// entries.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRemovals {
     dots: BTreeMap<Dot, BTreeSet<Key>>,
@@ -29,7 +29,7 @@ impl PendingRemovals {
         }
     }
 
-    /// Removes the markers of a dot. Returns the keys that it was removed from.
+    /// Drops the pending removals of a dot. Returns the keys that the dot was removed from.
     pub(crate) fn take(&mut self, dot: Dot) -> BTreeSet<Key> {
         let keys = self.dots.remove(&dot).unwrap_or_default();
         self.count -= keys.len();
@@ -37,7 +37,7 @@ impl PendingRemovals {
         keys
     }
 
-    /// All markers: the dot, and a key that it was removed from.
+    /// All pending removals: each dot, with a key that it was removed from.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Dot, &Key)> {
         self.dots.iter().flat_map(|(dot, keys)| keys.iter().map(move |key| (*dot, key)))
     }

@@ -14,7 +14,7 @@ use std::ops::Add as _;
 /// The content of a key including everything staged, as readers will see it.
 pub(crate) struct Subtree {
     pub(crate) cell: Cell,
-    /// The visible cells beneath.
+    /// The visible cells of the key's fields.
     pub(crate) beneath: Vec<(Key, Cell)>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Preview<'a> {
         Preview { cells, staging }
     }
 
-    /// The writes of an operation, the first of which gets `dot`, and its outcome.
+    /// Plans an operation: returns its writes and its outcome. The first write gets `dot`.
     pub(crate) fn plan(
         &mut self,
         op: &Op,
@@ -105,7 +105,7 @@ impl<'a> Preview<'a> {
         self.cells.lease_index().deletable(self.staging.view(key, self.cells), dot)
     }
 
-    /// The dots of a key that will be present but hidden.
+    /// The dots of a key that will exist after the commit, but are hidden because their lease is over.
     fn hidden(&mut self, key: &Key) -> Dots {
         self.cells.lease_index().hidden(self.staging.view(key, self.cells))
     }
@@ -116,8 +116,8 @@ impl<'a> Preview<'a> {
         committed.chain(self.staging.keys_beneath(key)).cloned().collect()
     }
 
-    /// Whether a key may receive a value of a kind: no key above it has another kind, no field is beneath it, and its
-    /// map isn't full.
+    /// Checks that `key` may receive a value of the kind `wanted`: no parent key has a value, `key` has no fields, and the
+    /// enclosing map isn't full.
     fn check_kind(&mut self, key: &Key, wanted: Kind) -> Result<(), OpError> {
         if self.keys_beneath(key).iter().any(|key| self.shown(key).is_live()) {
             let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
@@ -176,7 +176,7 @@ impl<'a> Preview<'a> {
         Ok(plans)
     }
 
-    /// Hidden dots that must not reappear beside the new value of an operation.
+    /// The dots with an ended lease that `op` must remove, so that they can't reappear beside its new value.
     fn conflicting_hidden_dots(&mut self, op: &Op) -> Dots {
         let cell = self.staging.view(op.key(), self.cells);
         let hidden = self.cells.lease_index().hidden(cell);
@@ -192,7 +192,8 @@ impl<'a> Preview<'a> {
         }
     }
 
-    /// The writes that remove hidden content above and beneath a key, where its kind would conflict.
+    /// Plans writes that remove values with an ended lease from the parents and fields of `key`. If such a value reappeared,
+    /// its kind would conflict.
     fn plan_hidden_removals(&mut self, key: &Key) -> Vec<(Key, Plan)> {
         let mut keys: BTreeSet<Key> = self.keys_beneath(key);
         keys.extend(key.parents());

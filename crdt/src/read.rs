@@ -27,7 +27,7 @@ pub enum Read {
 }
 
 impl Read {
-    /// Number of values in it: each element of a set and each field of a map counts.
+    /// Number of values in this result; each element of a set and each field of a map counts.
     pub fn values(&self) -> usize {
         match self {
             Read::Register { .. } | Read::Counter(_) | Read::Flag => 1,
@@ -37,7 +37,7 @@ impl Read {
         }
     }
 
-    /// Its kind; `None` for a conflict.
+    /// The kind of the value; `None` for a conflict.
     pub fn kind(&self) -> Option<Kind> {
         match self {
             Read::Register { .. } => Some(Kind::Register),
@@ -55,7 +55,7 @@ impl Read {
 pub struct Sibling {
     /// The value.
     pub value: Value,
-    /// When it was written, by the writer's clock.
+    /// When the value was written, by the writer's clock.
     pub hlc: Hlc,
     /// The write.
     pub dot: Dot,

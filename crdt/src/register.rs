@@ -10,13 +10,13 @@ use crate::{Dot, Hlc};
 use chinwag_base::{Digest, Key, Value};
 use std::cmp::Reverse;
 
-/// Usually a single value, which needs no allocation.
+/// A register's concurrent values. Usually there is a single value, which needs no allocation.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Register {
     #[default]
     Empty,
     One(StoredValue),
-    /// Two or more, sorted by dot.
+    /// Two or more concurrent values, sorted by dot.
     Many(Vec<StoredValue>),
 }
 
@@ -37,7 +37,8 @@ impl StoredValue {
         Sibling { value: self.value.clone(), hlc: self.hlc, dot: self.dot() }
     }
 
-    /// The order of concurrent values. Total, because dots are unique.
+    /// The sort key that picks the winner among concurrent values: timestamp, then dot. No two values tie, because dots are
+    /// unique.
     fn rank(&self) -> (Hlc, &CompactDot) {
         (self.hlc, &self.compact)
     }

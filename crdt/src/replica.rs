@@ -39,10 +39,10 @@ use std::sync::{Arc, OnceLock};
 pub struct Replica {
     me: ReplicaId,
     hlc: HlcClock,
-    /// The counter of our next write.
+    /// The counter of this replica's next write.
     next: u64,
     clock: Clock,
-    /// Computed on first use, then updated incrementally. Not computed during recovery.
+    /// The digest of `clock`, computed on first use and then updated incrementally. Not computed during recovery.
     clock_digest: OnceLock<Digest>,
     /// Number of generations in the clock.
     generations: usize,
@@ -51,28 +51,27 @@ pub struct Replica {
     log: Log,
     /// The running state transfer.
     session: Option<Session>,
-    /// Whether received cells may contain more than our clock covers.
+    /// Whether transferred cells may contain writes that the clock doesn't cover yet.
     unsettled: bool,
     /// The position of the recovered checkpoint.
     recovered: u64,
-    /// Whether a later row was damaged.
+    /// Whether a log row after the recovered checkpoint was damaged.
     has_lost_rows: bool,
-    /// Memory limit for local writes. Received entries, and local operations that only remove, are accepted up to twice
-    /// that, because refusing them early has no benefit. Beyond that nothing is accepted, and this replica falls behind
-    /// until values are deleted.
+    /// Memory limit for local writes; received entries and local removals are accepted up to twice the limit. Beyond that
+    /// nothing is accepted, and this replica falls behind until values are deleted.
     bytes_max: usize,
 }
 
 /// The result of staging a received bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Staged {
-    /// Its new entries are staged.
+    /// The bundle's new entries are staged.
     New,
-    /// All of it is already applied or staged. Nothing changed.
+    /// All of the bundle's entries are already applied or staged. Nothing changed.
     Duplicate,
-    /// A running state transfer covers new entries. Nothing changed.
+    /// A running state transfer will deliver the effect of some of the bundle's new entries. Nothing changed.
     InTransfer,
-    /// Refused. Nothing changed.
+    /// The bundle was refused. Nothing changed.
     Refused(Refusal),
 }
 
@@ -113,7 +112,7 @@ impl Replica {
         if new.is_empty() || new.iter().any(|entry| entry.check().is_err()) {
             return false;
         }
-        // During recovery, one computation at the end is cheaper than one per entry.
+        // During recovery, computing the clock's digest once at the end is cheaper than updating it per entry.
         self.clock_digest = OnceLock::new();
         for entry in new {
             self.hlc.recover(entry.hlc);
@@ -210,8 +209,8 @@ impl Replica {
         Ok(dot)
     }
 
-    /// Stages the deletion of a write whose ttl has elapsed or whose generation is over. `None` if that isn't so, if it is
-    /// already removed, or if a removal is staged.
+    /// Stages the deletion of a leased write whose ttl has elapsed or whose writer's generation has ended. Returns `None` if
+    /// the write isn't deletable yet, is already removed, or has a staged removal.
     pub fn stage_expiry(&mut self, key: &Key, dot: Dot, wall: WallTime) -> Result<Option<Dot>, OpError> {
         let over = self.preview().deletable(key, dot);
         if !over.contains(dot) {
@@ -224,8 +223,8 @@ impl Replica {
         self.stage_plan(key.clone(), (Effect::Delete, over), 1, wall).map(Some)
     }
 
-    /// Stages a received bundle: all entries that aren't here, or none. Kinds are not checked: different ones become a visible
-    /// conflict.
+    /// Stages a received bundle: either all entries that this replica lacks, or none. Kinds are not checked: writes of
+    /// different kinds become a conflict that readers see.
     ///
     /// Refused entries stay uncovered, so they will be offered again.
     pub fn stage_remote(&mut self, bundle: impl Into<Arc<Bundle>>, wall: WallTime) -> Staged {
@@ -278,7 +277,7 @@ impl Replica {
         self.staging.entries()
     }
 
-    /// The weight of the staged entries in bytes.
+    /// An upper bound of the staged entries' encoded size in bytes.
     pub fn staged_bytes(&self) -> usize {
         self.staging.bytes()
     }
@@ -313,7 +312,8 @@ impl Replica {
         self.next = self.clock.last(self.me).saturating_add(1);
     }
 
-    /// Applies an entry to the cells, and covers its dot, once. The caller must log its bundle and settle the index.
+    /// Applies an entry to the cells and adds its dot to the clock; does nothing for a duplicate. The caller must log the
+    /// entry's bundle and call `CellStore::settle`.
     fn apply(&mut self, entry: &Entry) -> ChangeKind {
         let Some(is_first) = self.clock.cover(entry.dot) else { return ChangeKind::NoEffect };
         self.generations += usize::from(is_first);
@@ -341,7 +341,7 @@ impl Replica {
         self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, floors })
     }
 
-    /// The pending removals of a context that this replica hasn't marked, as a piece without a clock.
+    /// Returns the pending removals of `context` that this replica still lacks, as a context piece without a clock.
     pub fn missing_markers(&self, context: TransferContext) -> TransferContext {
         let mut pending_removals = context.pending_removals;
         pending_removals.retain(|(dot, key)| {
@@ -350,9 +350,9 @@ impl Replica {
         TransferContext { pending_removals, ..TransferContext::default() }
     }
 
-    /// Applies the markers of a piece of a context, and adds its clock to that of the open session, if any. Pieces with
-    /// markers precede [`begin_transfer`](Replica::begin_transfer); those with a clock follow it, in the same commit.
-    /// Nothing may be staged. Returns the visible changes.
+    /// Applies the pending removals and floors of a context piece, adds its clock to the open session's clock, and returns the
+    /// changes that readers see. Nothing may be staged. Pieces with removals or floors precede
+    /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
         self.unsettled |= piece.has_markers();
@@ -362,39 +362,38 @@ impl Replica {
         self.cells.apply_context(piece, &self.clock)
     }
 
-    /// Abandons the session, which must be durable before the entries that it covers are accepted. Merged cells stay; the clock
-    /// doesn't cover them.
+    /// Abandons the state transfer; merged cells stay, but the clock doesn't cover them. The abort must be durable before
+    /// entries that the session covered are accepted.
     pub fn abort_transfer(&mut self) {
         self.log.advance();
         self.session = None;
     }
 
-    /// The steps of a transfer, without cells, after which this replica covers its own dots up to `counter` and
-    /// continues after them. It has never used them, but a malicious member has made others remove or cover them, so
-    /// that they would ignore writes with these dots.
+    /// Returns the log rows of an empty state transfer that makes this replica skip its own dots up to `counter`. Needed when
+    /// a malicious member has made peers remove or cover these unused dots, so that peers would ignore writes with them.
     pub fn skip_to(&self, counter: u64) -> [Row; 2] {
         let clock = Clock::up_to(Dot::new(self.me, counter));
         [Row::TransferBegun(TransferContext::of_clock(clock)), Row::TransferCompleted]
     }
 
-    /// Whether received cells may contain more than our clock covers, because their senders covered more than the
-    /// context. Until the clock has caught up, replicas with equal clocks may differ.
+    /// Whether transferred cells may contain writes that the clock doesn't cover, because their senders were ahead of the
+    /// transfer's context. Until the clock catches up, replicas with equal clocks may differ.
     pub fn is_unsettled(&self) -> bool {
         self.unsettled
     }
 
-    /// Notes that the clock has caught up with all senders of cells.
+    /// Records that the clock has caught up with all peers that sent cells. Has no effect during a state transfer.
     pub fn settle_cells(&mut self) {
         self.unsettled = self.session.is_some();
     }
 
-    /// The open session.
+    /// The running state transfer, if any.
     pub fn session(&self) -> Option<&Session> {
         self.session.as_ref()
     }
 
-    /// Merges transferred cells with ours, under the session's clock and our own. Without a session nothing happens. Nothing
-    /// may be staged. Returns the visible changes.
+    /// Merges transferred cells into the local cells, using the session's clock and the local clock, and returns the changes
+    /// that readers see. Does nothing without a session; nothing may be staged.
     pub fn join(&mut self, slice: &Slice) -> Vec<Change> {
         self.log.advance();
         let Some(session) = &mut self.session else { return Vec::new() };
@@ -407,8 +406,8 @@ impl Replica {
         changes
     }
 
-    /// Ends the session: everything has been compared, so the cells contain everything that its clock covers. Without a
-    /// session nothing happens. Nothing may be staged. Returns the replicas whose part of our clock has changed.
+    /// Completes the state transfer after all cells were compared: merges the session's clock into the local clock, and
+    /// returns the replicas whose covered dots changed. Does nothing without a session; nothing may be staged.
     pub fn complete_transfer(&mut self) -> Vec<ReplicaId> {
         self.log.advance();
         let Some(Session { clock, .. }) = self.session.take() else { return Vec::new() };
@@ -430,8 +429,8 @@ impl Replica {
                 changed.push(replica);
             }
         }
-        // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed. The difference
-        // to their writer must then lead to another transfer instead of counting as corruption.
+        // A context isn't signed, so it may cover writes that its sender never had, even if no cell differed. A later mismatch
+        // with the author of those writes must cause another transfer instead of counting as corruption.
         self.unsettled |= changed.iter().any(|replica| *replica != self.me);
         self.clock.drop_empty();
         self.clock_digest = OnceLock::new();
@@ -439,8 +438,8 @@ impl Replica {
         changed
     }
 
-    /// The keys that lose something once `row` has been applied to the committed state, each as it is before. Hidden values
-    /// and ephemeral ones do not count.
+    /// Returns the keys that would lose a value if `row` were applied to the committed state, each with its current content.
+    /// Values that are ephemeral or whose lease is over don't count.
     ///
     /// Overwritten values count as well: a cell doesn't show which values its writers had seen, so that a peer can invent a
     /// later value, in any name, for each key.
@@ -455,10 +454,9 @@ impl Replica {
         self.cells.drop_applied_removals(&self.clock);
     }
 
-    /// Drops the floors of replicas for which `is_over` returns true. It must ensure that our *clock* covers everything
-    /// that the replica ever wrote, and that the replica can't extend a run that our resets have seen, because it has
-    /// seen the resets or is gone. Both conditions are necessary (the model has a mutant for each). Returns the number
-    /// of floors dropped.
+    /// Drops the counter floors of replicas for which `is_over` returns true, and returns the number dropped. `is_over` must
+    /// ensure that the local *clock* covers everything that the replica ever wrote, and that the replica can't extend a reset
+    /// run, because it has seen the resets or is gone. Both conditions are necessary (the model has a mutant for each).
     pub fn drop_floors(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         self.cells.drop_floors(is_over)
     }
@@ -563,12 +561,12 @@ impl Replica {
 
 /// Leases.
 impl Replica {
-    /// Sets the wall clock, and hides the values whose lease has ended. Call it only once the time is known.
+    /// Sets the wall clock, and hides the values whose lease has ended. Call this only once the wall-clock time is known.
     pub fn pass_time(&mut self, wall: WallTime) {
         self.cells.lease_index_mut().pass_time(wall.unix_ms());
     }
 
-    /// The node has run for `uptime`: hides the leases whose ttl has elapsed, and allows their deletion.
+    /// Sets the node's uptime. Hides the values whose ttl has elapsed, and allows their deletion.
     pub fn pass_uptime(&mut self, uptime: Uptime) {
         self.cells.lease_index_mut().pass_uptime(uptime);
     }
@@ -578,16 +576,21 @@ impl Replica {
         self.cells.lease_index_mut().recover_ages(ages);
     }
 
-    /// Sets the live generation of a node; `None` if it has none. This replica's own is always live.
+    /// Sets the live generation of a node, or `None` if it has none; readers see only that generation's ephemeral values. This
+    /// replica's own generation is always live.
     pub fn set_present(&mut self, node: NodeId, generation: Option<Generation>) {
         if node != self.me.node {
             self.cells.lease_index_mut().set_present(node, generation);
         }
     }
 
-    /// The cells in which values may have been hidden, shown again or removed as hidden since the last call, which no
-    /// [`Change`] describes. Each comes with the contents that the changes so far may suggest: the stored one,
-    /// including hidden values, and the one before each entry that removed values of another kind.
+    /// Takes the keys whose values a lease has hidden from readers or shown again since the last call. A value is hidden when
+    /// its lease ends or its ephemeral writer stops being a live member, and shown again when the wall clock is set back or
+    /// the writer returns.
+    ///
+    /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys; some may be
+    /// unchanged. Each key comes with the contents that a watcher may have inferred from earlier changes: the cell before each
+    /// entry that removed values of another kind, and the stored cell including hidden values.
     pub fn take_visibility_changes(&mut self) -> Vec<(Key, Vec<Read>)> {
         let mut visibility_changes = self.cells.lease_index_mut().take_visibility_changes();
         visibility_changes
@@ -596,7 +599,8 @@ impl Replica {
         visibility_changes.into_iter().collect()
     }
 
-    /// A write also removes the values of other kinds that are hidden from its writer, and its change names only one kind.
+    /// Saves the cell's content if `entry` may also remove leased values of another kind, which were hidden from its writer.
+    /// The entry's [`Change`] names only one kind, so watchers would miss that removal.
     fn note_other_kinds(&mut self, entry: &Entry) {
         if entry.removed.is_empty() {
             return;
@@ -624,26 +628,26 @@ impl Replica {
         &self.staging
     }
 
-    /// Whether the clock may cover writes of a generation.
+    /// Whether the limit on generations lets the clock cover writes of `writer`.
     pub(crate) fn can_add_generation(&self, writer: ReplicaId) -> bool {
         self.generations < GENERATIONS_MAX
             || self.clock.last(writer) > 0
             || self.cells.lease_index().is_present(writer)
     }
 
-    /// Whether the memory limit allows so many more received bytes.
+    /// Checks that the memory limit leaves room for `bytes` more received bytes.
     pub(crate) fn check_memory(&self, bytes: usize) -> Result<(), Refusal> {
         let state = self.cells.bytes();
         let is_full = state + self.staging.bytes() + bytes > self.bytes_max.saturating_mul(2);
         if is_full { Err(Refusal::StateFull { bytes: state }) } else { Ok(()) }
     }
 
-    /// Compares cells, clock, markers, log and digests with each other. Staged entries are ignored.
+    /// Compares cells, clock, pending removals, log and digests with each other. Staged entries are ignored.
     pub fn audit(&self) -> Audit {
         Audit::of(self)
     }
 
-    /// Number of keys with content, including hidden content.
+    /// Number of keys with content, including values that are hidden because their lease is over.
     pub fn len(&self) -> usize {
         self.cells.live()
     }
@@ -683,7 +687,8 @@ impl Replica {
         self.cells.lone_floors().next().is_some()
     }
 
-    /// Number of pending removals: removed dots that haven't arrived. Zero once everything that peers have seen is here.
+    /// Number of pending removals: removed dots that haven't arrived. Zero once this replica has all writes that its peers
+    /// have seen.
     pub fn pending_removals(&self) -> usize {
         self.cells.pending_removals().len()
     }

@@ -43,7 +43,7 @@ impl ElementDots {
         }
     }
 
-    /// Removes a dot. Returns whether it was the last.
+    /// Removes a dot. Returns whether it was the element's last dot.
     fn remove(&mut self, dot: Dot) -> bool {
         if let ElementDots::Many(many) = self {
             many.retain(|compact| compact.dot() != dot);

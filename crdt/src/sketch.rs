@@ -42,7 +42,7 @@ pub struct Symbol {
     pub sum: u64,
     /// The sum of the items' keyed hashes.
     pub check: u64,
-    /// Number of items; in a difference, theirs minus ours.
+    /// Number of items; in a difference, the peer's count minus the local count.
     pub count: i64,
 }
 
@@ -50,8 +50,8 @@ impl Symbol {
     /// The symbol of no items.
     pub const EMPTY: Symbol = Symbol { sum: 0, check: 0, count: 0 };
 
-    /// The form sent to peers, with the lowest eight bits of the count. They are enough to decide whether a remaining
-    /// item is ours or theirs; the hash shows whether it is a single one.
+    /// Truncates the count to the eight bits that are sent to peers. They suffice to decide which side has a remaining item;
+    /// the hash shows whether only one item remains.
     pub fn truncated(self) -> Symbol {
         Symbol { count: i64::from(self.count as i8), ..self }
     }
@@ -128,8 +128,8 @@ impl Sketch {
                 cursors.push((Symbol { sum, check, count }, indices(hash, self.symbols.len())));
             }
         }
-        // One step of each item in turn. A step waits for the item's previous one, so only those of different items overlap
-        // in the processor.
+        // Advance all items one index at a time, in turn. Each step depends on the same item's previous step, so interleaving
+        // items lets the processor overlap them.
         while !cursors.is_empty() {
             for at in (0..cursors.len()).rev() {
                 let (term, indices) = &mut cursors[at];
@@ -160,13 +160,13 @@ impl Sketch {
         &self.symbols
     }
 
-    /// Estimates how many symbols of a peer are enough if these aren't: more than these, and at most three times as
-    /// many.
+    /// Estimates how many symbols to request from a peer after `theirs` failed to decode: more than `theirs.len()`, and at
+    /// most about three times as many.
     ///
-    /// For a difference of d items, symbol i contains none with a probability of about exp(-2 d / i). So the fraction
-    /// of later symbols that equal ours gives d. If none does, there are far too few.
+    /// For a difference of d items, symbol i contains none with a probability of about exp(-2 d / i). So the fraction of later
+    /// symbols that equal the local symbols gives d. If none is equal, far more symbols are needed.
     pub fn enough(&self, theirs: &[Symbol]) -> usize {
-        /// For a large difference, slightly above the average.
+        /// Symbols needed per differing item: slightly above the average for a large difference.
         const SYMBOLS_PER_ITEM: f64 = 1.45;
         let half = theirs.len() / 2;
         let later = theirs.iter().zip(&self.symbols).skip(half);
@@ -176,7 +176,7 @@ impl Sketch {
             return most;
         }
         let share = equal as f64 / (theirs.len() - half) as f64;
-        // The harmonic mean of their indices.
+        // The harmonic mean of the indices of the compared symbols.
         let index = 0.72 * theirs.len() as f64;
         let items = -share.ln() * index / 2.0;
         ((items * SYMBOLS_PER_ITEM) as usize).clamp(least, most)
@@ -191,7 +191,7 @@ mod tests {
 
     const KEY: [u8; 16] = *b"chinwag's sketch";
 
-    /// Daemons of different versions compare their symbols, so these must never change.
+    /// Daemons of different versions compare their symbols, so the pinned values must never change.
     #[test]
     fn symbols_match_their_pinned_values() {
         let mut sketch = Sketch::new(KEY, SKETCH_SYMBOLS_MAX);
@@ -206,7 +206,7 @@ mod tests {
         for (index, symbol) in expected {
             assert_eq!(sketch.symbols()[index], symbol, "symbol {index}");
         }
-        // All of them, at their positions: the sum of their running totals.
+        // Summing the running totals pins every symbol and its position.
         let (mut total, mut of_totals) = (Symbol::EMPTY, Symbol::EMPTY);
         for &symbol in sketch.symbols() {
             total += symbol;
@@ -248,7 +248,7 @@ mod tests {
             let mut afresh = Sketch::new(KEY, len);
             present.iter().for_each(|&item| afresh.insert(item));
             prop_assert_eq!(&sketch, &afresh);
-            // Replacing an item twice.
+            // One update replaces an item, and adds and removes another item.
             let (old, new) = (present.pop_first(), 50);
             if let Some(old) = old {
                 sketch.update(vec![(old, -1), (51, 1), (51, -1), (new, 1)]);
@@ -257,11 +257,11 @@ mod tests {
                 present.iter().for_each(|&item| afresh.insert(item));
                 prop_assert_eq!(&sketch, &afresh);
             }
-            // Many at once.
+            // One bulk update equals single inserts.
             let mut at_once = Sketch::new(KEY, len);
             at_once.update(present.iter().map(|item| (*item, 1)).collect());
             prop_assert_eq!(&at_once, &afresh);
-            // In two halves.
+            // Appending the sketches of two halves equals the sketch of the whole set.
             let mut halves = [Sketch::new(KEY, len), Sketch::new(KEY, len)];
             present.iter().for_each(|&item| halves[(item % 2) as usize].insert(item));
             let [mut one, other] = halves;

@@ -1,4 +1,4 @@
-//! Staged entries: not visible yet, with a preview of the cells that they will produce.
+//! Staged entries, which readers don't see until the commit, and a preview of the cells that they will produce.
 
 use crate::delta::CellDelta;
 use crate::log::ByCounter;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct Staging {
     entries: Vec<Arc<Entry>>,
-    /// The bundles that contain them, except for those in `unsigned`.
+    /// The bundles that contain the staged entries, except the entries in `unsigned`.
     bundles: Vec<Arc<Bundle>>,
     /// Own entries that aren't in a bundle yet.
     unsigned: Vec<Arc<Entry>>,
@@ -27,7 +27,7 @@ pub(crate) struct Staging {
     /// Number of entries, from the oldest, that are included in `by_key` and the views.
     sorted: usize,
     by_key: BTreeMap<Key, KeyEntries>,
-    /// For maps whose fields were counted: the number of staged entries below which they certainly aren't full.
+    /// For each map whose fields were counted: the map can't be full until this many entries are staged.
     has_capacity_until: BTreeMap<Key, usize>,
 }
 
@@ -35,15 +35,15 @@ pub(crate) struct Staging {
 #[derive(Debug, Default)]
 struct KeyEntries {
     entries: Vec<Arc<Entry>>,
-    /// The cell including them, once it was needed.
+    /// The key's cell with these entries applied, computed on first use.
     view: Option<View>,
 }
 
-/// A cell including everything staged.
+/// A copy of a cell with all staged entries applied.
 #[derive(Debug)]
 struct View {
     cell: Cell,
-    /// Dots removed by staged entries: entries with these dots that are staged later add nothing.
+    /// Dots that staged entries remove. An entry with such a dot that is staged later adds no content.
     removed: BTreeSet<Dot>,
 }
 
@@ -61,7 +61,7 @@ impl Staging {
         &self.entries
     }
 
-    /// The entries, and their bundles. Own entries that weren't signed are in a bundle each.
+    /// Returns the staged entries and their bundles. Each unsigned local entry gets a bundle of its own.
     pub(crate) fn into_parts(mut self) -> (Vec<Arc<Entry>>, Vec<Arc<Bundle>>) {
         self.bundles.extend(self.unsigned.into_iter().map(|entry| Arc::new(entry.into())));
         (self.entries, self.bundles)
@@ -112,13 +112,13 @@ impl Staging {
         self.by_writer.get(&dot.replica).is_some_and(|by_counter| by_counter.get(dot.counter).is_some())
     }
 
-    /// Stages an own entry.
+    /// Stages an entry that this replica wrote, to be signed later.
     pub(crate) fn push_own(&mut self, entry: Arc<Entry>) {
         self.unsigned.push(entry.clone());
         self.push(entry);
     }
 
-    /// Signs the own entries.
+    /// Signs the staged entries that this replica wrote.
     pub(crate) fn sign(&mut self, signer: &Signer) {
         self.bundles.extend(signer.sign(&std::mem::take(&mut self.unsigned)));
     }
@@ -149,7 +149,7 @@ impl Staging {
         self.sorted = self.entries.len();
     }
 
-    /// The cell of `key` including everything staged.
+    /// The cell of `key` with all staged entries applied.
     pub(crate) fn view<'a>(&'a mut self, key: &Key, cells: &'a CellStore) -> &'a Cell {
         self.sort(cells.pending_removals());
         let Some(KeyEntries { entries, view }) = self.by_key.get_mut(key) else { return cells.cell(key) };

@@ -20,7 +20,8 @@ use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 
-/// Cells up to which the sketch is built on demand. With more, that would hold the driver too long.
+/// Number of cells up to which the sketch is built on demand. With more cells, building it would block the driver for too
+/// long.
 const UNSKETCHED_CELLS_MAX: usize = 2_048;
 
 /// The cells of a replica.
@@ -28,15 +29,15 @@ const UNSKETCHED_CELLS_MAX: usize = 2_048;
 pub(crate) struct CellStore {
     cells: BTreeMap<Key, Cell>,
     derived: Derived,
-    /// Number of root keys with live content, in them or beneath.
+    /// Number of root keys with live content, in their own cell or in a field.
     live: usize,
-    /// Markers that belong to keys but not to their cells.
+    /// Dots that were removed before they arrived. They belong to keys, but are stored outside the cells.
     pending_removals: PendingRemovals,
     /// Keys whose cells were damaged on disk.
     damaged: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
     dirty: Dirty,
-    /// Keys with several values or kinds, visible or not. Live fields beneath a key count as a kind.
+    /// Keys with several values or kinds, including values whose lease is over. Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
 }
 
@@ -47,7 +48,7 @@ struct Derived {
     bytes: usize,
     /// Number of cells that are fields.
     fields: usize,
-    /// Keys of counters with floors without a run.
+    /// Keys of counters in which some replica has a floor (a reset) but no run.
     floors: BTreeSet<Key>,
     /// Leases, indexed by expiry.
     lease_index: LeaseIndex,
@@ -98,7 +99,7 @@ impl Derived {
         result
     }
 
-    /// Adds the sums of other cells.
+    /// Adds the digests, sizes and indexes of another set of cells.
     fn append(&mut self, mut other: Derived) {
         other.index.settle();
         let Derived { digest, bytes, fields, floors, lease_index, index, writers } = other;
@@ -112,7 +113,7 @@ impl Derived {
     }
 }
 
-/// Reading.
+/// Reading cells and their derived data.
 impl CellStore {
     /// The cell of a key, which may be empty.
     pub(crate) fn cell(&self, key: &Key) -> &Cell {
@@ -120,7 +121,7 @@ impl CellStore {
         self.cells.get(key).unwrap_or(&EMPTY)
     }
 
-    /// A key's cell without its hidden dots.
+    /// A key's cell as readers see it: without the dots whose lease is over.
     pub(crate) fn shown(&self, key: &Key) -> Cow<'_, Cell> {
         self.derived.lease_index.shown(key, self.cell(key))
     }
@@ -145,17 +146,17 @@ impl CellStore {
         self.cells.len()
     }
 
-    /// Number of root keys with live content, in them or beneath.
+    /// Number of root keys with live content, in their own cell or in a field.
     pub(crate) fn live(&self) -> usize {
         self.live
     }
 
-    /// The digest of all cells and markers.
+    /// The digest of all cells and pending removals.
     pub(crate) fn digest(&self) -> Digest {
         self.derived.digest + self.pending_removals.digest()
     }
 
-    /// Estimated memory of all cells and markers.
+    /// Estimated memory of all cells and pending removals.
     pub(crate) fn bytes(&self) -> usize {
         self.derived.bytes + self.pending_removals.bytes()
     }
@@ -195,7 +196,7 @@ impl CellStore {
         &self.damaged
     }
 
-    /// Keys with several values or kinds, some of which may be hidden.
+    /// Keys with several values or kinds, including values whose lease is over.
     pub(crate) fn conflicts(&self) -> &BTreeSet<Key> {
         &self.conflicts
     }
@@ -211,7 +212,7 @@ impl CellStore {
     }
 }
 
-/// Writing.
+/// Changing cells and pending removals.
 impl CellStore {
     /// Changes the cell of a key. [`CellStore::settle`] must follow the last of several changes.
     pub(crate) fn alter<T>(
@@ -268,7 +269,7 @@ impl CellStore {
             || (self.derived.fields > 0 && self.beneath(root).any(is_live))
     }
 
-    /// Updates the index after changes.
+    /// Applies queued changes to the sketch, and builds the sketch once the store is large.
     pub(crate) fn settle(&mut self) {
         self.derived.index.settle();
         if self.cells.len() > UNSKETCHED_CELLS_MAX {
@@ -276,26 +277,26 @@ impl CellStore {
         }
     }
 
-    /// Notes that a dot was removed from a key before it arrived.
+    /// Records that a dot was removed from a key before the dot's entry arrived.
     pub(crate) fn add_pending_removal(&mut self, dot: Dot, key: &Key) {
         self.pending_removals.insert(dot, key);
         self.make_dirty(key);
     }
 
-    /// Drops the markers of a dot. Returns the keys that it was removed from.
+    /// Drops the pending removals of a dot. Returns the keys that the dot was removed from.
     pub(crate) fn take_pending_removals(&mut self, dot: Dot) -> BTreeSet<Key> {
         let keys = self.pending_removals.take(dot);
         keys.iter().for_each(|key| self.make_dirty(key));
         keys
     }
 
-    /// Notes that the cell of a damaged key is complete.
+    /// Marks a damaged key as repaired: its cell is complete again.
     pub(crate) fn repair(&mut self, key: &Key) {
         self.damaged.remove(key);
         self.make_dirty(key);
     }
 
-    /// Marks a key as changed, even if only its markers have changed.
+    /// Marks a key as changed for the next checkpoint, even if only its pending removals have changed.
     pub(crate) fn make_dirty(&mut self, key: &Key) {
         let was_dirty = match self.cells.get_mut(key) {
             Some(cell) => std::mem::replace(&mut cell.is_dirty, true),
@@ -338,7 +339,7 @@ impl CellStore {
         newest
     }
 
-    /// Scans all cells for conflicts. Fields directly follow their key, so the next live cell shows whether there are any.
+    /// Scans all cells for conflicts. Fields directly follow their key, so the next live cell shows whether a key has fields.
     fn find_conflicts(&self) -> BTreeSet<Key> {
         let mut live = self.cells.iter().filter(|(_, cell)| cell.is_live()).peekable();
         let mut conflicts = BTreeSet::new();
@@ -369,7 +370,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    /// The audit of a store of 40 cells, after a change that bypasses the sums.
+    /// Audits a store of 40 cells after `spoil` has changed it without updating the derived data.
     fn audit(spoil: impl FnOnce(&mut CellStore)) -> Audit {
         let mut world = World::new(1);
         for n in 0..40 {
@@ -408,7 +409,7 @@ mod tests {
     }
 
     proptest! {
-        /// Cells in any order and in any number of builders.
+        /// The result doesn't depend on the order of the cells, or on how they are divided among builders.
         #[test]
         #[ignore = "slow"]
         fn builders_restore_a_replica_from_its_checkpoint(
@@ -418,7 +419,7 @@ mod tests {
         ) {
             let mut world = World::new(3);
             for (at, op, bits) in ops {
-                // Some are invalid, which doesn't matter.
+                // Some random operations are invalid; their errors are ignored.
                 drop(world.write(at, op));
                 world.send(at, (at + 1) % 3, |i| bits >> (i % 64) & 1 == 1);
             }

@@ -37,7 +37,7 @@ pub enum AccessChange {
 }
 
 impl AccessChange {
-    /// The member that it is about.
+    /// The member that this change applies to.
     pub fn node(&self) -> NodeId {
         match self {
             AccessChange::Removal(eviction) => eviction.node(),
@@ -50,7 +50,7 @@ impl AccessChange {
         matches!(self, AccessChange::Removal(eviction) if eviction.is_leave())
     }
 
-    /// Verifies that its signer may sign it in `overlay`.
+    /// Verifies the change's signature, and that the signer is authorized in `overlay`.
     ///
     /// # Errors
     /// The first [`GrantError`] that applies.
@@ -61,7 +61,7 @@ impl AccessChange {
         }
     }
 
-    /// Upper bound of its encoded size in bytes.
+    /// Upper bound of the change's encoded size in bytes.
     pub fn weight(&self) -> usize {
         1 + match self {
             AccessChange::Removal(eviction) => eviction.weight(),
@@ -82,7 +82,7 @@ impl AccessChange {
     }
 }
 
-/// The rank of a change's signer, whether it is a grant, and its digest.
+/// The sort key of a change: the signer's rank, whether the change is a grant, and the change's digest.
 pub type Priority = (usize, bool, Digest);
 
 /// The evicted nodes, each with the rank of the highest admin that has evicted it.
@@ -96,7 +96,8 @@ impl<N> Default for Evicted<N> {
 }
 
 impl<N: Ord + Copy> Evicted<N> {
-    /// Reads evictions: each is the path of admins from the root down to its signer, and its subject.
+    /// Computes the evicted nodes. Each eviction is given as the chain of admins from the root to its signer, and the node
+    /// that it evicts.
     pub fn read(evictions: impl IntoIterator<Item = (Vec<N>, N)>) -> Self {
         let mut evictions: Vec<(Vec<N>, N)> = evictions.into_iter().collect();
         evictions.sort_by_key(|(admins, _)| admins.len());
@@ -115,23 +116,24 @@ impl<N: Ord + Copy> Evicted<N> {
         self.0.get(node).copied()
     }
 
-    /// Whether an admin on this path from the root was evicted by one above it.
+    /// Whether an admin in this chain from the root was evicted by a higher admin.
     fn breaks(&self, admins: &[N]) -> bool {
         (1..).zip(admins).any(|(rank, admin)| self.by(admin).is_some_and(|by| by < rank))
     }
 
-    /// Whether a grant of `node` with this chain of admins counts. The last of them is `node` itself if it is an admin.
+    /// Whether a grant of `node` with this chain of admins is still valid. If `node` is an admin, the chain ends with `node`.
     pub fn allows(&self, admins: &[N], node: N) -> bool {
         !self.breaks(admins) && (admins.last() == Some(&node) || self.by(&node).is_none())
     }
 }
 
-/// Why a node with a verified grant is no member.
+/// Why a node with a verified grant is not a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exclusion<'a> {
-    /// It has left, or it or an admin behind its grants is evicted.
+    /// The node has left, or the node or an admin in its grants' chains is evicted.
     Removed(&'a Removal),
-    /// It was a guest; this grant ended last. Only the local clock says so, so this is never stored or sent.
+    /// The node was a guest, and this grant was the last to expire. Expiry depends on the local clock, so it is never stored
+    /// or sent.
     Ended(&'a Grant),
 }
 
@@ -142,7 +144,7 @@ pub struct AccessList {
     evicted: Evicted<NodeId>,
     /// The grants among `changes`, by subject.
     grants_of: BTreeMap<NodeId, Vec<Arc<AccessChange>>>,
-    /// One leave per node. They have their own bound, so that they never displace an eviction.
+    /// One leave per node. Leaves have their own limit, so that they never displace an eviction.
     leaves: BTreeMap<NodeId, (Priority, Arc<AccessChange>)>,
 }
 
@@ -151,7 +153,7 @@ impl AccessList {
     /// [`ACCESS_CHANGES_MAX`] other changes.
     ///
     /// # Errors
-    /// If a new change isn't valid in `overlay`. None is added then.
+    /// If a new change isn't valid in `overlay`. No change is added then.
     pub fn merge(
         &mut self,
         overlay: OverlayId,
@@ -164,7 +166,7 @@ impl AccessList {
         Ok(self.add(new))
     }
 
-    /// The access list of these changes, which were stored on disk. Those that aren't valid in `overlay` are left out.
+    /// Rebuilds the access list from changes stored on disk. Skips changes that aren't valid in `overlay`.
     pub fn recovered(overlay: OverlayId, changes: &[Arc<AccessChange>]) -> Self {
         let valid = changes.iter().filter(|change| change.verify(overlay).is_ok());
         let mut list = AccessList::default();
@@ -172,7 +174,7 @@ impl AccessList {
         list
     }
 
-    /// Of two leaves of one node, all members keep the one whose priority sorts first.
+    /// Whether the list lacks `change`. If a node signed two leaves, all members keep the leave whose priority sorts first.
     fn is_new(&self, priority: &Priority, change: &AccessChange) -> bool {
         if change.is_leave() {
             self.leaves.get(&change.node()).is_none_or(|(known, _)| priority < known)
@@ -229,20 +231,20 @@ impl AccessList {
         grants_first(new.values()).cloned().collect()
     }
 
-    /// All changes, in the order in which they are sent.
+    /// All changes, in the order in which they are sent to peers.
     pub fn changes(&self) -> impl Iterator<Item = &Arc<AccessChange>> {
         grants_first(self.changes.values()).chain(self.leaves.values().map(|(_, leave)| leave))
     }
 
-    /// Whether the removal of every possible member would still fit. No new member is invited otherwise.
+    /// Whether the list still has room to remove every possible member. Without that room, invites are refused.
     pub fn has_capacity(&self) -> bool {
-        // An evicted admin's changes and invented members must not end all invites.
+        // Void changes are not counted, so that an evicted admin's changes and invented members can't block all invites.
         let changes = self.changes.values().filter(|change| !self.is_void(change)).count();
         let leaves = self.leaves.values().filter(|(_, leave)| !self.is_void(leave)).count();
         changes + MEMBERS_MAX < ACCESS_CHANGES_MAX && leaves + MEMBERS_MAX < LEAVES_MAX
     }
 
-    /// Whether an admin behind a change is evicted.
+    /// Whether an admin in the change's chain of signers is evicted.
     fn is_void(&self, change: &AccessChange) -> bool {
         let admins: Vec<NodeId> = match change {
             AccessChange::Removal(eviction) => eviction.admins().collect(),
@@ -251,7 +253,7 @@ impl AccessList {
         self.evicted.breaks(&admins)
     }
 
-    /// The leave of a node.
+    /// The signed leave of `node`, if the node has left the overlay.
     pub fn leave(&self, node: &NodeId) -> Option<&Removal> {
         match &*self.leaves.get(node)?.1 {
             AccessChange::Removal(leave) => Some(leave),
@@ -277,7 +279,7 @@ impl AccessList {
         })
     }
 
-    /// The digest of the changes.
+    /// The digest of all changes, by which two members compare their access lists.
     pub fn digest(&self) -> Digest {
         let priorities = self.changes.keys().chain(self.leaves.values().map(|(priority, _)| priority));
         priorities.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
@@ -288,17 +290,18 @@ impl AccessList {
         self.evicted.allows(&admins, grant.node()) && !self.leaves.contains_key(&grant.node())
     }
 
-    /// Whether no removal voids this grant, or another one of its subject in the access list. A guest's end is ignored.
+    /// Whether the node of `presented` has a grant that no removal voids: `presented` itself, or a grant in the access list.
+    /// Ignores the expiry of guest grants.
     pub fn admits(&self, presented: &Grant) -> bool {
         self.grants(presented).next().is_some()
     }
 
-    /// The grant that gives the subject of `presented` its rights at `now`: of its grants that are valid then, the one
-    /// with the highest role, and then the latest end. Every decision about a node's role is made here. `presented`
-    /// must have been verified.
+    /// Returns the grant that determines a node's role at `now`: among its valid grants, the one with the highest role, then
+    /// the latest expiry. Every decision about a role is made here; the node's own grant, `presented`, must have been
+    /// verified.
     ///
     /// # Errors
-    /// Why the node is no member at `now`.
+    /// Why the node is not a member at `now`.
     pub fn rights<'a>(&'a self, presented: &'a Grant, now: WallTime) -> Result<&'a Grant, Exclusion<'a>> {
         if let Some(grant) =
             self.grants(presented).filter(|grant| end(grant) > now).max_by_key(|grant| precedence(grant))
@@ -311,24 +314,24 @@ impl AccessList {
         })
     }
 
-    /// The best grant of the subject of `presented`, whether it has ended or not. For a node's present role, see
-    /// [`AccessList::rights`].
+    /// Returns the best grant of the node that `presented` names, even if that grant has expired. For a node's current role,
+    /// see [`AccessList::rights`].
     ///
     /// # Errors
-    /// The eviction or leave that voids them, if none counts.
+    /// If all of the node's grants are void: the eviction or leave that voids them.
     pub fn grant<'a>(&'a self, presented: &'a Grant) -> Result<&'a Grant, &'a Removal> {
         self.grants(presented)
             .max_by_key(|grant| precedence(grant))
             .ok_or_else(|| self.removal_behind(presented))
     }
 
-    /// The grants of the subject of `presented` that no removal voids, whether they have ended or not. `presented`
-    /// comes last, so `max_by_key` prefers it to an equally good one.
+    /// The grants of `presented`'s node that no removal voids, including expired ones. `presented` comes last, so `max_by_key`
+    /// prefers it to an equally good grant.
     pub fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
         self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.counts(grant))
     }
 
-    /// The grants of a node that are in the access list, also void ones.
+    /// The grants of a node that are in the access list, including void grants.
     fn listed_grants<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Grant> + use<'a> {
         self.grants_of.get(node).into_iter().flatten().filter_map(|change| match &**change {
             AccessChange::Grant(grant) => Some(grant),
@@ -336,13 +339,13 @@ impl AccessList {
         })
     }
 
-    /// Whether the rights of the subject of `presented` can change with time.
+    /// Whether the node of `presented` has an expiring grant, so that its rights can change with time.
     pub fn depends_on_time(&self, presented: &Grant) -> bool {
         self.listed_grants(&presented.node()).chain([presented]).any(|grant| grant.until().is_some())
     }
 
-    /// The nodes that have, or had, a grant to write in the access list. Their writes stay valid when that grant ends
-    /// or is voided.
+    /// The nodes to which a grant in the access list gives, or gave, write access. Their writes stay valid when that grant
+    /// expires or is voided.
     pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.grants_of
             .keys()
@@ -350,7 +353,7 @@ impl AccessList {
             .filter(|node| self.listed_grants(node).any(|grant| grant.role().may_write()))
     }
 
-    /// The removal that voids a grant that doesn't count.
+    /// Returns the leave or eviction that made the grant `void` invalid.
     fn removal_behind(&self, void: &Grant) -> &Removal {
         let eviction = || void.admins().chain([void.node()]).find_map(|node| self.eviction(&node));
         self.leave(&void.node()).or_else(eviction).expect("a removal, because the grant doesn't count")
@@ -361,7 +364,7 @@ impl AccessList {
         self.evicted.0.keys().filter_map(|node| self.eviction(node))
     }
 
-    /// The eviction of a node. It counts unless the node is an admin of the signer's rank or above.
+    /// The eviction of a node. It has no effect if the node is an admin of the signer's rank or above.
     pub fn eviction(&self, node: &NodeId) -> Option<&Removal> {
         let is_of = |eviction: &&Removal| {
             let admins: Vec<NodeId> = eviction.admins().collect();
@@ -380,7 +383,8 @@ fn precedence(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
     (grant.role(), end(grant), Reverse(grant.admins().count()))
 }
 
-/// A member whose inviter is evicted has a new grant, which must arrive first.
+/// Orders grants before evictions. A member whose inviter is evicted gets a new grant, which peers must receive before the
+/// eviction.
 fn grants_first<'a>(
     changes: impl Iterator<Item = &'a Arc<AccessChange>> + Clone,
 ) -> impl Iterator<Item = &'a Arc<AccessChange>> {
@@ -411,7 +415,7 @@ mod tests {
         OverlayId::of_root(&key(0).id())
     }
 
-    /// Node 1 is the founder.
+    /// The founder's grant: node 1, appointed as admin by the root.
     fn founder() -> Grant {
         Grant::by_root(&key(0), key(1).id(), Role::Admin)
     }

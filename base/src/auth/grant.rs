@@ -21,7 +21,7 @@ struct Terms {
     overlay: OverlayId,
     node: NodeId,
     role: Role,
-    /// The end of a guest's grant.
+    /// When a guest's grant expires.
     until: Option<WallTime>,
 }
 
@@ -47,8 +47,8 @@ struct Signed {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Grant {
     signed: Signed,
-    /// The signer's own terms, then those of the admin that signed these, and so on; the root signed the last. Empty if the
-    /// root signed the grant itself.
+    /// The chain of admins' grants from this grant's signer up to the admin that the root appointed. Empty if the root signed
+    /// this grant directly.
     admins: Vec<Signed>,
     root: NodeId,
 }
@@ -65,7 +65,7 @@ pub enum GrantError {
     /// A signature is wrong, or its signer is not an admin.
     #[error("the grant is not signed by the overlay's root key or by one of its admins")]
     Forged,
-    /// Its admin would be more than [`RANK_MAX`] appointments away from the root.
+    /// The appointed admin would be more than [`RANK_MAX`] appointments away from the root.
     #[error("an admin of rank {RANK_MAX} cannot appoint further admins")]
     TooDeep,
 }
@@ -139,8 +139,8 @@ impl Grant {
         self.signed.terms.until.filter(|_| self.role() != Role::Admin)
     }
 
-    /// The admins behind this grant, from the one that the root appointed down to its signer, and its subject if that is an
-    /// admin. The first has rank 1.
+    /// The chain of admins from the one that the root appointed (rank 1) down to this grant's signer. Ends with the grant's
+    /// own node if that node is an admin.
     pub fn admins(&self) -> impl Iterator<Item = NodeId> + '_ {
         let subject = (self.role() == Role::Admin).then_some(&self.signed);
         self.admins.iter().rev().chain(subject).map(|admin| admin.terms.node)
@@ -174,7 +174,7 @@ impl Grant {
         Ok(self.role())
     }
 
-    /// Upper bound of its encoded size in bytes.
+    /// Upper bound of the grant's encoded size in bytes.
     pub fn weight(&self) -> usize {
         const SIGNED: usize = 16 + 32 + 1 + 10 + 64;
         SIGNED * (1 + self.admins.len()) + 32 + 1
@@ -222,7 +222,7 @@ mod tests {
         forged.admins = vec![member.signed];
         assert_eq!(forged.verify(overlay, eve.id()), Err(GrantError::Forged));
 
-        // Promotion of oneself.
+        // A member changes the role in its own grant to admin.
         let mut forged = Grant::by_admin(&ada, &admin, eve.id(), Role::Member, None).unwrap();
         forged.signed.terms.role = Role::Admin;
         assert_eq!(forged.verify(overlay, eve.id()), Err(GrantError::Forged));

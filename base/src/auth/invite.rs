@@ -25,13 +25,13 @@ use std::fmt;
 use std::str::FromStr;
 
 const PREFIX: &str = "cw2";
-/// The command that `chinwag invite` prints before the token: it may be pasted as well.
+/// The command that `chinwag invite` prints before the token. People may paste the command along with the token.
 const COMMAND: &str = "chinwagjoin";
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 pub(super) const CHECKSUM_CHARS: usize = 4;
 /// A token with every address that an inviter may list stays below this; longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 2_048;
-/// The port that the shortest tokens leave out. It is a part of the format, whatever daemons listen on.
+/// The port that the shortest tokens leave out. It is part of the token format, so it stays fixed if the default port changes.
 const USUAL_PORT: u16 = 7171;
 
 /// The one-time secret of an invite: 80 random bits, too many to guess before the invite expires, online or offline.
@@ -44,7 +44,7 @@ impl Secret {
         Secret(bytes)
     }
 
-    /// The key of both sides' proofs.
+    /// Derives the key with which joiner and inviter compute their proofs.
     pub fn key(&self) -> InviteKey {
         InviteKey(blake3::derive_key("chinwag 2026 invite secret", &self.0))
     }
@@ -93,24 +93,23 @@ impl fmt::Debug for InviteKey {
     }
 }
 
-/// Proves to one node that another one knows an invite's secret.
+/// Proof, for one peer, that the sender knows an invite's secret.
 #[derive(Debug, Clone, Copy, Eq, Serialize, Deserialize)]
 pub struct InviteProof([u8; 32]);
 
-/// In constant time, because a peer could otherwise find a proof byte by byte.
+/// Compares in constant time, because a peer could otherwise guess a proof byte by byte.
 impl PartialEq for InviteProof {
     fn eq(&self, other: &Self) -> bool {
         blake3::Hash::from(self.0) == blake3::Hash::from(other.0)
     }
 }
 
-/// The first 16 bits of an overlay's id: enough to tell a person that an invite is of another overlay, and of no use for
-/// security.
+/// The first 16 bits of an overlay's id. They detect an invite to the wrong overlay, but provide no security.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OverlayHint([u8; 2]);
 
 impl OverlayHint {
-    /// The hint at this overlay.
+    /// Returns the first 16 bits of `overlay`.
     pub const fn of(overlay: OverlayId) -> Self {
         let bytes = overlay.as_bytes();
         OverlayHint([bytes[0], bytes[1]])
@@ -124,14 +123,15 @@ pub struct Invite {
     pub overlay_name: OverlayName,
     /// The start of the overlay's id.
     pub overlay: OverlayHint,
-    /// Valid for as many joins as the inviter allows.
+    /// The invite's secret, valid for as many joins as the inviter allows.
     pub secret: Secret,
     /// The inviter's addresses.
     pub addresses: Vec<Address>,
 }
 
 impl Invite {
-    /// Whether it is an invite to this overlay. One foreign invite in 65,536 passes; the inviter refuses its bearer.
+    /// Whether this invite is for `overlay`. One in 65,536 invites to other overlays passes this check; the inviter then
+    /// refuses the join.
     pub fn is_to(&self, overlay: OverlayId) -> bool {
         self.overlay == OverlayHint::of(overlay)
     }
@@ -149,9 +149,9 @@ struct Payload {
 enum Endpoints {
     /// One IPv4 address, both transports on [`USUAL_PORT`].
     Usual(Ipv4Addr),
-    /// Both transports on one port, in big-endian, of each address.
+    /// IP addresses that all offer TCP and QUIC on the same port (big-endian).
     OnePort([u8; 2], Vec<IpAddr>),
-    /// Anything else.
+    /// Any other combination of addresses, ports and transports.
     Any(Vec<Endpoint>),
 }
 
@@ -211,13 +211,13 @@ impl Endpoints {
 /// Why a text is not an invite.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InviteError {
-    /// It does not look like a token at all.
+    /// The text does not look like an invite token.
     #[error("not an invite: a token starts with {PREFIX} and the overlay's name")]
     NotAToken,
-    /// The version is not ours.
+    /// The token has a format version that this build can't read.
     #[error("this invite was made by another version of chinwag, and this one cannot read it")]
     Version,
-    /// It looks like a token, but the checksum is wrong.
+    /// The text looks like a token, but its checksum is wrong.
     #[error("the invite is mistyped or cut short: its checksum does not fit")]
     Mistyped,
 }
@@ -243,7 +243,7 @@ impl FromStr for Invite {
             return Err(InviteError::NotAToken);
         }
         let text = clean_up(s);
-        // Dashes do not matter, but for the first, which ends the overlay's name.
+        // Dashes are ignored, except the first, which ends the overlay's name.
         let (head, body) = text.split_once('-').unwrap_or((&text, ""));
         let Some(name) = head.strip_prefix(PREFIX) else {
             return Err(if has_version(head) { InviteError::Version } else { InviteError::NotAToken });
@@ -253,7 +253,7 @@ impl FromStr for Invite {
         }
         let overlay_name: OverlayName = name.parse().map_err(|_| InviteError::NotAToken)?;
         let text: String = body.chars().filter(|c| *c != '-').map(normalize).collect();
-        // All ASCII, or there is no character boundary to trust below.
+        // `split_at` below would panic inside a multi-byte character.
         if !text.is_ascii() || text.len() <= CHECKSUM_CHARS {
             return Err(InviteError::Mistyped);
         }
@@ -284,7 +284,7 @@ fn clean_up(text: &str) -> String {
     }
 }
 
-/// Whether the text starts as the tokens of every version do: `cw` and a digit.
+/// Whether the text starts with `cw` and a digit, as tokens of every version do.
 fn has_version(text: &str) -> bool {
     text.strip_prefix("cw").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
 }

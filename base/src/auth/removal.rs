@@ -14,7 +14,7 @@ pub struct Removal {
     node: NodeId,
     name: Name,
     at: WallTime,
-    /// The signer's own grant. The root's names itself, see [`Removal::by_root`].
+    /// The signer's own grant. The root uses a grant that it signed for itself, see [`Removal::by_root`].
     by: Grant,
     signature: Signature,
 }
@@ -38,19 +38,20 @@ impl Removal {
         Ok(Removal { node, name, at, by: own, signature })
     }
 
-    /// The leave of the node that has `keypair` and the grant `own`. It voids nothing that the node has signed as an admin.
+    /// Signs the leave of the node with `keypair` and the grant `own`. A leave voids nothing that the node has signed as an
+    /// admin.
     pub fn leave(keypair: &Keypair, own: Grant, name: Name, at: WallTime) -> Self {
         let node = keypair.id();
         let signature = keypair.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
         Removal { node, name, at, by: own, signature }
     }
 
-    /// Whether the node has signed this itself.
+    /// Whether the removed node signed this removal itself.
     pub fn is_leave(&self) -> bool {
         self.signer() == self.node
     }
 
-    /// An eviction signed by the overlay's root key, which counts for every node.
+    /// An eviction signed by the overlay's root key, which can evict any node.
     pub fn by_root(root: &Keypair, node: NodeId, name: Name, at: WallTime) -> Self {
         let own = Grant::by_root(root, root.id(), Role::Admin);
         let signature = root.sign(&Self::signed_bytes(own.overlay(), node, &name, at));
@@ -76,7 +77,7 @@ impl Removal {
         &self.name
     }
 
-    /// When it was signed, by the signer's clock.
+    /// When the removal was signed, by the signer's clock.
     pub fn at(&self) -> WallTime {
         self.at
     }
@@ -86,12 +87,13 @@ impl Removal {
         self.by.node()
     }
 
-    /// The admins behind it, down to its signer, as [`Grant::admins`] lists them. None if the root signed it.
+    /// The chain of admins down to the removal's signer, as [`Grant::admins`] lists them. Empty if the root signed the
+    /// removal.
     pub fn admins(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.by.admins().filter(|admin| *admin != self.by.root())
     }
 
-    /// Verifies that an admin of `overlay`, its root key, or the removed member itself has signed this.
+    /// Verifies that an admin of `overlay`, its root key, or the removed member itself has signed this removal.
     ///
     /// # Errors
     /// The first [`GrantError`] that applies.
@@ -106,7 +108,7 @@ impl Removal {
         Ok(())
     }
 
-    /// Upper bound of its encoded size in bytes.
+    /// Upper bound of the removal's encoded size in bytes.
     pub fn weight(&self) -> usize {
         32 + 1 + self.name.as_str().len() + 9 + 64 + self.by.weight()
     }

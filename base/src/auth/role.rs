@@ -12,7 +12,7 @@ pub enum Role {
     Reader,
     /// Reads and writes.
     Member,
-    /// Reads, writes, invites, appoints admins, and evicts those below it.
+    /// Reads, writes, invites, appoints admins, and evicts members and lower-ranking admins.
     Admin,
 }
 

@@ -16,7 +16,7 @@ pub struct RootCode(pub Keypair);
 /// The text is not a root code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RootCodeError {
-    /// It doesn't look like one.
+    /// The text does not look like a root code.
     #[error("not a root code: it starts with {PREFIX} and has 14 groups of four characters")]
     NotACode,
     /// The checksum is wrong.

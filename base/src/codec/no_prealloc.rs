@@ -11,7 +11,7 @@ use serde::de::{
 };
 use std::fmt;
 
-/// Wraps a value, or a part of the deserializer.
+/// Wraps a decoded value or a part of the deserializer, to withhold size hints from it.
 pub(super) struct NoPrealloc<T>(pub(super) T);
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for NoPrealloc<T> {
@@ -20,7 +20,7 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for NoPrealloc<T> {
     }
 }
 
-/// Methods that forward a visitor.
+/// Defines `Deserializer` methods that wrap the visitor and call the inner deserializer.
 macro_rules! forward {
     ($($method:ident($($name:ident: $type:ty),*) => $inner:ident;)*) => {
         $(fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, Self::Error> {
@@ -71,7 +71,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for NoPrealloc<D> {
     }
 }
 
-/// Methods that take a plain value.
+/// Defines `Visitor` methods that pass a plain value to the inner visitor.
 macro_rules! values {
     ($($method:ident: $type:ty;)*) => {
         $(fn $method<E: Error>(self, value: $type) -> Result<V::Value, E> {
@@ -147,7 +147,7 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for NoPrealloc<S> {
     }
 }
 
-// Neither of these gives a size hint, which is the purpose of this module.
+// `SeqAccess` and `MapAccess` deliberately don't forward `size_hint`, so that serde preallocates nothing.
 
 impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for NoPrealloc<A> {
     type Error = A::Error;

@@ -7,10 +7,10 @@ use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX};
 use chinwag_base::{Generation, NodeId, ReplicaId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// The difference to the previous generation, a base, and islands as in the other encoding.
+/// One generation on the wire: its difference to the previous generation, its base, and its islands as (skipped, length).
 type WireTrack = (u64, u64, Vec<(u64, u64)>);
 
-/// Rounds down as the other encoding does.
+/// Writes a clock. Like the default encoding, it omits replicas and gaps beyond the limits.
 pub fn serialize<S: Serializer>(clock: &Clock, serializer: S) -> Result<S::Ok, S::Error> {
     let mut nodes: Vec<(NodeId, Vec<WireTrack>)> = Vec::new();
     let mut before = 0;

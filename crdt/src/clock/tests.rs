@@ -129,7 +129,7 @@ fn decoding_normalises_and_bounds_a_clock() {
     for (base, island) in [(1, (1, 0)), (u64::MAX, (0, 1)), (1, (u64::MAX, 1)), (1, (1, u64::MAX))] {
         assert_eq!(decode(&encode(vec![(id, base, vec![island])])), None, "{base} {island:?}");
     }
-    // With too many gaps, both sides round down, never up.
+    // With too many gaps, both encoder and decoder omit dots; they never add any.
     let mut ragged = Clock::new();
     (1..=CLOCK_GAPS_MAX as u64 + 9).for_each(|i| {
         ragged.insert(Dot::new(id, 2 * i));
@@ -211,7 +211,7 @@ fn clock_of_generations(dots: &[(u8, u64)]) -> Clock {
     clock
 }
 
-/// Whether the form is normal: everything ascending, nothing empty.
+/// Whether the clock is in canonical form: nodes and generations ascending, and none of them empty.
 fn is_normal(clock: &Clock) -> bool {
     let is_track = |track: &Track| {
         track.last() > 0 && Track::of_skips(track.base(), track.skips(usize::MAX)).as_ref() == Some(track)
@@ -250,7 +250,7 @@ proptest! {
         prop_assert_eq!((all(&only), all(&rest)), (in_only, in_rest));
         prop_assert_eq!(only.digest() + rest.digest(), clock.digest());
 
-        // Many replicas at once, and one by one.
+        // Merging replicas after one `reserve` gives the same clock as merging them one by one.
         let (mut expected, mut one_by_one, mut is_complete) = (clock.clone(), clock, true);
         expected.reserve(&picked.iter().copied().collect::<Vec<_>>());
         for replica in &picked {

@@ -14,11 +14,11 @@ pub(super) struct Track {
     islands: Option<Box<Islands>>,
 }
 
-/// The first counter of each island, with its last one.
+/// Ranges of covered counters above a gap: maps each range's first counter to its last.
 type Islands = BTreeMap<u64, u64>;
 
 impl Track {
-    /// The counter up to which all are covered.
+    /// The counter up to which all writes are covered without a gap.
     pub(super) fn base(&self) -> u64 {
         self.base
     }
@@ -38,7 +38,7 @@ impl Track {
         self.islands.iter().flat_map(|islands| islands.iter()).map(|(&start, &end)| (start, end))
     }
 
-    /// First and last of each range that is covered, ascending.
+    /// The first and last counter of each covered range, ascending.
     pub(super) fn ranges(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         (self.base > 0).then_some((1, self.base)).into_iter().chain(self.islands())
     }
@@ -49,7 +49,7 @@ impl Track {
         Some((start, end))
     }
 
-    /// A quick check whether all of `other` is covered; false if undecided.
+    /// A quick check whether this track covers all of `other`. May return a false negative.
     pub(super) fn has_all_of(&self, other: &Track) -> bool {
         self.base >= other.last() || self == other
     }
@@ -122,7 +122,7 @@ impl Track {
                     missing.push(first..=their_start - 1);
                 }
                 if their_end > end {
-                    // It may extend into our next range, so it stays.
+                    // The other track's range may extend into this track's next range, so it isn't consumed yet.
                     from = None;
                 } else {
                     theirs.next();

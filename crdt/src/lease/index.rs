@@ -1,4 +1,4 @@
-//! The index of all leases of a replica, by end, by ttl and by writer. It decides which dots are hidden.
+//! The index of all leases of a replica, by end, by ttl and by writer. It decides which dots are hidden from readers.
 
 mod ages;
 
@@ -19,7 +19,7 @@ pub(crate) struct LeaseChange {
     pub(super) is_added: bool,
 }
 
-/// All leases of a replica, with the time and the live members that decide which are over.
+/// All leases of a replica, with the current time and the live members, which determine whether a lease is over.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LeaseIndex {
     /// This replica's clock, in milliseconds since 1970; zero until it is known.
@@ -27,25 +27,25 @@ pub(crate) struct LeaseIndex {
     uptime: Uptime,
     /// The generation of each node that is a member.
     present: BTreeMap<NodeId, Generation>,
-    /// The leases with an end.
+    /// The leases that end at a point in time (all but the ephemeral leases).
     ends: BTreeMap<Dot, End>,
     /// The leases of `ends`, sorted by their wall-clock end.
     until: BTreeSet<(u64, Dot)>,
     /// The leases of `ends` with their keys, sorted by when their ttl elapses.
     due: BTreeMap<(Uptime, Dot), Key>,
-    /// Leases whose ttl has elapsed. They are deleted soon, so this is smaller and quicker to search than `ends`.
+    /// Leases whose ttl has elapsed. They are deleted soon, so this set is smaller and quicker to search than `ends`.
     elapsed: BTreeSet<Dot>,
     /// Ephemeral leases, with their keys.
     ephemeral: BTreeMap<Dot, Key>,
-    /// Keys whose visible content may differ from what the reported changes describe, each with its content before
-    /// entries that removed hidden values.
+    /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports. Each has the cell's
+    /// contents from before any entry that removed hidden values.
     visibility_changes: BTreeMap<Key, Vec<Read>>,
 }
 
 /// When a lease is over at this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct End {
-    /// By the writer's wall clock.
+    /// The lease's end in milliseconds since 1970, by the writer's wall clock.
     until: u64,
     arrived: Uptime,
     ttl_ms: u64,
@@ -57,7 +57,7 @@ impl End {
     }
 }
 
-/// Wall-clock readings jitter by this much. A clock that went back by no more stands still instead.
+/// Tolerated jitter of the wall clock. A backward step up to this size is ignored, so that expired values don't reappear.
 const CLOCK_JITTER_MS: u64 = 1_000;
 
 impl LeaseIndex {
@@ -97,7 +97,7 @@ impl LeaseIndex {
         }
     }
 
-    /// Adds the leases of other cells, before any time has passed.
+    /// Adds the leases of another index. Only for start-up, before the time is first set.
     pub(crate) fn append(&mut self, other: LeaseIndex) {
         self.ends.extend(other.ends);
         self.until.extend(other.until);
@@ -107,7 +107,7 @@ impl LeaseIndex {
         self.visibility_changes.extend(other.visibility_changes);
     }
 
-    /// The wall clock reads `now`.
+    /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid again.
     pub(crate) fn pass_time(&mut self, now: u64) {
         if now > self.now || self.now - now > CLOCK_JITTER_MS {
             let [from, to] = [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), FIRST));
@@ -145,7 +145,8 @@ impl LeaseIndex {
         }
     }
 
-    /// Records that a key's visibility may have changed, and returns the list of its earlier contents.
+    /// Records that a lease may have hidden values of `key` from readers, or shown them again. Returns the list to which the
+    /// caller can add the cell's earlier content.
     pub(crate) fn note_visibility_change(&mut self, key: &Key) -> &mut Vec<Read> {
         self.visibility_changes.entry(key.clone()).or_default()
     }
@@ -154,7 +155,7 @@ impl LeaseIndex {
         std::mem::take(&mut self.visibility_changes)
     }
 
-    /// Whether a generation is that of a present member.
+    /// Whether `writer` is the current generation of a live member.
     pub(crate) fn is_present(&self, writer: ReplicaId) -> bool {
         self.present.get(&writer.node) == Some(&writer.generation)
     }
@@ -166,13 +167,13 @@ impl LeaseIndex {
         }
     }
 
-    /// The dots of a cell that are not shown.
+    /// The dots of a cell that readers don't see because their lease is over.
     pub(crate) fn hidden(&self, cell: &Cell) -> Dots {
         cell.leases().filter(|(dot, lease)| self.is_over(*dot, *lease)).map(|(dot, _)| dot).collect()
     }
 
-    /// The dots of a cell that one write may delete along with `dot`, whose lease is permanently over: those with an
-    /// elapsed ttl, and, if `dot` has ended with its generation, those that are bound to the same generation.
+    /// The dots of a cell that one write may delete together with `dot`, whose lease is permanently over. These are all dots
+    /// with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that writer's other ephemeral dots.
     pub(crate) fn deletable(&self, cell: &Cell, dot: Dot) -> Dots {
         let writer = self
             .ephemeral
@@ -186,24 +187,24 @@ impl LeaseIndex {
         cell.leases().filter(is_deletable).map(|(dot, _)| dot).collect()
     }
 
-    /// When a lease that ends at `until` will be hidden, by this replica's wall clock: earlier if its ttl elapses before.
+    /// When the value of `dot` will be hidden, by this replica's wall clock: at `until`, or earlier if its ttl elapses first.
     fn hidden_at(&self, dot: Dot, until: u64) -> u64 {
         let left = self.ends.get(&dot).filter(|_| self.now > 0).map(|end| end.due().since(self.uptime));
         let due = left.map(|left| self.now.saturating_add(left.as_millis() as u64));
         due.filter(|due| due.saturating_add(CLOCK_JITTER_MS) < until).unwrap_or(until)
     }
 
-    /// A cell without its hidden dots.
+    /// A cell as readers see it: without the dots whose lease is over.
     pub(crate) fn shown<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
         without_leased(key, cell, |dot, lease| self.is_over(dot, lease))
     }
 
-    /// A cell without its hidden dots and ephemeral values.
+    /// A cell without its ephemeral values, and without the dots whose lease is over.
     pub(crate) fn visible_durable<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
         without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_over(dot, lease))
     }
 
-    /// A dot's lease with the end that it has by this replica's clock.
+    /// Returns `lease` with its end set to the time at which this replica will hide the value.
     pub(crate) fn by_local_clock(&self, dot: Dot, lease: Lease) -> Lease {
         match lease {
             Lease::Until { unix_ms, ttl_ms } => {
@@ -252,7 +253,7 @@ impl LeaseIndex {
     }
 }
 
-/// A cell without the dots whose leases match.
+/// A cell without the leased dots for which `is_out` returns true.
 fn without_leased<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> bool) -> Cow<'a, Cell> {
     let out: Dots = cell.leases().filter(|(dot, lease)| is_out(*dot, *lease)).map(|(dot, _)| dot).collect();
     if out.is_empty() { Cow::Borrowed(cell) } else { Cow::Owned(cell.without(&out, key)) }

@@ -97,7 +97,7 @@ pub enum OpError {
         key: Key,
         /// The actual content.
         found: Found,
-        /// Its version.
+        /// The key's actual version.
         version: Option<Digest>,
     },
     /// The write doesn't fit an entry, because it replaces the values of very many concurrent writers.
@@ -105,7 +105,7 @@ pub enum OpError {
     EntryTooLarge {
         /// The key.
         key: Key,
-        /// Its size.
+        /// An upper bound of the entry's size in bytes.
         bytes: usize,
     },
     /// The sum of one replica's increments exceeds 64 bits.
@@ -137,7 +137,7 @@ pub enum OpError {
     /// One of several operations was refused.
     #[error("{error}")]
     InBatch {
-        /// Its index, starting at 0.
+        /// The operation's index in the batch, starting at 0.
         index: usize,
         /// The reason.
         error: Box<OpError>,

@@ -65,7 +65,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Arc
         let entry = decoder.entry(wire)?;
         decoder.weigh(entry.weight())?;
         if entries.len() == CHUNK_ENTRIES_MAX {
-            // Each may have a signature, which takes some fifty microseconds to check.
+            // Each entry may have its own signature, which takes some fifty microseconds to check.
             return Err("it has more entries than a chunk");
         }
         entries.push(Arc::new(entry));
@@ -172,7 +172,7 @@ impl Decoder {
     }
 
     fn removed(&mut self, mut wire: &[i64]) -> Result<Dots, &'static str> {
-        // Counted first, so that no more memory is allocated than needed.
+        // The groups are counted first, so that no more memory is allocated than needed.
         let (mut groups, mut rest) = (0, wire);
         while let Some((_, after)) = head_of(rest)? {
             (groups, rest) = (groups + 1, after);
@@ -188,7 +188,8 @@ impl Decoder {
     }
 }
 
-/// The first replica in a list of removed dots, with its steps, and the rest of the list.
+/// Splits the first replica's group off an encoded list of removed dots. Returns its table index and counter differences, and
+/// the rest of the list.
 #[expect(clippy::type_complexity, reason = "it is taken apart at once")]
 fn head_of(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'static str> {
     const SHORT: &str = "a set of dots ends too soon";

@@ -4,7 +4,7 @@
 use crate::Symbol;
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// Two sums and a count.
+/// An encoded symbol: the sum of the items, the sum of their hashes, and the low eight bits of their count.
 type WireSymbol = ([u8; 8], [u8; 8], i8);
 
 fn to_wire(symbol: &Symbol) -> WireSymbol {
@@ -31,7 +31,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Sym
     Ok(Vec::<WireSymbol>::deserialize(deserializer)?.into_iter().map(from_wire).collect())
 }
 
-/// A single symbol.
+/// Encodes a single symbol instead of a list.
 pub mod one {
     use super::{Deserialize, Deserializer, Serializer, Symbol, WireSymbol, from_wire, to_wire};
     use serde::Serialize as _;

@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Fields encoded as in a message.
+/// A list of bundles, encoded as in a message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Bundles(#[serde(with = "bundles")] Vec<Arc<Bundle>>);
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -115,7 +115,7 @@ fn bundled(entries: Vec<Entry>) -> Bundles {
     Bundles(entries.chunks(BUNDLE_ENTRIES_MAX).map(|some| Arc::new(bundle(some))).collect())
 }
 
-/// The heads of bundles with so many entries together.
+/// The headers of bundles that contain `entries` entries in total, at most `of_each` per bundle.
 fn heads(entries: usize, of_each: usize) -> Vec<(u8, Signature)> {
     let len = |from: usize| (entries - from).min(of_each) as u8;
     (0..entries).step_by(of_each).map(|from| (len(from), Signature::from_bytes([7; 64]))).collect()
@@ -136,8 +136,8 @@ fn any_slice() -> impl Strategy<Value = Slice> {
     vec((any_key(), vec(any_part(), 0..4)), 0..6).prop_map(|cells| Slice { extent: Extent::Keys, cells })
 }
 
-/// Changes one byte of the encoded `value` or truncates it: whatever is read from that is encoded as itself, and never
-/// longer.
+/// Truncates the encoding of `value`, and separately changes one of its bytes. The truncated input must be refused; the
+/// changed input must be refused or round-trip without growing.
 fn damaged<T>(value: &T, at: prop::sample::Index, to: u8) -> Result<(), TestCaseError>
 where
     T: Serialize + serde::de::DeserializeOwned + PartialEq + fmt::Debug,
@@ -161,7 +161,7 @@ proptest! {
         let weight: usize = all.iter().map(|bundle| bundles::weight(bundle)).sum();
         let all = Bundles(all);
         let bytes = codec::encode(&all);
-        // A few more bytes: the number of names, of bundles and of entries.
+        // The 9 extra bytes are the lengths of the replica table, the list of bundles and the list of entries.
         prop_assert!(bytes.len() <= weight + 9, "{} {weight}", bytes.len());
         prop_assert_eq!(decode::<Bundles>(&bytes), Ok(all.clone()));
         damaged(&all, at, to)?;
@@ -208,7 +208,7 @@ proptest! {
     }
 }
 
-/// With maximum numbers everywhere, all of them in a table.
+/// The worst case: every number has its maximum value, and the replica table is large.
 #[test]
 fn the_weight_covers_the_largest_numbers() {
     let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
@@ -258,18 +258,18 @@ fn shared_data_is_encoded_once() {
         removed: Dots::from_iter([Dot::new(replica(2, 1 << 60), 7 + n)]),
     };
     let bytes = |count| codec::encode(&bundled((0..count).map(entry).collect())).len();
-    // A signature, and two names and a whole key, once.
+    // The first entry pays for a signature, two replica ids and a whole key.
     assert!(bytes(1) < 66 + 45 + 45 + 45, "{}", bytes(1));
-    // Dot 2, time 2, key 3, value 7, the removed dot 4; and a second signature.
+    // Bytes per further entry: dot 2, time 2, key 3, value 7, removed dot 4. The 65 bytes are a second signature.
     assert!(bytes(101) - bytes(1) <= 101 * 19 + 65, "{}", bytes(101) - bytes(1));
 }
 
-/// A repetitive frame isn't decoded into more than a correct sender could have meant.
+/// Decoding stops once the decoded items are larger than any message of a correct sender.
 #[test]
 fn a_small_frame_does_not_decode_into_a_large_message() {
     let table: WireTable = vec![(NodeId::from_bytes([1; 32]), vec![1])];
     let flags = |count: usize| {
-        // A key, and flags of three bytes: variant, first name, counter increased by one.
+        // A key, followed by flags of three bytes each: enum variant, table index 0, counter increased by one.
         let mut bytes = codec::encode(&(table.clone(), Extent::Keys, count as u64 + 1));
         bytes.extend([0, 0, 1, b'k']);
         bytes.extend([4, 0, 2].repeat(count));
@@ -327,20 +327,20 @@ fn invalid_encodings_are_refused() {
     ] {
         assert!(read(one(), vec![bad]).is_err(), "{what}");
     }
-    // Within a multi-byte character, and longer than the maximum shared prefix.
+    // A shared key prefix must not end within a multi-byte character, or exceed the maximum length.
     let then = |shared, rest: &'static str| entry(first, (0, 0), (shared, rest), vec![]);
     let after = |key: &'static str, next| read(one(), vec![entry(first, (5, 0), (0, key), vec![]), next]);
     assert!(after("aé", then(3, "x")).is_ok() && after("aé", then(2, "x")).is_err());
     let long: &'static str = Box::leak("k".repeat(200).into_boxed_str());
     assert!(after(long, then(64, "x")).is_ok() && after(long, then(65, "x")).is_err());
-    // Floors, and parts without a cell.
+    // A reset's floors must be ascending and name replicas of the table.
     let reset = |floors: Vec<(u32, [u64; 4])>| {
         let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, floors), Vec::<i64>::new());
         decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], heads(1, 1), vec![wire])))
     };
     assert!(reset(vec![(0, [1; 4]), (1, [1; 4])]).is_ok());
     assert!(reset(vec![(1, [1; 4]), (0, [1; 4])]).is_err() && reset(vec![(2, [1; 4])]).is_err());
-    // Bundles that don't have exactly the entries that follow, or have entries with a gap.
+    // Bundle headers must match the number of entries that follow, and a bundle's entries must be consecutive.
     let next = |step| entry((0, step), (0, 0), (0, "k"), vec![]);
     let with = |heads: Vec<(u8, Signature)>, entries: Vec<WireEntry>| {
         decode::<Bundles>(&codec::encode(&(one(), heads, entries))).is_ok()

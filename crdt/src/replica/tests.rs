@@ -4,7 +4,7 @@ use super::*;
 use crate::tests::world::*;
 use crate::{Dots, Fault};
 
-/// A replica with cells of all kinds, removals in its log, and a marker for a dot that hasn't arrived.
+/// A replica with cells of all kinds, removals in its log, and a pending removal of a dot that hasn't arrived.
 fn busy() -> Replica {
     let mut world = World::new(2);
     for op in [
@@ -93,7 +93,7 @@ fn generations_are_bounded_and_a_present_member_still_writes() {
     assert_eq!(offer(&mut replica, replica_of(1, 1), 1), Staged::New);
     assert_eq!(offer(&mut replica, replica_of(1, 2), 1), Staged::New);
     assert_eq!(replica.generations, 2);
-    // As if a hostile member had invented as many as there may be, but for one.
+    // As if a malicious member had invented generations up to one below the limit.
     replica.generations = GENERATIONS_MAX - 1;
     assert_eq!(offer(&mut replica, replica_of(3, 1), 1), Staged::New);
     let full = Staged::Refused(Refusal::TooManyGenerations);
@@ -124,7 +124,7 @@ fn a_full_replica_accepts_removals() {
     replica.stage_local(&[delete("k0", None)], NOON).unwrap();
     replica.commit();
 
-    // Received writes are accepted until twice the limit is used, and then refused too.
+    // Received writes are accepted until twice the limit is used, and refused beyond that.
     let mut other = Replica::new(replica_id(2));
     for i in 0.. {
         other.stage_local(&[set(&format!("o{i}"), "x")], NOON).unwrap();

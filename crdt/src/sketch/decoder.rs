@@ -17,28 +17,29 @@ pub struct Difference {
 /// Why decoding failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SketchError {
-    /// A symbol beyond the end of our sketch.
+    /// The peer sent more symbols than the local sketch has.
     #[error("our sketch has no more than {len} symbols")]
     Beyond {
         /// The length of our sketch.
         len: usize,
     },
-    /// These aren't the symbols of any set.
+    /// The received symbols contradict each other: no set produces them.
     #[error("the symbols contradict each other")]
     Inconsistent,
-    /// More symbols are needed; or the sketches have different keys, and no number is enough.
+    /// More symbols are needed. If the two sketches have different keys, decoding never succeeds.
     #[error("the symbols do not decode yet")]
     Undecoded,
 }
 
 /// Takes a peer's symbols in order, until the difference is known.
 ///
-/// The paper keeps the next index of each decoded item in a heap, because its stream is endless. Ours is finite, so a
+/// The paper keeps the next index of each decoded item in a heap, because its stream is endless. This stream is finite, so a
 /// decoded item is removed from all symbols at once, received or not. 24 bytes per symbol of our sketch.
 #[derive(Debug, Clone)]
 pub struct Decoder {
     keyed: Keyed,
-    /// Theirs minus ours, minus the decoded items. Beyond `received`, theirs are still to be added.
+    /// The peer's symbols minus the local symbols, minus the decoded items. From index `received` on, the peer's symbols are
+    /// not added yet.
     symbols: Vec<Symbol>,
     received: usize,
     /// Number of received symbols that aren't empty.
@@ -83,7 +84,7 @@ impl Decoder {
         peeled
     }
 
-    /// Takes several symbols.
+    /// Takes the peer's next symbols, in order.
     ///
     /// # Errors
     /// As for [`Decoder::push`]; the symbols before the one that fails are taken.
@@ -91,7 +92,7 @@ impl Decoder {
         theirs.into_iter().try_for_each(|symbol| self.push(symbol))
     }
 
-    /// Number of symbols taken, without those after the difference was known.
+    /// Number of the peer's symbols that were used, not counting those received after the difference was known.
     pub fn received(&self) -> usize {
         self.received
     }

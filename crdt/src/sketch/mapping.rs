@@ -34,7 +34,7 @@ impl Keyed {
 }
 
 impl fmt::Debug for Keyed {
-    /// Keys must not appear in logs.
+    /// Hides the hash key, which must not appear in logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Keyed(..)")
     }
@@ -129,7 +129,7 @@ mod tests {
         let mut hits = vec![0_u32; LEN];
         (0..ITEMS).for_each(|item| indices(keyed.hash(item.into()), LEN).for_each(|index| hits[index] += 1));
         assert_eq!(hits[0], ITEMS, "everything is in the first symbol");
-        // Ranges with hundreds of expected hits each; five standard deviations.
+        // Each range expects hundreds of hits; the tolerance is five standard deviations.
         for range in [1..2, 2..3, 3..4, 4..8, 8..16, 16..64, 64..256, 256..1_000, 1_000..LEN] {
             let rho = |index: usize| 1.0 / (1.0 + index as f64 / 2.0);
             let expected = range.clone().map(rho).sum::<f64>() * f64::from(ITEMS);
@@ -146,7 +146,7 @@ mod tests {
         #[test]
         fn the_next_index_matches_exact_arithmetic(
             index in prop_oneof![0_u64..100, 0..SKETCH_SYMBOLS_MAX as u64],
-            // Any values, and those of the smallest and the largest fractions.
+            // Arbitrary random numbers, and numbers that give the smallest and the largest fractions.
             random in (any::<u64>(), 0_u32..3).prop_map(|(random, edge)| match edge {
                 0 => random,
                 1 => random >> 30,

@@ -29,14 +29,15 @@ fn bundle(third: Entry) -> Bundle {
 #[test]
 fn a_bundle_is_accepted_as_a_whole_or_not_at_all() {
     let mut replica = Replica::new(replica_id(2));
-    // It has seen a write of this replica that doesn't exist.
+    // The third entry removes a write that the receiving replica never made.
     let removed = [Dot::new(replica_id(2), 9)].into_iter().collect();
     let bad = bundle(Entry { removed, ..entry(3, Effect::Delete) });
     let refused = replica.stage_remote(bad, NOON);
     assert_eq!(refused, Staged::Refused(Refusal::FromOurFuture { counter: 9 }));
     assert!(replica.staged().is_empty() && replica.commit().is_empty());
 
-    // One of them is here already, and is ignored. The bundle is kept whole, as others need it.
+    // The replica already has one of the entries, and skips it. The bundle is logged whole, because peers need it to check the
+    // signature.
     replica.stage_remote(entry(2, Effect::Enable), NOON);
     replica.commit();
     let good = Arc::new(bundle(entry(3, Effect::Delete)));
@@ -85,7 +86,8 @@ fn impossible_entries_are_refused() {
     assert!(matches!(refusal(entry(5, Effect::Add { element })), Refusal::ElementTooLong { .. }));
 }
 
-/// A replica that accepts it and writes to the key would name it as removed, in an entry that peers refuse.
+/// A replica that accepted this lease would list its dot as removed in the next write to the key, and peers would refuse that
+/// entry.
 #[test]
 fn a_lease_with_counter_zero_is_refused() {
     let replica = Replica::new(replica_id(2));
@@ -106,7 +108,8 @@ fn entries_that_use_or_remove_our_unused_dots_are_refused() {
     assert_eq!(refusal(entry(1, Effect::Reset { floors })), Refusal::FromOurFuture { counter: u64::MAX });
 }
 
-/// A replica skips its removed dots, and accepts their removal then. If they may be any, it could run out of dots.
+/// A replica skips its own unused dots that a peer removed, and then accepts the removal. The distance is limited, because the
+/// replica could otherwise run out of dots.
 #[test]
 fn skipped_dots_are_covered_and_not_used() {
     let mut replica = Replica::new(replica_id(2));
@@ -154,13 +157,13 @@ fn gaps_stay_bounded_and_close_from_below() {
     let half = CLOCK_GAPS_MAX as u64 / 2;
     let islands = |from: u64, to: u64| (from..to).map(|n| entry(2 * n, Effect::Delete));
     assert_eq!(offer(&mut replica, islands(1, half)), (half as usize - 1, None));
-    // Staged entries count too.
+    // Staged entries count towards the limit on gaps too.
     let more = offer(&mut replica, islands(half, 3 * half));
     assert_eq!(more, (CLOCK_GAPS_MAX + 1 - half as usize, Some(Refusal::TooManyGaps)));
     assert_eq!(replica.clock().gaps(), CLOCK_GAPS_MAX);
     assert!(!replica.can_accept(Dot::new(replica_id(1), u64::MAX)));
     assert!(matches!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (0, Some(_))));
-    // Each of these closes a gap or is adjacent to a covered dot, which allows a new gap.
+    // Each of these entries closes a gap or is adjacent to a covered dot, which makes room for a new gap.
     assert_eq!(offer(&mut replica, [1, 5, 3].map(|n| entry(n, Effect::Delete))), (3, None));
     assert_eq!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (1, None));
     // Other writers aren't affected.
@@ -185,10 +188,10 @@ fn pending_removals_are_bounded_and_further_entries_wait() {
         "staged ones count"
     );
     assert_eq!(offer(&mut replica, [delete(fit + 1)]), (0, why), "and committed ones");
-    // Removing these dots from another key needs additional markers.
+    // Removing these dots from another key needs additional pending removals.
     let elsewhere = Entry { key: key("elsewhere"), dot: Dot::new(replica_id(4), 1), ..delete(1) };
     assert!(matches!(offer(&mut replica, [elsewhere]), (0, Some(_))));
-    // An entry that removes nothing missing is accepted, and so are the waiting ones once they fit the limit.
+    // An entry that removes no missing dots is accepted. The refused entries are accepted once they fit the limit.
     assert_eq!(offer(&mut replica, adds()), (1_000, None));
     assert_eq!(offer(&mut replica, [delete(fit + 1)]), (1, None));
     let mut in_order = Replica::new(replica_id(5));
@@ -209,7 +212,7 @@ fn our_own_entry_from_a_peer_is_a_duplicate() {
 /// Any entry that passes the check: removals of dots under other keys, of counters' dots, of dots that never arrive,
 /// contradictory runs and floors.
 fn any_entry() -> impl Strategy<Value = Entry> {
-    // Whether higher counters are accepted depends on the order of arrival.
+    // Counters stay at or below the limit, because the acceptance of higher counters depends on the order of arrival.
     let number = prop_oneof![1_u64..6, Just(COUNTER_AHEAD_MAX), Just(COUNTER_AHEAD_MAX - 1)];
     let run = (1_u64..6, 0_u64..3, any::<u64>(), any::<u64>()).prop_map(|(start, more, plus, minus)| Run {
         start,
@@ -238,7 +241,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
 }
 
 proptest! {
-    /// Bytes from a peer or a damaged disk give an error, or an entry that is encoded as itself.
+    /// Arbitrary bytes either fail to decode, or give an entry that round-trips.
     #[test]
     fn any_bytes_decode_as_an_entry_or_are_refused(
         noise in vec(prop_oneof![any::<u8>(), 0..6_u8], 0..120),
@@ -269,7 +272,8 @@ proptest! {
         swaps in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..14),
         batch in 1_usize..5,
     ) {
-        // One content per dot: two would mean two processes with one key, which is fatal elsewhere.
+        // Keep one entry per dot. Two different entries with one dot would mean two processes with one key, which is fatal
+        // elsewhere.
         let unique: BTreeMap<Dot, Entry> = entries.into_iter().map(|e| (e.dot, e)).collect();
         let first: Vec<Entry> = unique.into_values().collect();
         let mut second = first.clone();

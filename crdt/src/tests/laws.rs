@@ -164,15 +164,15 @@ fn replay_restores_the_state(steps: Vec<Step>) -> Result<(), TestCaseError> {
         }
         prop_assert_eq!(state(alive), state(&again));
         prop_assert_eq!(alive.clock(), again.clock());
-        // It continues after its last write: the next one has the next dot.
+        // The recovered replica continues with the dot after its last write.
         let (dots, _) = again.stage_local(&[set("new", "x")], NOON).unwrap();
         prop_assert_eq!(dots[0].counter, alive.clock().last(alive.me()) + 1);
     }
     Ok(())
 }
 
-/// A batch has the same effect as its operations one by one; an aborted batch has no effect; neither has one with an
-/// invalid operation, and entries staged before it stay.
+/// A batch has the same effect as its operations one by one. An aborted or invalid batch has no effect, and an invalid batch
+/// keeps the entries staged before it.
 fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Result<(), TestCaseError> {
     let mut world = run_history(steps, false)?;
     let possible: Vec<Op> = {
@@ -218,7 +218,7 @@ fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Res
     Ok(())
 }
 
-/// Timestamps may differ between two runs of the same operations; nothing else may.
+/// Formats a read without timestamps, which may differ between two runs of the same operations.
 fn without_time(read: &crate::Read) -> String {
     match read {
         crate::Read::Register { value, siblings } => {
@@ -275,6 +275,6 @@ laws!(#[ignore = "slow"] sets, elements(), exact: true);
 laws!(#[ignore = "slow"] flags, flag(), exact: true);
 laws!(#[ignore = "slow"] maps, fields(), exact: false);
 laws!(#[ignore = "slow"] leases, leased(), exact: true);
-// Entries of counters carry sums, so a replica with gaps may already count the entries in them.
+// Entries of counters carry sums, so a replica with gaps may already count the increments of entries that it lacks.
 laws!(#[ignore = "slow"] counters, counter(), exact: false);
 laws!(mixed, every_kind(), exact: false);

@@ -25,7 +25,7 @@ fn a_hidden_element_survives_writes_to_other_elements() {
     let passing = world.write(0, with_lease(Term::Ms(1_000), add("s", "passing"))).unwrap();
     world.deliver(&here, 1);
     world.deliver(&passing, 1);
-    // The other replica considers the writer down, and its clock is an hour ahead.
+    // Replica 1 considers the writer down, and its own clock is an hour ahead.
     world.replicas[1].pass_time(NOON.plus_ms(3_600_000));
     assert_eq!(elements(&world.replicas[1]), [""; 0]);
     let two = world.write(1, add("s", "two")).unwrap();
@@ -37,7 +37,7 @@ fn a_hidden_element_survives_writes_to_other_elements() {
     assert_eq!(elements(&world.replicas[0]), ["one", "passing"], "not part of the write");
     world.replicas[1].set_present(here.dot.replica.node, Some(here.dot.replica.generation));
     assert_eq!(elements(&world.replicas[1]), ["one"]);
-    // Writing the same element without a lease keeps it when the hidden one is removed.
+    // Adding the same element without a lease removes that element's hidden dot, but not the other element's.
     world.replicas[1].set_present(here.dot.replica.node, None);
     let kept = world.write(1, add("s", "one")).unwrap();
     assert!(kept.removed.contains(here.dot) && !kept.removed.contains(passing.dot));
@@ -65,7 +65,7 @@ fn hidden_elements_do_not_fill_a_set() {
     assert_eq!((replica.set_len(&key("s")), replica.expired().count()), (1, SET_ELEMENTS_MAX - gone));
 }
 
-/// Otherwise it would write entries that peers refuse, and that it refuses itself after a restart, or delete nothing.
+/// Without the limit, a replica would write entries that peers refuse, and that the replica itself refuses after a restart.
 #[test]
 #[ignore = "slow"]
 fn a_write_over_many_hidden_dots_stays_within_entry_limits() {
@@ -144,9 +144,8 @@ proptest! {
         prop_assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));
     }
 
-    /// Whatever the clocks of writer and reader say, and whether a lease comes by an entry or in a state transfer: it
-    /// is shown for no longer than its ttl, it may be deleted exactly when that has passed, and all replicas hold the
-    /// same.
+    /// For any clock skew, and whether a lease arrives in an entry or a state transfer, its value is shown for no longer than
+    /// its ttl. The value becomes deletable exactly when the ttl elapses, and all replicas have the same state.
     #[test]
     fn wall_clocks_hide_a_lease_and_only_its_ttl_ends_it(
         ahead in prop_oneof![Just(0_i64), -10_000_i64..10_000, Just(200 * 24 * 3_600_000), Just(-3_600_000)],

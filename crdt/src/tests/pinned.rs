@@ -38,10 +38,10 @@ fn history() -> (World, Vec<Change>) {
             12 => with_lease(Term::Ephemeral, add("app/set", &format!("element {}", choose(30)))),
             _ => enable("m"),
         };
-        // Some are invalid, which doesn't matter.
+        // Some random operations are invalid; their errors are ignored.
         drop(world.write(at, op));
         if step % 3 == 0 && !world.entries.is_empty() {
-            // One of the latest entries, before those that it has seen.
+            // Deliver a recent entry out of order, possibly before the entries that it removes.
             let back = choose(world.entries.len().min(20));
             let entry = world.entries[world.entries.len() - 1 - back].clone();
             let to = choose(5);
@@ -56,7 +56,7 @@ fn history() -> (World, Vec<Change>) {
     (world, changes)
 }
 
-/// A digest of all queries of a replica.
+/// A digest of the results of all queries on a replica.
 fn fingerprint(replica: &mut Replica) -> Digest {
     let mut fingerprint = Vec::new();
     let mut record = |bytes: Vec<u8>| fingerprint.extend(Digest::of("said", &bytes).to_bytes());
@@ -102,7 +102,7 @@ fn the_encoding_of_entries_is_unchanged() {
     world.write(0, set("app/k", "one")).unwrap();
     let entry = world.write(0, set("app/k", "two")).unwrap();
     let id = "01".repeat(32);
-    // Dot, clock time, key, effect and its value, one replica with one removed dot.
+    // The bytes are: dot, timestamp, key, effect and its value, and one replica with one removed dot.
     let expected = format!("{id}0102fd00000268e5cf8b01056170702f6b010374776f01{id}010101");
     assert_eq!(hex(&encode(&*entry)), expected);
 }

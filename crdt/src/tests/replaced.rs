@@ -13,8 +13,8 @@ fn replica(ops: &[Op]) -> Replica {
     world.replicas.swap_remove(0)
 }
 
-/// The values that would be lost if a peer that covers everything claimed that `k` consists of these parts, and its
-/// fields of none.
+/// Simulates a transfer from a peer that covers everything and claims that `k` has exactly the parts returned by `parts`, and
+/// no fields. Returns the values reported as replaced.
 fn lost(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
     let mut clock = replica.clock().clone();
     clock.insert(later());
@@ -69,7 +69,7 @@ fn a_counter_that_loses_one_of_its_shares_is_saved() {
         other => panic!("{other:?}"),
     };
     saved(&lost(&mut counter(), |parts| parts.iter().map(again).collect()), false);
-    // An invented share.
+    // The peer invents a share for another replica.
     let run = Some(Run { start: 1, last: 1, plus: 0, minus: 12 });
     let invented = Part::Share { replica: later().replica, run, floor: None };
     saved(&lost(&mut counter(), |parts| parts.into_iter().chain([invented]).collect()), true);

@@ -57,7 +57,7 @@ fn concurrent_writes_all_survive_and_the_later_one_is_shown() {
     let Some(Read::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else { panic!() };
     assert_eq!(shown, value("late"));
     assert_eq!(siblings.iter().map(|s| s.dot).collect::<Vec<_>>(), [late.dot, early.dot]);
-    // A write that has seen both replaces them.
+    // A write that has seen both concurrent values replaces them.
     let settled = world.write(0, set("k", "settled")).unwrap();
     let seen = what(&mut world, &settled, 1);
     let was = vec![value("early"), value("late")];
@@ -176,13 +176,13 @@ fn an_enable_wins_over_a_concurrent_disable() {
     };
     let on = world.write(0, enable("f")).unwrap();
     assert_eq!(what(&mut world, &on, 1), ChangeKind::Enabled);
-    // One replica disables it while the other confirms it.
+    // One replica disables the flag while the other enables it again.
     let off = world.write(0, disable("f")).unwrap();
     let again = world.write(1, enable("f")).unwrap();
     assert_eq!(what(&mut world, &again, 0), ChangeKind::Enabled);
     assert_eq!(what(&mut world, &off, 1), ChangeKind::NoEffect);
     world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(Read::Flag)));
-    // Both disable it: nothing is left, not even a kind.
+    // Both replicas disable the flag: nothing is left of the key, not even its kind.
     let (one, other) = (world.write(0, disable("f")).unwrap(), world.write(1, disable("f")).unwrap());
     assert_eq!(what(&mut world, &one, 1), ChangeKind::NoEffect);
     assert_eq!(what(&mut world, &other, 0), ChangeKind::NoEffect);
@@ -439,7 +439,7 @@ fn a_counter_refuses_to_overflow() {
     }
     let error = replica.stage_local(&[increment("n", 1)], NOON).unwrap_err();
     assert_eq!(error, OpError::Overflow { key: key("n") });
-    // The other direction has its own limit.
+    // Decrements have their own 64-bit limit.
     replica.stage_local(&[increment("n", i64::MIN)], NOON).unwrap();
     replica.commit();
     assert_eq!(replica.get(&key("n")), Some(Read::Counter(i128::from(u64::MAX) - (1 << 63))));

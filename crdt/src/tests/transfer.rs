@@ -16,13 +16,13 @@ const REPLICAS: u8 = 3;
 enum Step {
     Write(usize, Op),
     Send(usize, usize, u64),
-    /// Sender and receiver of the cells.
+    /// Starts a state transfer: receiver, then sender.
     Open(usize, usize),
-    /// The next slice of this size, from a replica that covers the context.
+    /// Transfers the next slice: receiver, sender, and size in bytes.
     Slice(usize, usize, usize),
     Break(usize),
     Checkpoint(usize),
-    /// A process restarts. Whether its log is truncated at the checkpoint.
+    /// Restarts a replica. The flag says whether its log is truncated at the checkpoint.
     Restart(usize, bool),
     DropFloors(usize),
 }
@@ -144,7 +144,7 @@ impl Cluster {
             again.replay(*position, row.clone());
         }
         let alive = &self.world.replicas[at];
-        // Floors dropped since may have returned: they are invisible.
+        // Floors dropped since the checkpoint may have returned, so the comparison ignores the state's size.
         let shown = |replica: &Replica| {
             let (reads, digest, clock, _, pending_removals) = state(replica);
             (reads, digest, clock, pending_removals, replica.session().cloned())
@@ -154,7 +154,7 @@ impl Cluster {
         self.world.replicas[at] = again;
     }
 
-    /// Floors may be dropped once their replica can't add anything unknown here.
+    /// Drops the floors of replicas whose clock equals the clock of replica `at`, and which therefore have no unknown writes.
     fn drop_floors(&mut self, at: usize) {
         let clocks: BTreeMap<_, Clock> =
             self.world.replicas.iter().map(|replica| (replica.me(), replica.clock().clone())).collect();
@@ -300,7 +300,7 @@ fn session(to: &mut Replica, from: &Replica) {
     to.complete_transfer();
 }
 
-/// Entries that a running transfer covers must be refused for this reason.
+/// This scenario is why entries that a running transfer covers must be refused.
 #[test]
 fn a_late_entry_does_not_restore_a_removed_value() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
@@ -372,7 +372,7 @@ fn slices_of_any_size_contain_everything_once() {
     );
 }
 
-/// The effect of a lost row was present when a later session compared cells, so it wasn't sent again.
+/// The lost row had been applied when a later transfer compared cells, so that transfer didn't include the row's effect.
 #[test]
 fn a_transfer_replayed_after_a_lost_row_does_not_extend_the_clock() {
     let mut world = World::new(2);
@@ -421,7 +421,7 @@ fn a_damaged_cell_is_repaired_and_not_sent() {
     again.recover_checkpoint(checkpoint);
     assert!(!again.is_intact());
     assert_eq!(again.len(), 1);
-    // A value that the cell had seen is removed by a write that arrives now, and stays removed.
+    // A write that arrives now overwrites the damaged cell's value. The repair must not restore the old value.
     let overwritten = write(&mut b, set("lost", "z"));
     take(&mut again, &overwritten);
     again.begin_transfer(a.transfer_context());
@@ -485,7 +485,7 @@ fn invalid_slices_are_refused() {
     assert_eq!(me.admit_slice(&keys(vec![("a", vec![element(2, 1)])])), Ok(()));
 }
 
-/// Two replicas that differ in few of many cells each find these, and transfer nothing else.
+/// Two replicas that differ in a few of many cells find exactly those cells, and transfer nothing else.
 #[test]
 fn sketches_find_exactly_the_differing_cells() {
     use crate::Decoder;
@@ -493,7 +493,7 @@ fn sketches_find_exactly_the_differing_cells() {
     for i in 0..500 {
         take(&mut b, &write(&mut a, set(&format!("k{i:03}"), "x")));
     }
-    // Changed, deleted, new; and one only on the replica that is behind.
+    // One cell is changed, one deleted and one new; a fourth exists only on the receiver.
     write(&mut a, set("k007", "y"));
     write(&mut a, delete("k100", None));
     write(&mut a, add("new", "e"));
@@ -507,7 +507,7 @@ fn sketches_find_exactly_the_differing_cells() {
     let (mine, all_found) = b.keys_of(&ours);
     assert!(all_found);
     assert_eq!(mine, ["k007", "k100", "own"].map(key).into());
-    // The sender changes one of them before the request arrives.
+    // The sender changes one of the differing cells before the request arrives.
     write(&mut a, set("k007", "z"));
     let (named, all_found) = a.keys_of(&theirs);
     assert!(all_found);
@@ -525,7 +525,7 @@ fn sketches_find_exactly_the_differing_cells() {
     assert!(a.audit().is_clean() && b.audit().is_clean());
 }
 
-/// A context resets increments that are counted and covered here.
+/// A floor in the transfer's context resets increments that the receiver has already applied.
 #[test]
 fn a_floor_in_the_context_resets_a_covered_run() {
     let (mut a, mut b, mut c) =
@@ -543,7 +543,7 @@ fn a_floor_in_the_context_resets_a_covered_run() {
     assert_eq!((c.get(&key("n")), c.digest()), (None, a.digest()));
 }
 
-/// A context also resets increments here if its sender covers the end of a run but not its beginning.
+/// A context must include a floor if its sender covers the end of the reset run but not the beginning.
 #[test]
 fn a_floor_is_in_the_context_unless_all_of_its_run_is_covered() {
     let (mut a, mut b, mut c) =

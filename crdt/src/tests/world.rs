@@ -11,7 +11,7 @@ pub(crate) fn replica_id(n: u8) -> ReplicaId {
     ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(1) }
 }
 
-/// `key`, or `key.field.field`.
+/// Parses `key` or `key.field.field` into a key.
 pub(crate) fn key(text: &str) -> Key {
     let mut names = text.split('.');
     let root: Key = names.next().unwrap().parse().unwrap();
@@ -68,7 +68,7 @@ pub(crate) struct World {
 struct Fact {
     key: Key,
     content: Content,
-    /// The dots that it removes: those visible to its replica at that moment and replaced by it.
+    /// The dots that the write removes: those that its replica had seen and that the write replaces.
     removes: BTreeSet<Dot>,
 }
 
@@ -95,7 +95,7 @@ impl Content {
 impl World {
     pub(crate) fn new(count: u8) -> Self {
         World {
-            // With a sketch from the start, so that each audit checks its updates.
+            // Each replica builds its sketch at once, so that every audit checks the sketch's incremental updates.
             replicas: (1..=count)
                 .map(|n| Replica::new(replica_id(n)))
                 .inspect(|replica| _ = replica.sketch())
@@ -107,7 +107,8 @@ impl World {
         }
     }
 
-    /// One durable write, or several if it changes several cells. Returns the first. Takes a millisecond.
+    /// Commits `op` on replica `at`, and advances time by a millisecond. Returns the first entry; an operation on several
+    /// cells has more.
     pub(crate) fn write(&mut self, at: usize, op: Op) -> Result<Arc<Entry>, OpError> {
         self.now_ms += 1;
         let wall = NOON.plus_ms(self.now_ms + self.ahead_ms[at]);
@@ -128,7 +129,7 @@ impl World {
             } else if let (Op::Delete { .. }, Some((key, kind))) = (op.bare(), beneath.get(index).cloned()) {
                 self.fact(&Op::Delete { key, kind: Some(kind) }, entry, &known, &[])
             } else {
-                // Removes hidden content above or beneath.
+                // This entry removes values with an ended lease from a parent key or a field.
                 let removes = entry.removed.iter().collect();
                 Fact { key: entry.key.clone(), content: Content::Nothing, removes }
             };
@@ -155,7 +156,7 @@ impl World {
                 matches!(other, Content::Element(other) if other == element)
             }
         };
-        // It names the dots that are live for it. Dead ones are named by the writes that removed them.
+        // A write names only the dots that are live on its replica. Dead dots were named by the writes that removed them.
         let dead = self.removed_by(seen);
         let same_key = |dot: &&Dot| self.facts[*dot].key == *op.key() && !dead.contains(*dot);
         let removes = seen.iter().filter(same_key).filter(|dot| replaces(&self.facts[*dot].content));
@@ -219,8 +220,8 @@ impl World {
         }
     }
 
-    /// The values that the definition gives for a reader with these entries: written and not removed by any of them.
-    /// Entries of counters carry sums, so for counters it holds only on a replica with all entries.
+    /// The values that replica `at` must show by the reference definition: written, and not removed by any entry that it has.
+    /// For counters this is exact only on a replica with all entries, because their entries carry sums.
     pub(crate) fn expected(&self, at: usize) -> BTreeMap<Key, Read> {
         let seen = self.seen(at);
         let removed_by = self.removed_by(&seen);
@@ -267,7 +268,7 @@ pub(crate) fn reads(replica: &Replica) -> BTreeMap<Key, Read> {
     reads
 }
 
-/// Everything that replicas compare, after checking the derived data.
+/// Audits the replica, and returns its reads, state digest, clock digest, size and number of pending removals.
 pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, Read>, Digest, Digest, usize, usize) {
     assert_eq!(replica.audit().faults, []);
     assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));

@@ -1,4 +1,4 @@
-//! The visible difference of a cell before and after parts of it are replaced.
+//! Computes the changes that readers see when a state transfer replaces parts of a cell.
 
 use crate::Part;
 use crate::cell::Cell;
@@ -6,7 +6,7 @@ use crate::{Change, ChangeKind, Dot, Hlc, Kind};
 use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;
 
-/// The visible content before a join. Of a set, which may be large, only the affected elements.
+/// A cell's content before transferred parts are merged into it. For a set, which may be large, only the affected elements.
 pub(crate) struct Snapshot {
     had_counter: bool,
     was_on: bool,
@@ -25,7 +25,7 @@ impl Snapshot {
         Snapshot { had_counter, was_on: cell.is_on(), elements: elements.collect(), total }
     }
 
-    /// The visible changes.
+    /// Appends to `changes` the differences that readers see between this snapshot and the cell `after`.
     pub(crate) fn changes(
         self,
         key: &Key,

@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 /// The causal context of a state transfer, which every sender covers.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct TransferContext {
-    /// The clock of one replica at one moment. A sender may cover more.
+    /// The clock of one replica at one moment. A peer that sends cells may cover more dots.
     pub clock: Clock,
     /// The dots, with their keys, that covered entries have removed but that this clock doesn't cover. A sender that
     /// covers more may have applied them meanwhile, so its cells no longer mention them.
     pub pending_removals: Vec<(Dot, Key)>,
-    /// The equivalent for counters: how far each replica's run has been reset, where the clock doesn't cover that much.
+    /// Counter resets whose runs this clock doesn't fully cover: the key, the run's replica, and how far the run was reset.
     pub floors: Vec<(Key, ReplicaId, Run)>,
 }
 
@@ -28,7 +28,7 @@ const GAP_BYTES: usize = 18;
 const RUN_BYTES: usize = 36;
 
 impl Clock {
-    /// A cheap upper bound of its encoded size in bytes.
+    /// A cheap upper bound of the clock's encoded size in bytes.
     pub fn weight(&self) -> usize {
         self.len() * REPLICA_BYTES + self.gaps() * GAP_BYTES
     }
@@ -41,14 +41,14 @@ impl Clock {
 }
 
 impl TransferContext {
-    /// A cheap upper bound of its encoded size in bytes.
+    /// A cheap upper bound of the context's encoded size in bytes.
     pub fn weight(&self) -> usize {
         let markers =
             self.pending_removals.iter().map(removal_weight).chain(self.floors.iter().map(floor_weight));
         self.clock.weight() + markers.sum::<usize>()
     }
 
-    /// Splits it into at least one piece of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
+    /// Splits the context into one or more pieces of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
     pub fn into_pieces(self) -> Vec<TransferContext> {
         if self.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
             return vec![self];
@@ -62,12 +62,12 @@ impl TransferContext {
         pending_removals.chain(floors).chain(clock_pieces).collect()
     }
 
-    /// A context without markers.
+    /// A context with only a clock: no pending removals and no floors.
     pub fn of_clock(clock: Clock) -> TransferContext {
         TransferContext { clock, ..TransferContext::default() }
     }
 
-    /// Whether it has pending removals or floors.
+    /// Whether the context has pending removals or floors.
     pub fn has_markers(&self) -> bool {
         !self.pending_removals.is_empty() || !self.floors.is_empty()
     }

@@ -22,12 +22,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Receiving a state transfer. `ours` is the clock of this replica, `theirs` the one that all senders cover.
 impl CellStore {
-    /// Whether the effect of a write to a key is present: our clock covers it, and the cell isn't damaged.
+    /// Whether the write `dot` has been applied to `key`: the local clock `ours` covers the dot, and the cell isn't damaged.
     pub(crate) fn has_seen(&self, ours: &Clock, key: &Key, dot: Dot) -> bool {
         ours.covers(dot) && !self.damaged().contains(key)
     }
 
-    /// Applies the removals that come with a context. Returns the visible changes.
+    /// Applies the pending removals and floors of a transfer's context. Returns the changes that readers see.
     pub(crate) fn apply_context(&mut self, context: &TransferContext, ours: &Clock) -> Vec<Change> {
         let mut changes = Vec::new();
         for (dot, key) in &context.pending_removals {
@@ -49,7 +49,7 @@ impl CellStore {
         changes
     }
 
-    /// Merges the cells of a slice with ours, under both clocks. Returns the visible changes.
+    /// Merges the cells of a slice into the local cells, using both clocks. Returns the changes that readers see.
     pub(crate) fn join(&mut self, slice: &Slice, ours: &Clock, theirs: &Clock) -> Vec<Change> {
         let mut cells: BTreeMap<&Key, &[Part]> =
             slice.cells.iter().map(|(key, parts)| (key, parts.as_slice())).collect();
@@ -61,7 +61,8 @@ impl CellStore {
         for (key, parts) in cells {
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
             self.replace_parts(key, &removed, &new, &mut changes);
-            // A damaged cell is repaired once all its parts have arrived. They arrive in order, so the last one is enough.
+            // A damaged cell is repaired once all its parts have arrived. They arrive in order, so it is enough to check for
+            // the last part.
             if self.damaged().contains(key) && slice.extent.has_end_of(key) {
                 self.repair(key);
                 self.drop_applied_removals(ours);
@@ -71,7 +72,7 @@ impl CellStore {
         changes
     }
 
-    /// Our own keys within the extent of a slice that doesn't list them.
+    /// The local keys within a range extent. Empty for [`Extent::Keys`], whose slice lists its keys.
     fn keys_within(&self, extent: &Extent) -> Vec<Key> {
         let Extent::Range { after, until } = extent else { return Vec::new() };
         let is_within = |key: &&Key| until.as_ref().is_none_or(|until| **key <= until.key);
@@ -82,8 +83,8 @@ impl CellStore {
         cells.take_while(is_within).chain(damaged.take_while(is_within)).cloned().collect()
     }
 
-    /// Compares the parts that a peer has of a cell with ours, under both clocks: returns our parts to remove, and
-    /// theirs to add.
+    /// Compares a peer's parts of a cell with the local parts, using both clocks. Returns the local parts to remove, and the
+    /// peer's parts to add.
     pub(crate) fn compare<'a>(
         &self,
         key: &Key,
@@ -98,9 +99,9 @@ impl CellStore {
         let ids = ids_of(parts);
         let runs: BTreeSet<ReplicaId> = parts.iter().filter_map(Part::has_run).collect();
 
-        // Live here but removed there: absent although their clock covers it.
+        // The peer removed a local part if the peer lacks it although the peer's clock covers it.
         let is_removed_there = |part: &Part| match part {
-            // A floor without a run is for us to keep or drop. A run that they cover but don't have was reset there.
+            // A peer never removes a floor without a run. A run that the peer covers but doesn't have was reset on the peer.
             Part::Share { replica, run: Some(run), .. } => {
                 !runs.contains(replica) && theirs.covers(Dot::new(*replica, run.last))
             }
@@ -110,11 +111,11 @@ impl CellStore {
         };
         let our_parts: Vec<Part> = extent.parts_of(key, cell).collect();
         let removed: Vec<Part> = our_parts.iter().filter(|part| is_removed_there(part)).cloned().collect();
-        // Live there and not removed here.
+        // A peer's part is new if this replica neither has it nor has removed it.
         let our_ids = ids_of(&our_parts);
         let is_new = |part: &&Part| match part {
-            // If we have no run but cover theirs, it was reset here, even if its floor has been dropped. A floor may
-            // have been dropped only if we cover everything that it resets.
+            // If this replica covers the peer's run but doesn't have it, the run was reset here, even if its floor has been
+            // dropped. A floor can only have been dropped if the local clock covers everything that it resets.
             Part::Share { replica, run, floor } => {
                 match (cell.counter().and_then(|counter| counter.share(*replica)), run, floor) {
                     (Some(share), ..) if share.run.is_some() => share != Share { run: *run, floor: *floor },
@@ -132,7 +133,7 @@ impl CellStore {
         (removed, new)
     }
 
-    /// Removes parts from a cell and adds others, and records the visible changes.
+    /// Removes the parts `removed` from a cell, adds the parts `new`, and appends what readers see of this to `changes`.
     fn replace_parts(&mut self, key: &Key, removed: &[Part], new: &[&Part], changes: &mut Vec<Change>) {
         if removed.is_empty() && new.is_empty() {
             return;
@@ -143,13 +144,14 @@ impl CellStore {
             new.iter().for_each(|part| cell.insert(Part::clone(part), delta));
         });
         before.changes(key, removed, new, self.cell(key), changes);
-        // An element or a flag may have a hidden dot and a visible one. The changes don't mention the loss of either.
+        // An element or a flag may have one dot whose lease is over and another that readers see. `changes` doesn't report the
+        // loss of either dot, so the key is marked for re-reading.
         if !self.lease_index().hidden(self.cell(key)).is_empty() {
             self.lease_index_mut().note_visibility_change(key);
         }
     }
 
-    /// Drops the markers of dots whose removal the cells include.
+    /// Drops the pending removals whose dots the local clock `ours` now covers, unless the cell is damaged.
     pub(crate) fn drop_applied_removals(&mut self, ours: &Clock) {
         let is_known = |(dot, key): &(Dot, &Key)| self.has_seen(ours, key, *dot);
         let known: BTreeSet<Dot> =
@@ -159,7 +161,7 @@ impl CellStore {
         }
     }
 
-    /// Drops the floors without a run of replicas for which `is_over` returns true. Returns their number.
+    /// Drops the counter floors that have no run and whose replica satisfies `is_over`. Returns the number of floors dropped.
     pub(crate) fn drop_floors(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         let over = self.lone_floors().filter(|(_, replica, _)| is_over(*replica));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();

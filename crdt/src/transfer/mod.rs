@@ -47,10 +47,10 @@ pub enum Extent {
     },
 }
 
-/// A part of the state.
+/// A range or selection of cells, as sent in one message of a state transfer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice {
-    /// The range that it covers completely.
+    /// The range that the slice covers completely.
     pub extent: Extent,
     /// The cells in ascending key order, with ascending parts.
     pub cells: Vec<(Key, Vec<Part>)>,
@@ -75,13 +75,13 @@ impl Cursor {
         Cursor { key, part: None }
     }
 
-    /// Whether it is after another position.
+    /// Whether this position is after `other`.
     pub fn is_beyond(&self, other: &Cursor) -> bool {
         let end = |cursor: &Cursor| cursor.part.map_or((true, PartId::FIRST), |part| (false, part));
         (&self.key, end(self)) > (&other.key, end(other))
     }
 
-    /// Whether a part of a key is before this position.
+    /// Whether this position is after the part `id` of `key`.
     fn is_after(&self, key: &Key, id: PartId) -> bool {
         *key < self.key || *key == self.key && self.part.is_none_or(|part| id <= part)
     }
@@ -98,7 +98,7 @@ pub(crate) fn keys_after(after: Option<&Cursor>) -> (Bound<&Key>, Bound<&Key>) {
 }
 
 impl Extent {
-    /// Whether it includes a part of a key. [`Extent::Keys`] includes all parts of the listed keys.
+    /// Whether the extent includes the part `id` of `key`. [`Extent::Keys`] includes all parts of the listed keys.
     pub(crate) fn has(&self, key: &Key, id: PartId) -> bool {
         match self {
             Extent::Keys => true,
@@ -121,7 +121,7 @@ impl Extent {
             .take_while(|part| self.has(key, part.id()))
     }
 
-    /// Whether it includes the end of a key's cell.
+    /// Whether the extent includes the end of the cell of `key`.
     pub(crate) fn has_end_of(&self, key: &Key) -> bool {
         let is_end = |cursor: &Cursor| cursor.key == *key && cursor.part.is_none();
         match self {
@@ -132,7 +132,7 @@ impl Extent {
         }
     }
 
-    /// Whether a key may have parts in it.
+    /// Whether any part of `key` can lie within the extent.
     fn has_key(&self, key: &Key) -> bool {
         match self {
             Extent::Keys => true,
@@ -147,7 +147,7 @@ impl Extent {
 }
 
 impl Slice {
-    /// A cheap upper bound of its encoded size in bytes.
+    /// A cheap upper bound of the slice's encoded size in bytes.
     pub fn weight(&self) -> usize {
         let cell = |(key, parts): &(Key, Vec<Part>)| {
             CELL_HEAD_BYTES + key.as_str().len() + parts.iter().map(Part::weight).sum::<usize>()
@@ -155,7 +155,7 @@ impl Slice {
         2 * CURSOR_BYTES_MAX + self.cells.iter().map(cell).sum::<usize>()
     }
 
-    /// Checks the slice by itself.
+    /// Validates the slice without looking at any replica's state.
     ///
     /// # Errors
     /// The first violation.

@@ -12,21 +12,21 @@ use crate::{Cell, Clock, Expiry, Kind, Part, PartId, Read, Row, expiry};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
 
-/// A key, or a field of one, as readers see it before it loses something.
+/// A key or field as readers see it before a state transfer deletes or overwrites some of its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replaced {
     /// The key.
     pub key: Key,
-    /// Its content.
+    /// The key's content before the transfer.
     pub was: Read,
-    /// Which of its values expire.
+    /// The leases of the values in `was`.
     pub expiries: Vec<Expiry>,
-    /// Whether another write takes its place. Otherwise it is deleted, at least in part.
+    /// Whether another write replaces the content. Otherwise the content is deleted, at least in part.
     pub is_overwritten: bool,
 }
 
 impl CellStore {
-    /// The keys that lose something once `row` has been applied. `ours` is the clock of this replica.
+    /// The keys that would lose a value if `row` were applied. `ours` is the clock of this replica.
     pub(crate) fn replaced_by(&self, row: &Row, ours: &Clock, session: Option<&Session>) -> Vec<Replaced> {
         let mut replaced = Vec::new();
         match row {
@@ -61,7 +61,7 @@ impl CellStore {
 
     fn replaced_by_slice(&self, slice: &Slice, ours: &Clock, theirs: &Clock, replaced: &mut Vec<Replaced>) {
         let mut compare = |key: &Key, cell: &Cell, parts: &[Part]| {
-            // Nearly all cells are new, or registers that both sides hold.
+            // Fast path: nearly all cells are new, or are registers whose value both sides have.
             if !cell.is_live()
                 || cell
                     .only_value()
@@ -79,7 +79,7 @@ impl CellStore {
             Extent::Range { after, until } => {
                 let is_within = |key: &Key| until.as_ref().is_none_or(|until| *key <= until.key);
                 let cells = self.range(keys_after(after.as_ref()));
-                // Both are sorted by key.
+                // The local cells and the slice's cells are both sorted by key, so one pass pairs them.
                 let mut theirs_by_key = slice.cells.iter().peekable();
                 for (key, cell) in cells.take_while(|(key, _)| is_within(key)) {
                     while theirs_by_key.next_if(|(other, _)| other < key).is_some() {}
@@ -153,7 +153,7 @@ impl Cell {
         loses_value || loses_element || loses_share || self.is_on() && !after.is_on()
     }
 
-    /// Whether another write replaces a visible one of this cell in `after`.
+    /// Whether, in `after`, another write has replaced a value of this cell or changed its counter's total.
     fn is_overwritten_in(&self, after: &Cell) -> bool {
         let is_gone = |kind| {
             let after = after.dots(kind);

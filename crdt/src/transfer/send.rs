@@ -1,8 +1,8 @@
 //! Sending a state transfer to a replica that is too far behind for the log.
 //!
-//! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas have
-//! determined the differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the clock and markers
-//! that the cells belong to.
+//! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas have determined the
+//! differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the clock, pending removals and floors that
+//! belong to the cells.
 
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
@@ -19,15 +19,15 @@ impl Replica {
         self.store().damaged().is_empty()
     }
 
-    /// The context of this replica for a session by range.
+    /// The context with which this replica starts a state transfer that sends cells by range.
     pub fn transfer_context(&self) -> TransferContext {
         let mut context = self.transfer_context_by_key();
         context.floors.retain(|(_, replica, floor)| !self.clock().covers_run(*replica, *floor));
         context
     }
 
-    /// The context for cells sent by key. It includes all floors without a run, because cells that differ only in a
-    /// floor aren't sent: floors are invisible.
+    /// The context for cells sent by key. It includes all floors without a run, because cells that differ only in a floor
+    /// aren't sent: a floor without a run doesn't affect a cell's id.
     pub fn transfer_context_by_key(&self) -> TransferContext {
         let floors = self.store().lone_floors().map(|(key, replica, floor)| (key.clone(), replica, floor));
         let pending_removals = self.store().pending_removals().to_vec();
@@ -49,7 +49,7 @@ impl Replica {
         self.store().len()
     }
 
-    /// The state after a position, up to `bytes_max`, but at least one part.
+    /// Returns the next slice of the state after the position `after`: at most `bytes_max` bytes, but at least one part.
     pub fn slice_after(&self, after: Option<&Cursor>, bytes_max: usize) -> Slice {
         let extent = |until| Extent::Range { after: after.cloned(), until };
         let mut cells: Vec<(Key, Vec<Part>)> = Vec::new();

@@ -1,4 +1,4 @@
-//! The machine's clocks, as the values that the cores take.
+//! Reads the machine's clocks, as the time values that the protocol state machines take.
 
 #[cfg_attr(unix, path = "unix.rs")]
 mod imp;

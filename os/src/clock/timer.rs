@@ -21,7 +21,8 @@ impl Timer {
     /// Waits until `deadline`. Cancel safe.
     pub async fn until(&mut self, deadline: Moment) {
         if std::mem::replace(&mut self.deadline, deadline) != deadline {
-            // In this order, a pause between the two clock readings can't make the timer fire early.
+            // Reading `now()` before `Instant::now()` ensures that a pause between the two readings can't make the timer fire
+            // early.
             let remaining = deadline.since(now());
             self.sleep.as_mut().reset(Instant::now() + remaining);
         }

@@ -10,7 +10,7 @@ const APP: &str = "chinwag";
 const SERVICE_DIR: &str = "/run/chinwag";
 /// Contains a directory for each user with a session, named by uid.
 const SESSIONS_DIR: &str = "/run/user";
-/// Sessions that root searches: far more than a machine has.
+/// Maximum number of users' session directories that root searches: far more than a machine has.
 const SESSIONS_MAX: usize = 256;
 
 pub(super) fn data() -> Option<PathBuf> {
@@ -24,8 +24,8 @@ pub(super) fn runtime() -> PathBuf {
     choose_runtime(std::env::var_os("XDG_RUNTIME_DIR"), is_own, uid)
 }
 
-/// `is_own` tests whether a directory exists and belongs to the user. `$XDG_RUNTIME_DIR` doesn't after `sudo -E` or in a
-/// container.
+/// Chooses the session's runtime directory if `is_own` confirms that it exists and belongs to the user, else one in `/tmp`.
+/// `$XDG_RUNTIME_DIR` may fail that check after `sudo -E` or in a container.
 fn choose_runtime(xdg_runtime_dir: Option<OsString>, is_own: impl Fn(&Path) -> bool, uid: u32) -> PathBuf {
     // Cron jobs have no $XDG_RUNTIME_DIR, and must find the daemon of the user's session.
     let session = xdg_runtime_dir.map(PathBuf::from).filter(|path| path.is_absolute());

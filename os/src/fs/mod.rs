@@ -68,7 +68,7 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     imp::free_bytes(dir)
 }
 
-/// Identifies a file within its file system. A file that replaces an open one has another id.
+/// Identifies a file within its file system. A file that replaces an open file has a different id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileId(u64);
 
@@ -84,7 +84,7 @@ impl FileId {
 pub struct Access(imp::Access);
 
 impl Access {
-    /// The access to the file with this metadata.
+    /// Reads the owner and the permissions from a file's metadata.
     pub fn of(metadata: &Metadata) -> Self {
         Access(imp::Access::of(metadata))
     }

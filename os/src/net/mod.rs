@@ -12,15 +12,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 pub struct InterfaceAddress {
     /// The address.
     pub ip: IpAddr,
-    /// The index of its interface.
+    /// The index of the interface that has this address.
     pub interface: u32,
-    /// Whether it is an IPv6 privacy address, which the system replaces about daily (RFC 8981).
+    /// Whether this is an IPv6 privacy address, which the system replaces about daily (RFC 8981).
     pub is_temporary: bool,
-    /// Whether its interface is a bridge, as for containers and virtual machines. Only Linux reports this.
+    /// Whether the interface is a bridge, as for containers and virtual machines. Only Linux reports this.
     pub is_bridge: bool,
 }
 
-/// The addresses of all interfaces in this thread's network namespace. It blocks, and reads several files for each
+/// The addresses of all interfaces in this thread's network namespace. This call blocks and reads several files for each
 /// interface: don't call it per packet or per connection.
 pub fn interface_addresses() -> Vec<InterfaceAddress> {
     let mut all = Vec::new();
@@ -37,7 +37,7 @@ pub fn interface_addresses() -> Vec<InterfaceAddress> {
     all
 }
 
-/// The IPv4 router of the default route, if it has one. It costs as much as [`interface_addresses`].
+/// The IPv4 router of the default route, if there is one. This call is as slow as [`interface_addresses`].
 pub fn default_gateway() -> Option<Ipv4Addr> {
     netdev::get_default_gateway().ok()?.ipv4.first().copied()
 }

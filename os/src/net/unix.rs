@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// `netdev` reports a Linux bridge as Ethernet.
+/// Whether the interface is a Linux bridge. Asks sysfs, because `netdev` reports a bridge as Ethernet.
 pub(super) fn is_bridge(interface: &str) -> bool {
     Path::new("/sys/class/net").join(interface).join("bridge").exists()
 }
@@ -16,7 +16,7 @@ pub(super) fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<(
     // Linux delivers a multicast to every socket with `SO_REUSEADDR`; the BSDs need `SO_REUSEPORT`.
     #[cfg(not(target_os = "linux"))]
     socket.set_reuse_port(true)?;
-    // Otherwise it would receive the groups that other sockets have joined on other interfaces.
+    // Otherwise this socket would receive the groups that other sockets have joined on other interfaces.
     #[cfg(target_os = "linux")]
     if group.is_ipv4() {
         socket.set_multicast_all_v4(false)?;

@@ -43,7 +43,8 @@ pub fn shell(script: &str) -> Command {
     imp::shell(script)
 }
 
-/// Makes the child the leader of a new process group. Ctrl-C in the terminal doesn't reach it, and [`kill_group`] does.
+/// Makes the child the leader of a new process group. Ctrl-C in the terminal then doesn't reach the child, and [`kill_group`]
+/// can kill it.
 pub fn new_group(command: &mut Command) {
     imp::new_group(command);
 }
@@ -60,8 +61,8 @@ pub fn exec(command: &mut Command) -> io::Error {
 
 /// Prepares `command` to outlive this process in the background. The child must call [`leave_terminal`].
 ///
-/// The child inherits only the standard streams: an inherited lock would stay locked, a pipe open, and a disk busy. Nor
-/// does it report to this process's service manager.
+/// The child inherits only the standard streams: an inherited lock would stay locked, a pipe open, and a disk busy. Nor does
+/// the child report to this process's service manager.
 pub fn detach(command: &mut Command) {
     imp::close_files_on_exec();
     command.env(DETACHED_ENV, "1");

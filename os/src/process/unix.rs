@@ -10,7 +10,7 @@ use std::process::Command;
 /// The first file descriptor after standard input, output and error.
 const FIRST_EXTRA_FD: i32 = 3;
 
-/// Refuses the values that `kill` takes for a group (0) or for all processes (-1).
+/// Converts a process id. Returns `None` for values that `kill` would interpret as a process group or as all processes.
 fn to_pid(pid: u32) -> Option<Pid> {
     i32::try_from(pid).ok().and_then(Pid::from_raw)
 }
@@ -19,7 +19,7 @@ pub(super) fn is_running(pid: u32) -> bool {
     to_pid(pid).is_some_and(|pid| sys::test_kill_process(pid) != Err(Errno::SRCH)) && !is_zombie(pid)
 }
 
-/// Without `/proc`, a zombie counts as running until it is reaped.
+/// Whether the process has exited but isn't reaped yet. Always false on a system without `/proc`.
 fn is_zombie(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with('Z'))
@@ -68,7 +68,7 @@ pub(super) fn close_files_on_exec() {
 }
 
 pub(super) fn leave_terminal() {
-    // This fails only in a group leader: after a restart, when the process has its own session already.
+    // `setsid` fails only in a process group leader, as after a restart, when the process already has its own session.
     let _ = sys::setsid();
 }
 

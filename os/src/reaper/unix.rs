@@ -5,9 +5,9 @@ use std::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// A shell reports death by a signal as this plus the signal's number.
+/// A shell reports death by a signal as this number plus the signal's number.
 const SIGNAL_EXIT_BASE: i32 = 128;
-/// Signals for the child. The kernel drops signals that process 1 doesn't handle.
+/// Signals that process 1 forwards to the child. The kernel drops signals that process 1 doesn't handle.
 const FORWARDED: [Signal; 4] = [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT];
 
 pub(super) async fn supervise(mut command: Command) -> io::Result<u8> {
@@ -20,13 +20,13 @@ pub(super) async fn supervise(mut command: Command) -> io::Result<u8> {
             async move { while signals.recv().await.is_some() && sender.send(number).await.is_ok() {} },
         );
     }
-    // In this process's group, the child would receive Ctrl-C twice.
+    // The child gets its own process group; otherwise it would receive Ctrl-C twice, from the terminal and from this process.
     let child = command.process_group(0).spawn()?;
     let child = Pid::from_child(&child);
     loop {
         tokio::select! {
             _ = child_exits.recv() => {}
-            // This fails if the child has just exited; it is reaped below.
+            // Forwarding fails if the child has just exited; the child is reaped below.
             Some(signal) = received.recv() => drop(kill_process(child, signal)),
         }
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {

@@ -1,4 +1,4 @@
-//! Signals that this process receives. [`crate::process::send`] sends signals to others.
+//! Signals that this process receives. [`crate::process::send`] sends signals to other processes.
 
 #[cfg_attr(unix, path = "unix.rs")]
 mod imp;
@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::task::Poll;
 
-/// A request to this process.
+/// A signal that this process can listen for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Incoming {
     /// Ctrl-C (`SIGINT`).

@@ -12,7 +12,7 @@ pub(super) fn is_listening(path: &Path) -> bool {
     matches!(connect(), Ok(()) | Err(Errno::AGAIN | Errno::INPROGRESS))
 }
 
-/// The parts that need tokio.
+/// The socket operations that need tokio.
 #[cfg(feature = "tokio")]
 pub(super) mod runtime {
     use crate::User;

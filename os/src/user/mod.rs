@@ -15,7 +15,7 @@ impl User {
         User(imp::current())
     }
 
-    /// Whether this user may access the files of all others: root on Unix.
+    /// Whether this user may access the files of all other users: root on Unix.
     pub fn is_superuser(&self) -> bool {
         self.0 == imp::SUPERUSER
     }

@@ -7,7 +7,7 @@ use crate::{Grant, Keypair, Removal, Role, WallTime};
 use std::sync::Arc;
 
 const STEPS_MAX: usize = 4;
-/// A role, and its end in milliseconds.
+/// A grant's role, and its expiry in milliseconds.
 type Terms = (Role, Option<u64>);
 const GRANTED: [Terms; 5] = [
     (Role::Reader, Some(20)),
@@ -18,7 +18,7 @@ const GRANTED: [Terms; 5] = [
 ];
 const TIMES: [u64; 5] = [0, 9, 10, 20, 30];
 
-/// Everything that may be signed about one key of the machine.
+/// All grants and removals that the test may apply to one key of the machine.
 struct Signed {
     invited: (Terms, Grant),
     grants: Vec<(Terms, Arc<AccessChange>)>,
@@ -44,7 +44,7 @@ impl Signed {
     }
 }
 
-/// The model of one key.
+/// The reference model of one key's rights.
 #[derive(Debug, Clone)]
 struct Model {
     grants: Vec<Terms>,
@@ -62,7 +62,8 @@ impl Model {
     }
 }
 
-/// `models` has one entry per key that the machine has had; the last is its present one. Returns the number of states.
+/// Checks `list` against `models`, then recurses into every possible next change; returns the number of states visited.
+/// `models` has one entry per key that the machine has had, the current key last.
 fn explore(keys: &[Signed], list: &AccessList, models: &[Model], steps: usize) -> usize {
     for (signed, model) in keys.iter().zip(models) {
         for now in TIMES {

@@ -12,16 +12,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The ages of a replica's leases, stored for its next process. An outdated or missing copy only delays their deletion.
+/// The ages of a replica's leases, stored for its next process. An outdated or missing copy only delays the deletion of
+/// expired values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseAges {
     uptime: Uptime,
-    /// By this uptime the dot had been written, and so had all lower ones of its generation.
+    /// Maps a dot to an uptime by which that dot, and all lower dots of its generation, had been written.
     written_by: BTreeMap<Dot, Uptime>,
 }
 
 impl LeaseAges {
-    /// The node's uptime when they were taken.
+    /// The node's uptime when these ages were recorded.
     pub fn uptime(&self) -> Uptime {
         self.uptime
     }
@@ -54,7 +55,8 @@ impl LeaseIndex {
     }
 }
 
-/// The next multiple of a power of two. These grids are nested, so rounding again at each restart adds no further error.
+/// Rounds an arrival time up to a multiple of a power of two, by at most an eighth of its age. Coarser steps are multiples of
+/// finer steps, so rounding again at each restart adds no further error.
 fn rounded_up(arrived: Uptime, now: Uptime) -> Uptime {
     let step = 1_u128 << (now.since(arrived).as_nanos() / 8).max(1).ilog2();
     Uptime::ZERO + Duration::from_nanos(arrived.since(Uptime::ZERO).as_nanos().next_multiple_of(step) as u64)

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 const KEY: [u8; 16] = [9; 16];
 
-/// Well-mixed items: those of one seed with these numbers.
+/// Pseudo-random items: the hashes of `numbers` under the key `seed`.
 fn items(seed: u8, numbers: Range<usize>) -> Vec<u64> {
     let keyed = Keyed::new([seed; 16]);
     numbers.map(|number| keyed.hash(number as u64)).collect()
@@ -22,7 +22,7 @@ fn sorted(mut items: Vec<u64>) -> Vec<u64> {
     items
 }
 
-/// The difference of two sets of one seed that share the numbers of `both`.
+/// Returns two sets and their difference. They share `both` items, and have `ours` and `theirs` further items.
 fn difference(seed: u8, both: usize, ours: usize, theirs: usize) -> (Vec<u64>, Vec<u64>, Difference) {
     let ours_only = items(seed, both..both + ours);
     let theirs_only = items(seed, both + ours..both + ours + theirs);
@@ -127,7 +127,7 @@ fn sketches_with_different_keys_do_not_decode() {
     }
 }
 
-/// An item added twice is in no difference, but it is detected, and forgotten once it is removed.
+/// An extra copy of an item makes decoding fail instead of giving a wrong difference. Removing the copies repairs the sketch.
 #[test]
 fn a_duplicate_item_does_not_decode() {
     let set = items(5, 0..50);
@@ -161,15 +161,16 @@ fn an_item_in_the_wrong_symbols_is_inconsistent() {
         assert!(!decoder.is_decoded());
         assert_eq!(decoder.finish(), Err(SketchError::Inconsistent));
     };
-    // In a symbol where it doesn't belong; this is detected there, while the other symbols are still full.
+    // The item is in a symbol where it doesn't belong. The decoder detects this although the other symbols are still
+    // undecoded.
     contradiction(&|symbols| symbols[elsewhere] = first);
     let mut decoder = Decoder::new(&ours);
     let full = sketch(KEY, LEN, &items(6, 2..500));
     assert_eq!(decoder.extend(&full.symbols()[..elsewhere]), Ok(()));
     assert_eq!(decoder.push(&first), Err(SketchError::Inconsistent));
-    // In only one of its symbols, so that it is removed from the others and found there again.
+    // The item is in only one of its symbols, so peeling subtracts it from the other symbols and finds it there again.
     contradiction(&|symbols| symbols[0] += first);
-    // In all but one.
+    // The item is in all but one of its symbols.
     let symbols_of_one = sketch(KEY, LEN, &[one]);
     let second = indices(hash, LEN).nth(1).unwrap();
     for missing in [0, second] {
@@ -180,7 +181,7 @@ fn an_item_in_the_wrong_symbols_is_inconsistent() {
     }
 }
 
-/// Whatever is decoded is the difference to the set with these first symbols, if such a set exists.
+/// Asserts that if `symbols` decode, applying the difference to `ours` reproduces exactly those symbols.
 fn assert_sound(ours: &Sketch, symbols: &[Symbol]) -> Result<(), TestCaseError> {
     let mut decoder = Decoder::new(ours);
     let taken = decoder.extend(symbols);
@@ -274,8 +275,8 @@ proptest! {
 #[test]
 #[ignore = "slow"]
 fn a_stream_in_pieces_is_hardly_longer_than_necessary() {
-    // A difference, the number of symbols requested first, and the maximum for the mean of all requested over the
-    // needed ones.
+    // Each case: the size of the difference, the symbols requested first, and the maximum mean ratio of requested to needed
+    // symbols.
     let cases =
         [(2, 9, 3.6), (20, 23, 1.5), (200, 158, 1.25), (2_000, 1_508, 1.12), (200, 8, 1.4), (2_000, 8, 1.4)];
     for (d, first, most) in cases {
