@@ -128,7 +128,7 @@ impl Network {
 }
 
 /// Whether two addresses seem to be on the same subnet. The real prefix lengths are unknown, so the usual lengths are assumed.
-fn is_neighbour(a: IpAddr, b: IpAddr) -> bool {
+fn is_same_subnet(a: IpAddr, b: IpAddr) -> bool {
     let network = Network::of(a);
     if network != Network::of(b) {
         return false;
@@ -162,9 +162,9 @@ pub fn sort(addresses: &mut [Address], own: &[Address]) {
     addresses.sort_by_cached_key(|address| {
         let network = address.network();
         let is_late = network >= Network::Bridge || is_own(address, own);
-        let is_neighbour =
-            !is_late && own.iter().any(|own| is_neighbour(own.socket.ip(), address.socket.ip()));
-        (!(here && network == Network::Loopback), is_late, !is_neighbour, network)
+        let is_same_subnet =
+            !is_late && own.iter().any(|own| is_same_subnet(own.socket.ip(), address.socket.ip()));
+        (!(here && network == Network::Loopback), is_late, !is_same_subnet, network)
     });
 }
 

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_is_64_digits() {
+    fn a_blob_hash_prints_and_parses_as_64_hex_digits() {
         let hash = BlobHash::of(b"hello");
         let text = hash.to_string();
         assert_eq!(text, "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824");

@@ -89,7 +89,7 @@ pub mod bytes {
     use std::sync::Arc;
 
     /// Maximum capacity allocated for an encoded length before the bytes are read.
-    const TRUSTED_BYTES_MAX: usize = 4_096;
+    const PREALLOCATED_BYTES_MAX: usize = 4_096;
 
     /// Writes the bytes.
     ///
@@ -125,7 +125,7 @@ pub mod bytes {
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Arc<[u8]>, A::Error> {
-            let mut bytes = Vec::with_capacity(seq.size_hint().unwrap_or(0).min(TRUSTED_BYTES_MAX));
+            let mut bytes = Vec::with_capacity(seq.size_hint().unwrap_or(0).min(PREALLOCATED_BYTES_MAX));
             while let Some(byte) = seq.next_element()? {
                 bytes.push(byte);
             }
@@ -180,7 +180,7 @@ mod tests {
 
     /// serde allocates memory for the size hint, up to a megabyte per open list.
     #[test]
-    fn the_encoded_length_of_a_list_is_no_size_hint() {
+    fn the_encoded_length_of_a_list_is_not_used_to_preallocate() {
         let claim = encode(&1_000_000_u32);
         let hint = bincode::serde::decode_from_slice::<Hint, _>(&claim, bincode::config::standard());
         assert_eq!(hint.unwrap().0, Hint(Some(1_000_000)), "bincode passes the length on");

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_does_not_matter_and_doubles_do_not_cancel() {
+    fn a_digest_ignores_item_order_and_duplicate_items_do_not_cancel() {
         let (a, b) = (Digest::of("t", b"a"), Digest::of("t", b"b"));
         assert_eq!(a + b, b + a);
         assert_eq!(a + b - a, b);

@@ -369,7 +369,7 @@ mod tests {
 
     /// If the public key is the curve's neutral element, one forged signature matches every message.
     #[test]
-    fn a_key_of_small_order_verifies_nothing() {
+    fn no_signature_verifies_under_a_small_order_key() {
         let mut neutral = [0; 32];
         neutral[0] = 1;
         let mut signature = [0; 64];

@@ -374,12 +374,12 @@ mod tests {
         assert!(codec::decode::<100_000, Value>(&too_long).is_err());
         // A length of four thousand million without any bytes.
         assert!(codec::decode::<100_000, Value>(&[252, 0xff, 0xff, 0xff, 0xff]).is_err());
-        let json = serde_json_like(&[1, 2, 3]);
+        let json = value_from_numbers(&[1, 2, 3]);
         assert_eq!(json.as_bytes(), [1, 2, 3]);
     }
 
     /// Deserializes a value from a sequence of numbers, as formats without a byte-string type (such as JSON) provide it.
-    fn serde_json_like(numbers: &[u8]) -> Value {
+    fn value_from_numbers(numbers: &[u8]) -> Value {
         use serde::de::value::{Error, SeqDeserializer};
         let seq = SeqDeserializer::<_, Error>::new(numbers.iter().copied());
         Value::deserialize(seq).unwrap()

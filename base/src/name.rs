@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_plain_words() {
+    fn names_with_invalid_characters_or_lengths_are_refused() {
         for good in ["alpha", "ada-laptop", "node_7.lan", "7", &"x".repeat(63)] {
             assert_eq!(good.parse::<Name>().map(|n| n.to_string()), Ok(good.to_owned()));
         }

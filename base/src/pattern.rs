@@ -112,18 +112,21 @@ mod tests {
     }
 
     /// A naive reference implementation.
-    fn defined(pattern: &[char], key: &[char]) -> bool {
+    fn matches_naively(pattern: &[char], key: &[char]) -> bool {
         match (pattern.first(), key.first()) {
             (None, None) => true,
-            (Some('*'), _) => defined(&pattern[1..], key) || (!key.is_empty() && defined(pattern, &key[1..])),
-            (Some('?'), Some(_)) => defined(&pattern[1..], &key[1..]),
-            (Some(p), Some(k)) if p == k => defined(&pattern[1..], &key[1..]),
+            (Some('*'), _) => {
+                matches_naively(&pattern[1..], key)
+                    || (!key.is_empty() && matches_naively(pattern, &key[1..]))
+            }
+            (Some('?'), Some(_)) => matches_naively(&pattern[1..], &key[1..]),
+            (Some(p), Some(k)) if p == k => matches_naively(&pattern[1..], &key[1..]),
             _ => false,
         }
     }
 
     #[test]
-    fn stars_take_any_run_and_question_marks_one_character() {
+    fn a_star_matches_any_text_and_a_question_mark_one_character() {
         assert!(matches("greet*", "greeting"));
         assert!(matches("greet*", "greet"));
         assert!(!matches("greet*", "Greet"));
@@ -137,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_bound_the_scan() {
+    fn a_patterns_prefix_ends_at_its_first_wildcard() {
         assert_eq!("app/*".parse::<Pattern>().unwrap().prefix(), "app/");
         assert_eq!("a?b".parse::<Pattern>().unwrap().prefix(), "a");
         assert!("x".repeat(KEY_BYTES_MAX + 1).parse::<Pattern>().is_err());
@@ -154,7 +157,7 @@ mod tests {
         #[test]
         fn matching_agrees_with_the_reference(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
             let (p, k): (Vec<char>, Vec<char>) = (pattern.chars().collect(), key.chars().collect());
-            prop_assert_eq!(matches(&pattern, &key), defined(&p, &k));
+            prop_assert_eq!(matches(&pattern, &key), matches_naively(&p, &k));
         }
     }
 }

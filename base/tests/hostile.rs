@@ -13,14 +13,14 @@ use serde::de::DeserializeOwned;
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-fn printed<T: FromStr<Err: Display> + Display + PartialEq + Debug>(text: &str) {
+fn check_text_round_trip<T: FromStr<Err: Display> + Display + PartialEq + Debug>(text: &str) {
     match text.parse::<T>() {
         Ok(value) => assert_eq!(value.to_string().parse().ok(), Some(value), "{text:?}"),
         Err(why) => assert!(!why.to_string().contains(is_unprintable), "{why}"),
     }
 }
 
-fn decoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
+fn check_bytes_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
     if let Ok(value) = codec::decode::<4_096, T>(bytes) {
         assert_eq!(codec::decode::<4_096, T>(&codec::encode(&value)), Ok(value));
     }
@@ -39,23 +39,23 @@ fn text() -> impl Strategy<Value = String> {
 proptest! {
     #[test]
     fn any_text_is_parsed_or_refused(text in text()) {
-        printed::<Name>(&text);
-        printed::<OverlayName>(&text);
-        printed::<Key>(&text);
-        printed::<Address>(&text);
-        printed::<NodeId>(&text);
-        printed::<Invite>(&text);
+        check_text_round_trip::<Name>(&text);
+        check_text_round_trip::<OverlayName>(&text);
+        check_text_round_trip::<Key>(&text);
+        check_text_round_trip::<Address>(&text);
+        check_text_round_trip::<NodeId>(&text);
+        check_text_round_trip::<Invite>(&text);
     }
 
     #[test]
     fn any_bytes_are_decoded_or_refused(bytes in vec(prop_oneof![any::<u8>(), 0..4_u8, 250..=255_u8], 0..250)) {
-        decoded::<Grant>(&bytes);
-        decoded::<Key>(&bytes);
-        decoded::<Value>(&bytes);
-        decoded::<Name>(&bytes);
-        decoded::<Vec<Address>>(&bytes);
-        decoded::<(ReplicaId, Role, Option<WallTime>)>(&bytes);
-        decoded::<Signature>(&bytes);
+        check_bytes_round_trip::<Grant>(&bytes);
+        check_bytes_round_trip::<Key>(&bytes);
+        check_bytes_round_trip::<Value>(&bytes);
+        check_bytes_round_trip::<Name>(&bytes);
+        check_bytes_round_trip::<Vec<Address>>(&bytes);
+        check_bytes_round_trip::<(ReplicaId, Role, Option<WallTime>)>(&bytes);
+        check_bytes_round_trip::<Signature>(&bytes);
     }
 
     /// Changing a byte can't turn a grant into another valid one.

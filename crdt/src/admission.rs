@@ -55,7 +55,7 @@ impl Replica {
             return Err(Refusal::FromOurFuture { counter: seen });
         }
         if let Some((_, counter)) =
-            entry.seen().find(|(replica, counter)| self.is_too_far(*replica, *counter))
+            entry.seen().find(|(replica, counter)| self.is_too_far_ahead(*replica, *counter))
         {
             return Err(Refusal::TooFarAhead { counter });
         }
@@ -81,7 +81,7 @@ impl Replica {
 
     /// Whether `counter` is implausibly far beyond the last known write of `replica`. Without this check, a malicious member
     /// could use up all of a writer's dots.
-    fn is_too_far(&self, replica: ReplicaId, counter: u64) -> bool {
+    fn is_too_far_ahead(&self, replica: ReplicaId, counter: u64) -> bool {
         counter > COUNTER_AHEAD_MAX && counter - COUNTER_AHEAD_MAX > self.clock().last(replica)
     }
 
@@ -123,7 +123,7 @@ impl Replica {
         let covered = context.clock.replicas().map(|replica| (replica, context.clock.last(replica)));
         let mut seen = covered.chain(pending_removals).chain(floors);
         if let Some((_, counter)) =
-            seen.find(|(replica, counter)| self.is_too_far(*replica, *counter) && is_current(*replica))
+            seen.find(|(replica, counter)| self.is_too_far_ahead(*replica, *counter) && is_current(*replica))
         {
             return Err(Refusal::TooFarAhead { counter });
         }

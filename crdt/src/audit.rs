@@ -105,7 +105,7 @@ impl Audit {
             entries: replica.log_len(),
             ..Audit::default()
         };
-        audit.compare_sums(cells);
+        audit.check_digests_and_sketch(cells);
         if replica.clock().digest() != replica.clock_digest() {
             audit.fault(Fault::Clock);
         }
@@ -115,7 +115,7 @@ impl Audit {
     }
 
     /// Recomputes the cell digests, the state digest and the sketch, and records each mismatch as a fault.
-    pub(crate) fn compare_sums(&mut self, cells: &CellStore) {
+    pub(crate) fn check_digests_and_sketch(&mut self, cells: &CellStore) {
         let mut sums = Vec::with_capacity(cells.len());
         let mut all = cells.pending_removals().recount();
         for (key, cell) in cells.range(..) {

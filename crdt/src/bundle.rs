@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_bundle_is_not_valid() {
+    fn a_modified_bundle_fails_signature_verification() {
         let bundle = signer(1).sign(&writes(1, 3)).remove(0);
         let (entries, signature) = (bundle.entries.clone(), bundle.signature);
         assert!(is_valid(entries.clone(), signature));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_author_can_sign() {
+    fn a_bundle_signed_by_a_node_other_than_its_author_is_invalid() {
         let forged = signer(2).sign(&writes(1, 1)).remove(0);
         assert!(!Verifier::default().verify(&forged, HERE));
     }
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_is_divided_into_as_few_bundles_as_fit() {
+    fn a_commit_is_split_into_the_fewest_bundles_within_the_limits() {
         let lengths = |entries: &[Arc<Entry>]| -> Vec<usize> {
             signer(1).sign(entries).iter().map(|bundle| bundle.entries.len()).collect()
         };

@@ -13,12 +13,12 @@ use chinwag_base::{Digest, Key, ReplicaId};
 pub(crate) struct TermBuilder(Vec<u8>);
 
 /// Initial capacity: enough for a key and a value of usual length without reallocation.
-const ITEM_BYTES: usize = 320;
+const TERM_CAPACITY_BYTES: usize = 320;
 
 impl TermBuilder {
     /// An empty item. `domain` separates different kinds of items.
     pub(crate) fn new(domain: &'static str) -> Self {
-        TermBuilder(Digest::prefix(domain, ITEM_BYTES))
+        TermBuilder(Digest::prefix(domain, TERM_CAPACITY_BYTES))
     }
 
     pub(crate) fn of_key(domain: &'static str, key: &Key) -> Self {

@@ -275,7 +275,7 @@ mod tests {
 
     /// With maximum numbers everywhere, where an estimate could be too low.
     #[test]
-    fn the_weight_bounds_the_encoding_closely() {
+    fn an_entrys_weight_is_a_close_upper_bound_of_its_encoded_size() {
         let replica =
             |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(u64::MAX) };
         let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };

@@ -33,7 +33,7 @@ pub(crate) struct CellIndex {
 }
 
 /// Number of queued id changes at which the sketch is updated without waiting for [`CellIndex::settle`].
-const CHANGED_MAX: usize = 2_048;
+const QUEUED_IDS_MAX: usize = 2_048;
 
 /// The id of a cell with this digest; `None` if nothing is live in it.
 pub(crate) fn id_of(sum: Digest) -> Option<CellId> {
@@ -79,7 +79,7 @@ impl CellIndex {
         }
         self.changed.extend(id_of(before).map(|id| (id, -1)));
         self.changed.extend(id_of(after).map(|id| (id, 1)));
-        if self.changed.len() >= CHANGED_MAX {
+        if self.changed.len() >= QUEUED_IDS_MAX {
             self.update();
         }
         if let Some(id) = id_of(before) {
@@ -105,7 +105,7 @@ impl CellIndex {
         self.sketch.get_or_init(|| {
             let mut sketch = Sketch::new(SKETCH_KEY, CELL_SYMBOLS_MAX);
             let ids: Vec<_> = sums.filter_map(id_of).map(|id| (id, 1)).collect();
-            ids.chunks(CHANGED_MAX).for_each(|ids| sketch.update(ids.to_vec()));
+            ids.chunks(QUEUED_IDS_MAX).for_each(|ids| sketch.update(ids.to_vec()));
             sketch
         })
     }

@@ -143,13 +143,13 @@ impl Leases {
 const HIDDEN_REMOVED_MAX: usize = 4_096;
 
 /// Truncates a set of hidden dots to the number that one write may remove.
-pub(crate) fn capped(dots: Dots) -> Dots {
+pub(crate) fn cap_hidden_dots(dots: Dots) -> Dots {
     if dots.len() <= HIDDEN_REMOVED_MAX { dots } else { dots.iter().take(HIDDEN_REMOVED_MAX).collect() }
 }
 
-/// Like [`capped`], but always includes `dot`.
-pub(crate) fn capped_with(dots: Dots, dot: Dot) -> Dots {
-    let mut dots = capped(dots);
+/// Like [`cap_hidden_dots`], but always includes `dot`.
+pub(crate) fn cap_hidden_dots_including(dots: Dots, dot: Dot) -> Dots {
+    let mut dots = cap_hidden_dots(dots);
     dots.insert(dot);
     dots
 }

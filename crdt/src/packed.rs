@@ -33,7 +33,7 @@ pub(crate) const TABLE_ROW_BYTES: usize = 6;
 
 /// Maximum length of the prefix that a key shares with the previous key. It limits how much memory a few encoded bytes can
 /// expand to.
-const SHARED_BYTES_MAX: usize = 64;
+const SHARED_PREFIX_BYTES_MAX: usize = 64;
 
 /// The replicas named in a message, ascending, each once.
 #[derive(Debug, Default)]
@@ -150,7 +150,7 @@ impl<'a> Encoder<'a> {
 
     fn key(&mut self, key: &'a Key) -> WireKey<'a> {
         let text = key.as_str();
-        let pairs = text.bytes().zip(self.last.key.bytes()).take(SHARED_BYTES_MAX);
+        let pairs = text.bytes().zip(self.last.key.bytes()).take(SHARED_PREFIX_BYTES_MAX);
         let same = pairs.take_while(|(one, other)| one == other).count();
         let shared = (0..=same).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
         self.last.key = text;
@@ -198,7 +198,7 @@ impl Decoder {
 
     fn key(&mut self, (shared, rest): WireKey<'_>) -> Result<Key, &'static str> {
         let last = self.last.key.as_ref().map_or("", Key::as_str);
-        let start = last.get(..usize::from(shared)).filter(|start| start.len() <= SHARED_BYTES_MAX);
+        let start = last.get(..usize::from(shared)).filter(|start| start.len() <= SHARED_PREFIX_BYTES_MAX);
         let start = start.ok_or("a key shares what the last one does not have")?;
         let key = Key::try_from([start, &rest].concat()).map_err(|_| "not a key")?;
         self.last.key = Some(key.clone());

@@ -1,6 +1,6 @@
 //! Planning local operations against the committed cells and the staged entries.
 
-use crate::lease::capped;
+use crate::lease::cap_hidden_dots;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
@@ -166,7 +166,7 @@ impl<'a> Preview<'a> {
             let shown = lease_index.shown(&target, cell);
             for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
                 let (effect, mut removed) = plan_delete(live, &shown);
-                removed.extend(capped(lease_index.hidden(cell)).iter());
+                removed.extend(cap_hidden_dots(lease_index.hidden(cell)).iter());
                 plans.push((target.clone(), (effect, removed)));
             }
         }
@@ -180,15 +180,17 @@ impl<'a> Preview<'a> {
     fn conflicting_hidden_dots(&mut self, op: &Op) -> Dots {
         let cell = self.staging.view(op.key(), self.cells);
         let hidden = self.cells.lease_index().hidden(cell);
-        let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else { return capped(hidden) };
+        let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else {
+            return cap_hidden_dots(hidden);
+        };
         match cell.set() {
             // A set keeps its other hidden elements, which may still be visible on other replicas.
             Some(set) if !hidden.is_empty() && set.len() < SET_ELEMENTS_MAX => {
                 let others: BTreeSet<Dot> =
                     set.iter().filter(|(_, other)| *other != element).map(|(dot, _)| dot).collect();
-                capped(hidden.iter().filter(|dot| !others.contains(dot)).collect())
+                cap_hidden_dots(hidden.iter().filter(|dot| !others.contains(dot)).collect())
             }
-            _ => capped(hidden),
+            _ => cap_hidden_dots(hidden),
         }
     }
 
@@ -198,7 +200,7 @@ impl<'a> Preview<'a> {
         let mut keys: BTreeSet<Key> = self.keys_beneath(key);
         keys.extend(key.parents());
         let plan = |key: Key| {
-            let hidden = capped(self.hidden(&key));
+            let hidden = cap_hidden_dots(self.hidden(&key));
             (!hidden.is_empty()).then_some((key, (Effect::Delete, hidden)))
         };
         keys.into_iter().filter_map(plan).collect()

@@ -11,7 +11,7 @@
 //! Only this file changes a replica. Its parts receive what they need as arguments, and other files read it.
 
 use crate::audit::Audit;
-use crate::lease::{LeaseAges, capped_with};
+use crate::lease::{LeaseAges, cap_hidden_dots_including};
 use crate::log::Log;
 use crate::op::Plan;
 use crate::preview::Preview;
@@ -216,7 +216,7 @@ impl Replica {
         if !over.contains(dot) {
             return Ok(None);
         }
-        let over = capped_with(over, dot);
+        let over = cap_hidden_dots_including(over, dot);
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
@@ -293,7 +293,7 @@ impl Replica {
         let mut changes = Vec::with_capacity(entries.len());
         for entry in entries {
             let (key, dot, hlc) = (entry.key.clone(), entry.dot, entry.hlc);
-            self.note_other_kinds(&entry);
+            self.record_removal_of_other_kinds(&entry);
             let what = self.apply(&entry);
             let local = dot.replica == me;
             changes.push(Change { key, dot: Some(dot), hlc: Some(hlc), what, local });
@@ -342,7 +342,7 @@ impl Replica {
     }
 
     /// Returns the pending removals of `context` that this replica still lacks, as a context piece without a clock.
-    pub fn missing_markers(&self, context: TransferContext) -> TransferContext {
+    pub fn missing_pending_removals(&self, context: TransferContext) -> TransferContext {
         let mut pending_removals = context.pending_removals;
         pending_removals.retain(|(dot, key)| {
             !self.clock.covers(*dot) && !self.cells.pending_removals().contains(*dot, key)
@@ -355,7 +355,7 @@ impl Replica {
     /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
-        self.unsettled |= piece.has_markers();
+        self.unsettled |= piece.has_removals_or_floors();
         if let Some(session) = &mut self.session {
             session.clock.merge(&piece.clock);
         }
@@ -591,17 +591,15 @@ impl Replica {
     /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys; some may be
     /// unchanged. Each key comes with the contents that a watcher may have inferred from earlier changes: the cell before each
     /// entry that removed values of another kind, and the stored cell including hidden values.
-    pub fn take_visibility_changes(&mut self) -> Vec<(Key, Vec<Read>)> {
-        let mut visibility_changes = self.cells.lease_index_mut().take_visibility_changes();
-        visibility_changes
-            .iter_mut()
-            .for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
-        visibility_changes.into_iter().collect()
+    pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<Read>)> {
+        let mut hidden_or_shown = self.cells.lease_index_mut().take_keys_hidden_or_shown_by_leases();
+        hidden_or_shown.iter_mut().for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
+        hidden_or_shown.into_iter().collect()
     }
 
     /// Saves the cell's content if `entry` may also remove leased values of another kind, which were hidden from its writer.
     /// The entry's [`Change`] names only one kind, so watchers would miss that removal.
-    fn note_other_kinds(&mut self, entry: &Entry) {
+    fn record_removal_of_other_kinds(&mut self, entry: &Entry) {
         if entry.removed.is_empty() {
             return;
         }
@@ -609,7 +607,7 @@ impl Replica {
         let kind = entry.effect.kind().or_else(|| cell.kinds().next());
         if cell.leases().next().is_some() && cell.kinds().any(|other| Some(other) != kind) {
             let before = cell.read();
-            self.cells.lease_index_mut().note_visibility_change(&entry.key).extend(before);
+            self.cells.lease_index_mut().mark_hidden_or_shown(&entry.key).extend(before);
         }
     }
 }

@@ -32,7 +32,7 @@ mod mapping;
 pub use decoder::{Decoder, Difference, SketchError};
 
 use chinwag_base::limits::SKETCH_SYMBOLS_MAX;
-use mapping::{Keyed, indices};
+use mapping::{KeyedHasher, indices};
 use std::ops::{AddAssign, Neg, SubAssign};
 
 /// The sum of some items of a set, or of the difference of two. All three sums wrap, so every value is valid.
@@ -93,7 +93,7 @@ impl SubAssign for Symbol {
 /// wrong item prevents decoding or appears as a difference. 24 bytes per symbol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sketch {
-    keyed: Keyed,
+    keyed: KeyedHasher,
     symbols: Vec<Symbol>,
 }
 
@@ -101,7 +101,7 @@ impl Sketch {
     /// The first `len` symbols of the empty set, at most [`SKETCH_SYMBOLS_MAX`]. Only sketches with equal keys can be
     /// compared. The key must be unknown to an attacker that can choose items.
     pub fn new(key: [u8; 16], len: usize) -> Self {
-        Sketch { keyed: Keyed::new(key), symbols: vec![Symbol::EMPTY; len.min(SKETCH_SYMBOLS_MAX)] }
+        Sketch { keyed: KeyedHasher::new(key), symbols: vec![Symbol::EMPTY; len.min(SKETCH_SYMBOLS_MAX)] }
     }
 
     /// Adds an item. O(log len): one hash, and about 2 ln(len) symbols.
@@ -165,7 +165,7 @@ impl Sketch {
     ///
     /// For a difference of d items, symbol i contains none with a probability of about exp(-2 d / i). So the fraction of later
     /// symbols that equal the local symbols gives d. If none is equal, far more symbols are needed.
-    pub fn enough(&self, theirs: &[Symbol]) -> usize {
+    pub fn estimate_symbols_needed(&self, theirs: &[Symbol]) -> usize {
         /// Symbols needed per differing item: slightly above the average for a large difference.
         const SYMBOLS_PER_ITEM: f64 = 1.45;
         let half = theirs.len() / 2;
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn symbols_match_their_pinned_values() {
         let mut sketch = Sketch::new(KEY, SKETCH_SYMBOLS_MAX);
-        (0..1_000).for_each(|i| sketch.insert(Keyed::new([7; 16]).hash(i)));
+        (0..1_000).for_each(|i| sketch.insert(KeyedHasher::new([7; 16]).hash(i)));
         let symbol = |sum, check, count| Symbol { sum, check, count };
         let expected = [
             (0, symbol(0xddef_5129_d488_e237, 0x16d8_f5f8_f193_d35f, 1_000)),

@@ -22,7 +22,7 @@ use std::ops::{Bound, RangeBounds};
 
 /// Number of cells up to which the sketch is built on demand. With more cells, building it would block the driver for too
 /// long.
-const UNSKETCHED_CELLS_MAX: usize = 2_048;
+const LAZY_SKETCH_CELLS_MAX: usize = 2_048;
 
 /// The cells of a replica.
 #[derive(Debug, Default)]
@@ -272,7 +272,7 @@ impl CellStore {
     /// Applies queued changes to the sketch, and builds the sketch once the store is large.
     pub(crate) fn settle(&mut self) {
         self.derived.index.settle();
-        if self.cells.len() > UNSKETCHED_CELLS_MAX {
+        if self.cells.len() > LAZY_SKETCH_CELLS_MAX {
             self.sketch();
         }
     }
@@ -381,7 +381,7 @@ mod tests {
         store.sketch();
         spoil(&mut store);
         let mut audit = Audit::default();
-        audit.compare_sums(&store);
+        audit.check_digests_and_sketch(&store);
         audit
     }
 

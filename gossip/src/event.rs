@@ -21,7 +21,7 @@ pub enum Event {
     VisibilityChanged {
         /// The key or field.
         key: Key,
-        /// The contents that earlier changes may suggest: see [`chinwag_crdt::Replica::take_visibility_changes`].
+        /// The contents that earlier changes may suggest: see [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
         stored: Vec<Read>,
     },
     /// An exchange that we started is complete: we hold everything that the peer reported.

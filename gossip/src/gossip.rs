@@ -222,7 +222,7 @@ impl Gossip {
         self.catch_up.settle(cx, state);
         self.agreement.check(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
-        for (key, stored) in state.replica_mut().take_visibility_changes() {
+        for (key, stored) in state.replica_mut().take_keys_hidden_or_shown_by_leases() {
             cx.event(Event::VisibilityChanged { key, stored });
         }
     }

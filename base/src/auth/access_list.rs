@@ -104,7 +104,7 @@ impl<N: Ord + Copy> Evicted<N> {
         let mut evicted = Evicted::default();
         for (admins, node) in evictions {
             // Only a higher admin voids a signer's grant, and evictions by higher admins were read earlier.
-            if !evicted.breaks(&admins) {
+            if !evicted.has_evicted_admin(&admins) {
                 evicted.0.entry(node).or_insert(admins.len());
             }
         }
@@ -117,13 +117,13 @@ impl<N: Ord + Copy> Evicted<N> {
     }
 
     /// Whether an admin in this chain from the root was evicted by a higher admin.
-    fn breaks(&self, admins: &[N]) -> bool {
+    fn has_evicted_admin(&self, admins: &[N]) -> bool {
         (1..).zip(admins).any(|(rank, admin)| self.by(admin).is_some_and(|by| by < rank))
     }
 
     /// Whether a grant of `node` with this chain of admins is still valid. If `node` is an admin, the chain ends with `node`.
     pub fn allows(&self, admins: &[N], node: N) -> bool {
-        !self.breaks(admins) && (admins.last() == Some(&node) || self.by(&node).is_none())
+        !self.has_evicted_admin(admins) && (admins.last() == Some(&node) || self.by(&node).is_none())
     }
 }
 
@@ -250,7 +250,7 @@ impl AccessList {
             AccessChange::Removal(eviction) => eviction.admins().collect(),
             AccessChange::Grant(grant) => grant.admins().collect(),
         };
-        self.evicted.breaks(&admins)
+        self.evicted.has_evicted_admin(&admins)
     }
 
     /// The signed leave of `node`, if the node has left the overlay.
@@ -285,7 +285,7 @@ impl AccessList {
         priorities.fold(Digest::EMPTY, |sum, (.., digest)| sum + *digest)
     }
 
-    fn counts(&self, grant: &Grant) -> bool {
+    fn is_in_force(&self, grant: &Grant) -> bool {
         let admins: Vec<NodeId> = grant.admins().collect();
         self.evicted.allows(&admins, grant.node()) && !self.leaves.contains_key(&grant.node())
     }
@@ -310,7 +310,7 @@ impl AccessList {
         }
         Err(match self.grants(presented).max_by_key(|grant| (end(grant), grant.role())) {
             Some(last) => Exclusion::Ended(last),
-            None => Exclusion::Removed(self.removal_behind(presented)),
+            None => Exclusion::Removed(self.removal_that_voids(presented)),
         })
     }
 
@@ -322,13 +322,13 @@ impl AccessList {
     pub fn grant<'a>(&'a self, presented: &'a Grant) -> Result<&'a Grant, &'a Removal> {
         self.grants(presented)
             .max_by_key(|grant| precedence(grant))
-            .ok_or_else(|| self.removal_behind(presented))
+            .ok_or_else(|| self.removal_that_voids(presented))
     }
 
     /// The grants of `presented`'s node that no removal voids, including expired ones. `presented` comes last, so `max_by_key`
     /// prefers it to an equally good grant.
     pub fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
-        self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.counts(grant))
+        self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.is_in_force(grant))
     }
 
     /// The grants of a node that are in the access list, including void grants.
@@ -354,7 +354,7 @@ impl AccessList {
     }
 
     /// Returns the leave or eviction that made the grant `void` invalid.
-    fn removal_behind(&self, void: &Grant) -> &Removal {
+    fn removal_that_voids(&self, void: &Grant) -> &Removal {
         let eviction = || void.admins().chain([void.node()]).find_map(|node| self.eviction(&node));
         self.leave(&void.node()).or_else(eviction).expect("a removal, because the grant doesn't count")
     }
@@ -368,7 +368,7 @@ impl AccessList {
     pub fn eviction(&self, node: &NodeId) -> Option<&Removal> {
         let is_of = |eviction: &&Removal| {
             let admins: Vec<NodeId> = eviction.admins().collect();
-            eviction.node() == *node && !self.evicted.breaks(&admins)
+            eviction.node() == *node && !self.evicted.has_evicted_admin(&admins)
         };
         self.evicted.by(node).and_then(|_| self.evictions().find(is_of))
     }
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn all_members_keep_the_same_one_of_two_leaves_of_a_node() {
+    fn two_leaves_of_one_node_merge_to_the_same_leave_in_either_order() {
         let leaves = [leave(1, &founder(), NOW), leave(1, &founder(), NOW.plus_ms(1))];
         let merged = |order: [usize; 2]| {
             let mut list = AccessList::default();
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_have_their_own_bound_and_displace_no_eviction() {
+    fn leaves_have_their_own_limit_and_never_displace_an_eviction() {
         let mut full = list(&[&evict(1, &founder(), 2)]);
         // Signatures were verified before `add`, so one leave can stand for many.
         let one = leave(1, &founder(), NOW);
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn an_admin_evicts_neither_its_peers_nor_those_above() {
+    fn an_admin_cannot_evict_admins_of_equal_or_higher_rank() {
         let (beta, gamma) = (grant(1, &founder(), 2, Role::Admin), grant(1, &founder(), 3, Role::Admin));
         let list = list(&[&evict(2, &beta, 3), &evict(3, &gamma, 2), &evict(2, &beta, 1)]);
         for grant in [&founder(), &beta, &gamma] {
@@ -546,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_with_a_forged_change_adds_nothing() {
+    fn a_merge_with_one_invalid_change_adds_no_changes() {
         let root = key(9);
         let elsewhere = Removal::by_root(&root, key(1).id(), name(), NOW);
         let mut list = AccessList::default();

@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_survives_being_typed() {
+    fn a_token_parses_despite_case_spaces_and_lookalike_characters() {
         let token = invite().to_string();
         assert!(token.starts_with("cw2home-"), "{token}");
         assert_eq!(token.parse(), Ok(invite()));
@@ -350,12 +350,12 @@ mod tests {
     }
 
     #[test]
-    fn a_laptops_token_has_eight_groups_of_four() {
+    fn a_token_with_one_ipv4_address_has_eight_groups_of_four_characters() {
         assert_eq!(invite().to_string().len(), "cw2home".len() + 8 * "-XXXX".len(), "{}", invite());
     }
 
     #[test]
-    fn a_token_survives_terminals_mail_programs_and_chats() {
+    fn a_token_parses_after_reformatting_by_terminals_mail_and_chats() {
         let token = invite().to_string();
         let (start, end) = token.split_at(23);
         for sent in [
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invite_names_its_overlay() {
+    fn an_invite_matches_only_its_own_overlay() {
         assert!(invite().is_to(OverlayId::of_root(&id(9))));
         assert!(!invite().is_to(OverlayId::of_root(&id(8))));
     }

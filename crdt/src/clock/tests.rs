@@ -50,7 +50,7 @@ fn all(clock: &Clock) -> BTreeSet<(ReplicaId, u64)> {
 }
 
 #[test]
-fn gaps_are_explicit_and_close() {
+fn a_clock_tracks_gaps_until_the_missing_dots_arrive() {
     let (me, mut clock) = (replica_id(1), Clock::new());
     for counter in [1, 2, 5, 7] {
         assert!(clock.insert(Dot::new(me, counter)));
@@ -97,7 +97,7 @@ fn an_insert_copies_only_the_writers_part_of_a_shared_clock() {
 }
 
 #[test]
-fn counter_zero_names_no_write() {
+fn a_clock_never_covers_a_dot_with_counter_zero() {
     let mut clock = Clock::new();
     assert!(!clock.insert(Dot::new(replica_id(1), 0)) && clock.is_empty());
     clock.insert(Dot::new(replica_id(1), 1));

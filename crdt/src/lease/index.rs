@@ -39,7 +39,7 @@ pub(crate) struct LeaseIndex {
     ephemeral: BTreeMap<Dot, Key>,
     /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports. Each has the cell's
     /// contents from before any entry that removed hidden values.
-    visibility_changes: BTreeMap<Key, Vec<Read>>,
+    hidden_or_shown: BTreeMap<Key, Vec<Read>>,
 }
 
 /// When a lease is over at this replica.
@@ -73,7 +73,7 @@ impl LeaseIndex {
                 (Lease::Ephemeral, false) => drop(self.ephemeral.remove(&dot)),
             }
             if was_over || self.is_over(dot, lease) {
-                self.note_visibility_change(key);
+                self.mark_hidden_or_shown(key);
             }
         }
     }
@@ -104,7 +104,7 @@ impl LeaseIndex {
         self.due.extend(other.due);
         self.elapsed.extend(other.elapsed);
         self.ephemeral.extend(other.ephemeral);
-        self.visibility_changes.extend(other.visibility_changes);
+        self.hidden_or_shown.extend(other.hidden_or_shown);
     }
 
     /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid again.
@@ -113,7 +113,7 @@ impl LeaseIndex {
             let [from, to] = [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), FIRST));
             for (_, dot) in self.until.range(from..to) {
                 if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
-                    self.visibility_changes.entry(key.clone()).or_default();
+                    self.hidden_or_shown.entry(key.clone()).or_default();
                 }
             }
             self.now = now;
@@ -125,7 +125,7 @@ impl LeaseIndex {
             let elapsed = self.due.range((self.uptime, FIRST)..).take_while(|((due, _), _)| *due <= uptime);
             for ((_, dot), key) in elapsed {
                 if self.elapsed.insert(*dot) {
-                    self.visibility_changes.entry(key.clone()).or_default();
+                    self.hidden_or_shown.entry(key.clone()).or_default();
                 }
             }
             self.uptime = uptime;
@@ -140,19 +140,19 @@ impl LeaseIndex {
         for generation in before.into_iter().chain(current).filter(|_| before != current) {
             let writer = ReplicaId { node, generation };
             for (_, key) in self.ephemeral.range(Dot::new(writer, 0)..=Dot::new(writer, u64::MAX)) {
-                self.visibility_changes.entry(key.clone()).or_default();
+                self.hidden_or_shown.entry(key.clone()).or_default();
             }
         }
     }
 
     /// Records that a lease may have hidden values of `key` from readers, or shown them again. Returns the list to which the
     /// caller can add the cell's earlier content.
-    pub(crate) fn note_visibility_change(&mut self, key: &Key) -> &mut Vec<Read> {
-        self.visibility_changes.entry(key.clone()).or_default()
+    pub(crate) fn mark_hidden_or_shown(&mut self, key: &Key) -> &mut Vec<Read> {
+        self.hidden_or_shown.entry(key.clone()).or_default()
     }
 
-    pub(crate) fn take_visibility_changes(&mut self) -> BTreeMap<Key, Vec<Read>> {
-        std::mem::take(&mut self.visibility_changes)
+    pub(crate) fn take_keys_hidden_or_shown_by_leases(&mut self) -> BTreeMap<Key, Vec<Read>> {
+        std::mem::take(&mut self.hidden_or_shown)
     }
 
     /// Whether `writer` is the current generation of a live member.
@@ -200,7 +200,7 @@ impl LeaseIndex {
     }
 
     /// A cell without its ephemeral values, and without the dots whose lease is over.
-    pub(crate) fn visible_durable<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
+    pub(crate) fn shown_without_ephemeral<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
         without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_over(dot, lease))
     }
 

@@ -174,11 +174,11 @@ impl Decoder {
     fn removed(&mut self, mut wire: &[i64]) -> Result<Dots, &'static str> {
         // The groups are counted first, so that no more memory is allocated than needed.
         let (mut groups, mut rest) = (0, wire);
-        while let Some((_, after)) = head_of(rest)? {
+        while let Some((_, after)) = split_first_group(rest)? {
             (groups, rest) = (groups + 1, after);
         }
         let mut removed = Vec::with_capacity(groups);
-        while let Some(((index, steps), after)) = head_of(wire)? {
+        while let Some(((index, steps), after)) = split_first_group(wire)? {
             let replica = self.replica(index)?;
             let counters = steps.iter().map(|step| Ok(self.dot((index, *step))?.counter));
             removed.push((replica, counters.collect::<Result<_, &'static str>>()?));
@@ -191,7 +191,7 @@ impl Decoder {
 /// Splits the first replica's group off an encoded list of removed dots. Returns its table index and counter differences, and
 /// the rest of the list.
 #[expect(clippy::type_complexity, reason = "it is taken apart at once")]
-fn head_of(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'static str> {
+fn split_first_group(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'static str> {
     const SHORT: &str = "a set of dots ends too soon";
     let [index, count, rest @ ..] = wire else {
         return if wire.is_empty() { Ok(None) } else { Err(SHORT) };

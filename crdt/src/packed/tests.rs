@@ -46,7 +46,7 @@ fn any_hlc() -> impl Strategy<Value = Hlc> {
 
 fn any_key() -> impl Strategy<Value = Key> {
     // Many with equal prefixes, with multi-byte characters, and some longer than the maximum shared prefix.
-    let long = "k".repeat(SHARED_BYTES_MAX - 2);
+    let long = "k".repeat(SHARED_PREFIX_BYTES_MAX - 2);
     prop_oneof!["[aä]{1,3}/[éèa]{0,4}", ".{1,9}".prop_filter("a key", |k| k.parse::<Key>().is_ok())]
         .prop_flat_map(move |k| prop_oneof![Just(k.clone()), Just(format!("{long}{k}"))])
         .prop_map(|k| k.parse().unwrap())
@@ -210,7 +210,7 @@ proptest! {
 
 /// The worst case: every number has its maximum value, and the replica table is large.
 #[test]
-fn the_weight_covers_the_largest_numbers() {
+fn weight_bounds_the_encoded_size_even_with_maximal_numbers() {
     let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
     let names = |from: u64| (from..from + 300).map(|n| replica((n % 256) as u8, u64::MAX - n * n));
     let entry = |n: u64, effect| Entry {
@@ -249,7 +249,7 @@ fn the_weight_covers_the_largest_numbers() {
 }
 
 #[test]
-fn shared_data_is_encoded_once() {
+fn replica_ids_and_key_prefixes_are_encoded_once_per_message() {
     let entry = |n: u64| Entry {
         dot: Dot::new(replica(1, 1 << 60), 1_000 + n),
         hlc: Hlc::new(1_700_000_000_000 + 10 * n, 0),

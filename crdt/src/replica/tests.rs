@@ -5,7 +5,7 @@ use crate::tests::world::*;
 use crate::{Dots, Fault};
 
 /// A replica with cells of all kinds, removals in its log, and a pending removal of a dot that hasn't arrived.
-fn busy() -> Replica {
+fn populated_replica() -> Replica {
     let mut world = World::new(2);
     for op in [
         set("k", "v"),
@@ -28,7 +28,7 @@ fn busy() -> Replica {
 }
 
 fn faults(spoil: impl FnOnce(&mut Replica)) -> Vec<Fault> {
-    let mut replica = busy();
+    let mut replica = populated_replica();
     replica.clock_digest();
     spoil(&mut replica);
     replica.audit().faults
@@ -36,13 +36,13 @@ fn faults(spoil: impl FnOnce(&mut Replica)) -> Vec<Fault> {
 
 #[test]
 fn a_consistent_replica_has_no_fault() {
-    let audit = busy().audit();
+    let audit = populated_replica().audit();
     assert!(audit.is_clean(), "{:?}", audit.faults);
     assert_eq!((audit.cells, audit.keys, audit.pending_removals, audit.entries), (3, 3, 1, 9));
 }
 
 #[test]
-fn the_audit_finds_a_clock_that_covers_too_little() {
+fn the_audit_finds_applied_writes_missing_from_the_clock() {
     let found = faults(|replica| replica.clock = replica.clock.only([replica_id(2)]));
     assert!(found.contains(&Fault::Clock), "{found:?}");
     let first = replica_id(1);
@@ -53,7 +53,7 @@ fn the_audit_finds_a_clock_that_covers_too_little() {
 }
 
 #[test]
-fn the_audit_finds_a_clock_that_covers_too_much() {
+fn the_audit_finds_a_covered_dot_whose_removal_is_still_pending() {
     let dot = Dot::new(replica_id(2), 1);
     let found = faults(|replica| {
         replica.clock.insert(dot);
@@ -77,7 +77,7 @@ fn the_audit_finds_a_resurrected_value() {
 }
 
 #[test]
-fn generations_are_bounded_and_a_present_member_still_writes() {
+fn at_the_generation_limit_only_known_generations_and_live_members_can_write() {
     let mut replica = Replica::new(replica_id(2));
     let replica_of = |node: u8, generation: usize| {
         let generation = Generation::new(generation as u64 + 1);
@@ -108,7 +108,7 @@ fn generations_are_bounded_and_a_present_member_still_writes() {
 }
 
 #[test]
-fn a_full_replica_accepts_removals() {
+fn a_replica_at_its_memory_limit_still_accepts_deletes() {
     let mut replica = Replica::new(replica_id(1));
     replica.bytes_max = 2_000;
     let mut n = 0;

@@ -1,6 +1,6 @@
 //! Peeling: decoding the difference of two sets from a peer's symbols and our own (section 4).
 
-use super::mapping::{Keyed, indices};
+use super::mapping::{KeyedHasher, indices};
 use super::{Sketch, Symbol};
 
 /// The difference of two sets: each item once, ascending.
@@ -37,7 +37,7 @@ pub enum SketchError {
 /// decoded item is removed from all symbols at once, received or not. 24 bytes per symbol of our sketch.
 #[derive(Debug, Clone)]
 pub struct Decoder {
-    keyed: Keyed,
+    keyed: KeyedHasher,
     /// The peer's symbols minus the local symbols, minus the decoded items. From index `received` on, the peer's symbols are
     /// not added yet.
     symbols: Vec<Symbol>,

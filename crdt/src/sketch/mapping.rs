@@ -5,12 +5,12 @@ use std::fmt;
 /// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012), designed for
 /// short inputs and 128-bit keys, and used by the paper too (section 4.3).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Keyed(u64, u64);
+pub(super) struct KeyedHasher(u64, u64);
 
-impl Keyed {
+impl KeyedHasher {
     pub(super) fn new(key: [u8; 16]) -> Self {
         let key = u128::from_le_bytes(key);
-        Keyed(key as u64, (key >> 64) as u64)
+        KeyedHasher(key as u64, (key >> 64) as u64)
     }
 
     /// SipHash-2-4 of the item's eight bytes, little-endian.
@@ -33,7 +33,7 @@ impl Keyed {
     }
 }
 
-impl fmt::Debug for Keyed {
+impl fmt::Debug for KeyedHasher {
     /// Hides the hash key, which must not appear in logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Keyed(..)")
@@ -117,15 +117,15 @@ mod tests {
     #[test]
     fn the_hash_is_siphash() {
         // From the paper's appendix: the key 00 01 … 0f, the input 00 01 … 07.
-        let keyed = Keyed::new(std::array::from_fn(|i| i as u8));
+        let keyed = KeyedHasher::new(std::array::from_fn(|i| i as u8));
         assert_eq!(keyed.hash(0x0706_0504_0302_0100), 0x93f5_f579_9a93_2462);
     }
 
     #[test]
-    fn indices_are_as_dense_as_the_paper_says() {
+    fn items_map_to_symbols_with_the_papers_probabilities() {
         const ITEMS: u32 = 4_000;
         const LEN: usize = 2_000;
-        let keyed = Keyed::new([1; 16]);
+        let keyed = KeyedHasher::new([1; 16]);
         let mut hits = vec![0_u32; LEN];
         (0..ITEMS).for_each(|item| indices(keyed.hash(item.into()), LEN).for_each(|index| hits[index] += 1));
         assert_eq!(hits[0], ITEMS, "everything is in the first symbol");
@@ -163,7 +163,7 @@ mod tests {
         }
 
         #[test]
-        fn indices_ascend_from_zero_and_end(hash: u64, len in 0..=SKETCH_SYMBOLS_MAX) {
+        fn symbol_indices_ascend_from_zero_and_stay_below_the_sketch_length(hash: u64, len in 0..=SKETCH_SYMBOLS_MAX) {
             let all: Vec<usize> = indices(hash, len).collect();
             prop_assert!(all.is_sorted_by(|a, b| a < b));
             prop_assert_eq!(all.first(), (len > 0).then_some(&0));

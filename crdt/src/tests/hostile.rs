@@ -111,7 +111,7 @@ fn entries_that_use_or_remove_our_unused_dots_are_refused() {
 /// A replica skips its own unused dots that a peer removed, and then accepts the removal. The distance is limited, because the
 /// replica could otherwise run out of dots.
 #[test]
-fn skipped_dots_are_covered_and_not_used() {
+fn a_replica_covers_its_skipped_dots_and_writes_after_them() {
     let mut replica = Replica::new(replica_id(2));
     let removes = |counter| {
         let removed = Dots::from_iter([Dot::new(replica_id(2), counter)]);
@@ -152,7 +152,7 @@ fn offer(replica: &mut Replica, entries: impl IntoIterator<Item = Entry>) -> (us
 }
 
 #[test]
-fn gaps_stay_bounded_and_close_from_below() {
+fn at_the_gap_limit_only_entries_adjacent_to_covered_dots_are_accepted() {
     let mut replica = Replica::new(replica_id(2));
     let half = CLOCK_GAPS_MAX as u64 / 2;
     let islands = |from: u64, to: u64| (from..to).map(|n| entry(2 * n, Effect::Delete));
@@ -267,7 +267,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
     #[test]
-    fn malicious_entries_do_not_make_order_matter(
+    fn malicious_entries_give_the_same_state_in_any_order(
         entries in vec(any_entry(), 1..14),
         swaps in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..14),
         batch in 1_usize..5,

@@ -121,7 +121,7 @@ fn all_replicas_converge(steps: Vec<Step>, exact: bool) -> Result<(), TestCaseEr
 }
 
 /// A new replica that receives the entries in this order, with `batch` entries per commit.
-fn observer(entries: &[Arc<Entry>], batch: usize) -> Replica {
+fn replica_receiving(entries: &[Arc<Entry>], batch: usize) -> Replica {
     let mut replica = Replica::new(replica_id(9));
     for chunk in entries.chunks(batch) {
         for entry in chunk {
@@ -149,7 +149,7 @@ fn order_does_not_matter(
         then.swap(i, j);
         then.push(then[i].clone());
     }
-    let (a, b) = (observer(&first, 1), observer(&then, batch));
+    let (a, b) = (replica_receiving(&first, 1), replica_receiving(&then, batch));
     prop_assert_eq!(state(&a), state(&b));
     prop_assert_eq!(a.clock(), b.clock());
     Ok(())

@@ -19,7 +19,7 @@ fn elements(replica: &Replica) -> Vec<String> {
 }
 
 #[test]
-fn a_hidden_element_survives_writes_to_other_elements() {
+fn an_element_hidden_by_its_lease_survives_writes_to_other_elements() {
     let mut world = World::new(2);
     let here = world.write(0, with_lease(Term::Ephemeral, add("s", "one"))).unwrap();
     let passing = world.write(0, with_lease(Term::Ms(1_000), add("s", "passing"))).unwrap();
@@ -45,7 +45,7 @@ fn a_hidden_element_survives_writes_to_other_elements() {
 
 #[test]
 #[ignore = "slow"]
-fn hidden_elements_do_not_fill_a_set() {
+fn expired_elements_do_not_count_towards_a_sets_size_limit() {
     let mut replica = Replica::new(replica_id(1));
     let lot = |from: usize| {
         let name = |n: usize| with_lease(Term::Ms(1_000), add("s", &format!("e{n}")));
@@ -68,7 +68,7 @@ fn hidden_elements_do_not_fill_a_set() {
 /// Without the limit, a replica would write entries that peers refuse, and that the replica itself refuses after a restart.
 #[test]
 #[ignore = "slow"]
-fn a_write_over_many_hidden_dots_stays_within_entry_limits() {
+fn overwriting_many_expired_dots_stays_within_entry_limits() {
     for thousands in [REMOVED_DOTS_MAX as u64 / 1_000 + 5, ENTRY_BYTES_MAX as u64 / 9_000 + 5] {
         let mut replica = Replica::new(replica_id(2));
         replica.begin_transfer(TransferContext::default());
@@ -94,7 +94,7 @@ fn a_write_over_many_hidden_dots_stays_within_entry_limits() {
 }
 
 #[test]
-fn hidden_parents_and_fields_do_not_reappear_after_a_write() {
+fn parents_and_fields_hidden_by_a_lease_do_not_reappear_after_a_write() {
     let mut world = World::new(2);
     for (leased, kept) in [("a", "a.f"), ("b.f", "b"), ("c.f.g", "c.f")] {
         let entry = world.write(0, with_lease(Term::Ephemeral, set(leased, "lent"))).unwrap();
@@ -110,7 +110,7 @@ fn hidden_parents_and_fields_do_not_reappear_after_a_write() {
 }
 
 #[test]
-fn deleting_an_elapsed_element_spares_those_that_are_only_hidden() {
+fn expiry_deletes_only_elements_whose_ttl_has_elapsed() {
     let mut world = World::new(2);
     let terms = [(Term::Ms(1_000), "short"), (Term::Ms(60_000), "long"), (Term::Ephemeral, "here")];
     let entries = terms.map(|(term, element)| world.write(0, with_lease(term, add("s", element))).unwrap());
@@ -126,7 +126,7 @@ proptest! {
     /// However often the ages are stored and recovered, no ttl elapses early, and none much later.
     #[test]
     #[ignore = "slow"]
-    fn stored_ages_never_overstate_and_keep_growing(gaps in proptest::collection::vec(1_u64..50_000, 1..200)) {
+    fn restored_leases_expire_neither_early_nor_much_too_late(gaps in proptest::collection::vec(1_u64..50_000, 1..200)) {
         const TTL_MS: u64 = 1_000_000;
         let mut replica = Replica::new(replica_id(1));
         let (mut now, mut written) = (0, Vec::new());
@@ -147,7 +147,7 @@ proptest! {
     /// For any clock skew, and whether a lease arrives in an entry or a state transfer, its value is shown for no longer than
     /// its ttl. The value becomes deletable exactly when the ttl elapses, and all replicas have the same state.
     #[test]
-    fn wall_clocks_hide_a_lease_and_only_its_ttl_ends_it(
+    fn the_wall_clock_hides_a_leased_value_but_only_its_ttl_allows_deletion(
         ahead in prop_oneof![Just(0_i64), -10_000_i64..10_000, Just(200 * 24 * 3_600_000), Just(-3_600_000)],
         length in 1_u64..20_000,
         late in 0_u64..20_000,

@@ -15,7 +15,7 @@ fn replica(ops: &[Op]) -> Replica {
 
 /// Simulates a transfer from a peer that covers everything and claims that `k` has exactly the parts returned by `parts`, and
 /// no fields. Returns the values reported as replaced.
-fn lost(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
+fn replaced_by_transfer(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
     let mut clock = replica.clock().clone();
     clock.insert(later());
     replica.begin_transfer(TransferContext { clock, ..TransferContext::default() });
@@ -37,7 +37,7 @@ fn a_value_overwritten_by_a_forged_one_is_saved() {
     for hlc in [Hlc::new(NOON.unix_ms() + 2, 0), Hlc::new(u64::MAX, 0)] {
         let mut replica = replica(&[set("k", "v")]);
         let junk = Part::Sibling { dot: later(), hlc, value: value("junk") };
-        let replaced = lost(&mut replica, |_| vec![junk]);
+        let replaced = replaced_by_transfer(&mut replica, |_| vec![junk]);
         let [Replaced { was: Read::Register { value: was, .. }, is_overwritten: true, .. }] = &replaced[..]
         else {
             panic!("{replaced:?}")
@@ -50,7 +50,7 @@ fn a_value_overwritten_by_a_forged_one_is_saved() {
 }
 
 #[test]
-fn a_counter_that_loses_one_of_its_shares_is_saved() {
+fn a_counter_is_saved_before_a_transfer_removes_one_replicas_increments() {
     let counter = || replica(&[increment("k", 5), increment("k", 7)]);
     let saved = |replaced: &[Replaced], is_overwritten| {
         assert!(
@@ -58,8 +58,8 @@ fn a_counter_that_loses_one_of_its_shares_is_saved() {
             "{replaced:?}"
         );
     };
-    saved(&lost(&mut counter(), |parts| parts[1..].to_vec()), false);
-    saved(&lost(&mut counter(), |_| Vec::new()), false);
+    saved(&replaced_by_transfer(&mut counter(), |parts| parts[1..].to_vec()), false);
+    saved(&replaced_by_transfer(&mut counter(), |_| Vec::new()), false);
     // A later run resets the earlier one.
     let again = |part: &Part| match part {
         Part::Share { replica, .. } => {
@@ -68,21 +68,21 @@ fn a_counter_that_loses_one_of_its_shares_is_saved() {
         }
         other => panic!("{other:?}"),
     };
-    saved(&lost(&mut counter(), |parts| parts.iter().map(again).collect()), false);
+    saved(&replaced_by_transfer(&mut counter(), |parts| parts.iter().map(again).collect()), false);
     // The peer invents a share for another replica.
     let run = Some(Run { start: 1, last: 1, plus: 0, minus: 12 });
     let invented = Part::Share { replica: later().replica, run, floor: None };
-    saved(&lost(&mut counter(), |parts| parts.into_iter().chain([invented]).collect()), true);
-    assert_eq!(lost(&mut counter(), |parts| parts), []);
+    saved(&replaced_by_transfer(&mut counter(), |parts| parts.into_iter().chain([invented]).collect()), true);
+    assert_eq!(replaced_by_transfer(&mut counter(), |parts| parts), []);
 }
 
 #[test]
-fn ephemeral_values_are_not_saved_but_others_are() {
+fn values_removed_by_a_transfer_are_saved_unless_ephemeral() {
     let ephemeral = with_lease(Term::Ephemeral, add("k", "passing"));
     let mut set_of_two = replica(&[add("k", "stays"), ephemeral.clone()]);
     let present = set_of_two.clock().replicas().collect::<Vec<_>>();
     present.iter().for_each(|id| set_of_two.set_present(id.node, Some(id.generation)));
-    let replaced = lost(&mut set_of_two, |_| Vec::new());
+    let replaced = replaced_by_transfer(&mut set_of_two, |_| Vec::new());
     assert!(
         matches!(&replaced[..], [Replaced { was: Read::Set(was), .. }] if was[..] == [value("stays")]),
         "{replaced:?}"
@@ -90,13 +90,13 @@ fn ephemeral_values_are_not_saved_but_others_are() {
     let mut alone = replica(&[ephemeral]);
     let present = alone.clock().replicas().collect::<Vec<_>>();
     present.iter().for_each(|id| alone.set_present(id.node, Some(id.generation)));
-    assert_eq!(lost(&mut alone, |_| Vec::new()), []);
+    assert_eq!(replaced_by_transfer(&mut alone, |_| Vec::new()), []);
 }
 
 #[test]
-fn a_saved_value_has_the_end_of_its_own_lease() {
+fn a_value_removed_by_a_transfer_is_saved_with_its_lease() {
     let mut replica = replica(&[with_lease(Term::Ms(5_000), set("k", "v"))]);
-    let replaced = lost(&mut replica, |_| Vec::new());
+    let replaced = replaced_by_transfer(&mut replica, |_| Vec::new());
     assert_eq!(
         replaced[0].expiries[0].lease,
         crate::Lease::Until { unix_ms: NOON.unix_ms() + 5_001, ttl_ms: 5_000 },

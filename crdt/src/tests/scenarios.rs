@@ -20,7 +20,7 @@ fn total(world: &World, at: usize, k: &str) -> Option<i128> {
     }
 }
 
-fn what(world: &mut World, entry: &Arc<Entry>, to: usize) -> ChangeKind {
+fn deliver_and_get_change(world: &mut World, entry: &Arc<Entry>, to: usize) -> ChangeKind {
     assert_eq!(world.replicas[to].stage_remote((**entry).clone(), NOON), Staged::New);
     let changes: Vec<Change> = world.replicas[to].commit();
     assert_eq!((changes.len(), changes[0].dot, changes[0].local), (1, Some(entry.dot), false));
@@ -28,7 +28,7 @@ fn what(world: &mut World, entry: &Arc<Entry>, to: usize) -> ChangeKind {
 }
 
 #[test]
-fn a_write_that_has_seen_another_replaces_it_whatever_the_clocks_say() {
+fn a_causally_later_write_wins_despite_an_earlier_timestamp() {
     let mut world = World::new(2);
     world.ahead_ms[0] = 3_600_000;
     let first = world.write(0, set("k", "an hour ahead")).unwrap();
@@ -50,16 +50,16 @@ fn concurrent_writes_all_survive_and_the_later_one_is_shown() {
     let mut world = World::new(2);
     let early = world.write(0, set("k", "early")).unwrap();
     let late = world.write(1, set("k", "late")).unwrap();
-    let seen = what(&mut world, &late, 0);
+    let seen = deliver_and_get_change(&mut world, &late, 0);
     assert_eq!(seen, ChangeKind::Set { value: value("late"), was: vec![], concurrent: true, shown: true });
-    let seen = what(&mut world, &early, 1);
+    let seen = deliver_and_get_change(&mut world, &early, 1);
     assert_eq!(seen, ChangeKind::Set { value: value("early"), was: vec![], concurrent: true, shown: false });
     let Some(Read::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else { panic!() };
     assert_eq!(shown, value("late"));
     assert_eq!(siblings.iter().map(|s| s.dot).collect::<Vec<_>>(), [late.dot, early.dot]);
     // A write that has seen both concurrent values replaces them.
     let settled = world.write(0, set("k", "settled")).unwrap();
-    let seen = what(&mut world, &settled, 1);
+    let seen = deliver_and_get_change(&mut world, &settled, 1);
     let was = vec![value("early"), value("late")];
     assert_eq!(seen, ChangeKind::Set { value: value("settled"), was, concurrent: false, shown: true });
 }
@@ -73,7 +73,7 @@ fn a_write_beats_a_concurrent_delete() {
     world.write(0, set("k", "new")).unwrap();
     let delete = world.write(1, delete("k", None)).unwrap();
     assert_eq!(world.replicas[1].get(&key("k")), None);
-    assert_eq!(what(&mut world, &delete, 0), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &delete, 0), ChangeKind::NoEffect);
     world.converge();
     for at in 0..2 {
         assert_eq!(shown(&world, at, "k").as_deref(), Some("new"));
@@ -117,7 +117,7 @@ fn an_entry_removed_before_arrival_still_applies_its_removals() {
     assert!(!world.replicas[2].clock().covers(a.dot), "the clock does not cover what has not come");
     assert_eq!(world.replicas[2].pending_removals(), 1);
 
-    let seen = what(&mut world, &a, 2);
+    let seen = deliver_and_get_change(&mut world, &a, 2);
     assert_eq!(seen, ChangeKind::Deleted { kind: Kind::Register, was: vec![value("z")], survives: true });
     assert_eq!(world.replicas[2].pending_removals(), 0);
     world.converge();
@@ -156,36 +156,39 @@ fn an_add_wins_over_a_concurrent_remove() {
     world.converge();
     let removed = world.write(0, remove("s", "apple")).unwrap();
     let again = world.write(1, add("s", "apple")).unwrap();
-    assert_eq!(what(&mut world, &again, 0), ChangeKind::Added { element: value("apple") });
-    assert_eq!(what(&mut world, &removed, 1), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &again, 0), ChangeKind::Added { element: value("apple") });
+    assert_eq!(deliver_and_get_change(&mut world, &removed, 1), ChangeKind::NoEffect);
     for at in 0..2 {
         assert_eq!(world.replicas[at].get(&key("s")), Some(Read::Set(vec![value("apple")])));
     }
     let removed = world.write(0, remove("s", "apple")).unwrap();
-    assert_eq!(what(&mut world, &removed, 1), ChangeKind::Removed { element: value("apple") });
+    assert_eq!(
+        deliver_and_get_change(&mut world, &removed, 1),
+        ChangeKind::Removed { element: value("apple") }
+    );
     assert_eq!(world.replicas[1].get(&key("s")), None);
 }
 
 #[test]
 fn an_enable_wins_over_a_concurrent_disable() {
     let mut world = World::new(2);
-    let what = |world: &mut World, entry: &Arc<Entry>, at: usize| {
+    let deliver_and_get_change = |world: &mut World, entry: &Arc<Entry>, at: usize| {
         let replica = &mut world.replicas[at];
         replica.stage_remote((**entry).clone(), NOON);
         replica.commit()[0].what.clone()
     };
     let on = world.write(0, enable("f")).unwrap();
-    assert_eq!(what(&mut world, &on, 1), ChangeKind::Enabled);
+    assert_eq!(deliver_and_get_change(&mut world, &on, 1), ChangeKind::Enabled);
     // One replica disables the flag while the other enables it again.
     let off = world.write(0, disable("f")).unwrap();
     let again = world.write(1, enable("f")).unwrap();
-    assert_eq!(what(&mut world, &again, 0), ChangeKind::Enabled);
-    assert_eq!(what(&mut world, &off, 1), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &again, 0), ChangeKind::Enabled);
+    assert_eq!(deliver_and_get_change(&mut world, &off, 1), ChangeKind::NoEffect);
     world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(Read::Flag)));
     // Both replicas disable the flag: nothing is left of the key, not even its kind.
     let (one, other) = (world.write(0, disable("f")).unwrap(), world.write(1, disable("f")).unwrap());
-    assert_eq!(what(&mut world, &one, 1), ChangeKind::NoEffect);
-    assert_eq!(what(&mut world, &other, 0), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &one, 1), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &other, 0), ChangeKind::NoEffect);
     assert!(world.replicas.iter().all(|replica| replica.is_empty() && replica.state_bytes() == 0));
     assert_eq!(world.write(0, disable("f")), Err(OpError::NoSuchKey { key: key("f") }));
     world.write(0, set("f", "a register now")).unwrap();
@@ -237,7 +240,7 @@ fn a_map_merges_field_by_field() {
 }
 
 #[test]
-fn a_register_with_fields_is_a_conflict_until_one_is_deleted() {
+fn a_key_that_is_both_register_and_map_conflicts_until_one_kind_is_deleted() {
     let mut world = World::new(2);
     world.write(0, set("k", "plain")).unwrap();
     world.write(1, set("k.a", "1")).unwrap();
@@ -254,7 +257,7 @@ fn a_register_with_fields_is_a_conflict_until_one_is_deleted() {
 }
 
 #[test]
-fn a_map_has_a_bounded_number_of_fields_and_what_is_staged_counts() {
+fn a_maps_field_limit_includes_staged_fields() {
     let mut replica = Replica::new(replica_id(1));
     let fields: Vec<_> = (0..MAP_FIELDS_MAX).map(|n| set(&format!("m.f{n:04}"), "x")).collect();
     let (most, last) = fields.split_at(MAP_FIELDS_MAX - 1);
@@ -302,7 +305,7 @@ fn at(world: &World, at: usize) -> Option<String> {
 }
 
 #[test]
-fn a_lease_hides_its_value_by_local_time_and_one_write_deletes_it() {
+fn an_expired_value_is_hidden_by_local_time_and_then_deleted_by_one_write() {
     let mut world = World::new(2);
     let entry = world.write(0, with_lease(Term::Ms(5_000), set("k", "lent"))).unwrap();
     assert!(world.deliver(&entry, 1));
@@ -332,7 +335,7 @@ fn a_lease_hides_its_value_by_local_time_and_one_write_deletes_it() {
 }
 
 #[test]
-fn a_write_removes_hidden_content() {
+fn a_write_removes_the_expired_values_of_its_key() {
     let mut world = World::new(2);
     let leased = world.write(0, with_lease(Term::Ms(10), enable("k"))).unwrap();
     world.deliver(&leased, 1);
@@ -379,7 +382,7 @@ fn an_ephemeral_value_is_visible_while_its_writer_is_a_member() {
 }
 
 #[test]
-fn deleting_a_set_removes_the_elements_that_it_has_seen() {
+fn deleting_a_set_keeps_concurrently_added_elements() {
     let mut world = World::new(2);
     world.write(0, add("s", "a")).unwrap();
     world.write(0, add("s", "b")).unwrap();
@@ -387,7 +390,10 @@ fn deleting_a_set_removes_the_elements_that_it_has_seen() {
     let cleared = world.write(0, delete("s", None)).unwrap();
     world.write(1, add("s", "c")).unwrap();
     let was = vec![value("a"), value("b")];
-    assert_eq!(what(&mut world, &cleared, 1), ChangeKind::Deleted { kind: Kind::Set, was, survives: true });
+    assert_eq!(
+        deliver_and_get_change(&mut world, &cleared, 1),
+        ChangeKind::Deleted { kind: Kind::Set, was, survives: true }
+    );
     world.converge();
     assert_eq!(world.replicas[0].get(&key("s")), Some(Read::Set(vec![value("c")])));
     assert_eq!(world.replicas[0].set_len(&key("s")), 1);
@@ -397,7 +403,7 @@ fn deleting_a_set_removes_the_elements_that_it_has_seen() {
 }
 
 #[test]
-fn a_reset_removes_what_it_has_seen_and_counters_are_exact() {
+fn a_counter_reset_keeps_concurrent_increments() {
     let mut world = World::new(3);
     for at in 0..3 {
         world.write(at, increment("visits", 10)).unwrap();
@@ -408,8 +414,8 @@ fn a_reset_removes_what_it_has_seen_and_counters_are_exact() {
     let reset = world.write(0, delete("visits", None)).unwrap();
     assert_eq!(world.replicas[0].get(&key("visits")), None);
     let late = world.write(1, increment("visits", 5)).unwrap();
-    assert_eq!(what(&mut world, &reset, 1), ChangeKind::Reset { taken: 27, total: 5 });
-    assert_eq!(what(&mut world, &late, 0), ChangeKind::Incremented { by: 5, total: 5 });
+    assert_eq!(deliver_and_get_change(&mut world, &reset, 1), ChangeKind::Reset { taken: 27, total: 5 });
+    assert_eq!(deliver_and_get_change(&mut world, &late, 0), ChangeKind::Incremented { by: 5, total: 5 });
     world.write(0, increment("visits", i64::MAX)).unwrap();
     world.write(2, increment("visits", i64::MIN)).unwrap();
     world.converge();
@@ -419,15 +425,15 @@ fn a_reset_removes_what_it_has_seen_and_counters_are_exact() {
 }
 
 #[test]
-fn a_reset_starts_a_new_run_and_old_entries_change_nothing() {
+fn entries_from_before_a_counter_reset_have_no_effect_when_they_arrive_late() {
     let mut world = World::new(2);
     let old = world.write(0, increment("n", 7)).unwrap();
     let reset = world.write(0, delete("n", None)).unwrap();
     let new = world.write(0, increment("n", 2)).unwrap();
     assert!(matches!(new.effect, Effect::Count { run } if run.start == new.dot.counter && run.plus == 2));
-    assert_eq!(what(&mut world, &new, 1), ChangeKind::Incremented { by: 2, total: 2 });
-    assert_eq!(what(&mut world, &old, 1), ChangeKind::NoEffect);
-    assert_eq!(what(&mut world, &reset, 1), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &new, 1), ChangeKind::Incremented { by: 2, total: 2 });
+    assert_eq!(deliver_and_get_change(&mut world, &old, 1), ChangeKind::NoEffect);
+    assert_eq!(deliver_and_get_change(&mut world, &reset, 1), ChangeKind::NoEffect);
     assert_eq!(state(&world.replicas[0]), state(&world.replicas[1]));
 }
 
@@ -553,7 +559,7 @@ fn keys_are_sorted_and_found_by_prefix() {
 }
 
 #[test]
-fn a_list_of_keys_skips_the_fields_of_a_map_and_no_other_key() {
+fn listing_keys_returns_every_root_key_but_no_map_fields() {
     let mut replica = Replica::new(replica_id(1));
     replica
         .stage_local(&["m.a", "m.b.c", "m.ö", "m ", "m!.a", "m!.b", "n"].map(|k| set(k, "x")), NOON)

@@ -197,7 +197,7 @@ fn shown(replica: &Replica) -> Shown {
 }
 
 /// A replica that received exactly the entries that `replica` covers.
-fn by_entries(cluster: &Cluster, replica: &Replica) -> Replica {
+fn replica_from_entries(cluster: &Cluster, replica: &Replica) -> Replica {
     let mut other = Replica::new(replica_id(9));
     for entry in cluster.world.entries.iter().filter(|entry| replica.clock().covers(entry.dot)) {
         other.recover((**entry).clone());
@@ -223,7 +223,7 @@ fn state_transfer_equals_applying_the_entries(steps: Vec<Step>) -> Result<(), Te
     }
     prop_assert_eq!(
         shown(&cluster.world.replicas[0]),
-        shown(&by_entries(&cluster, &cluster.world.replicas[0]))
+        shown(&replica_from_entries(&cluster, &cluster.world.replicas[0]))
     );
     for to in [1, 2] {
         cluster.world.replicas[to].abort_transfer();
@@ -315,7 +315,7 @@ fn a_late_entry_does_not_restore_a_removed_value() {
 }
 
 #[test]
-fn absence_counts_only_within_the_slice() {
+fn a_slice_deletes_absent_keys_only_within_its_extent() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     let entries: Vec<_> = ["a", "b", "c", "d"].map(|k| write(&mut a, set(k, "x"))).into();
     for entry in &entries {
@@ -333,7 +333,7 @@ fn absence_counts_only_within_the_slice() {
 
 /// A large cell is sent in several slices, with each part in exactly one.
 #[test]
-fn slices_of_any_size_contain_everything_once() {
+fn slices_of_any_size_contain_each_part_exactly_once() {
     let mut a = Replica::new(replica_id(1));
     for i in 0..40 {
         write(&mut a, add("large", &format!("element {i:03}")));
@@ -409,7 +409,7 @@ fn a_transfer_replayed_after_a_lost_row_does_not_extend_the_clock() {
 }
 
 #[test]
-fn a_damaged_cell_is_repaired_and_not_sent() {
+fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     for (k, v) in [("lost", "x"), ("kept", "y")] {
         take(&mut b, &write(&mut a, set(k, v)));
@@ -434,7 +434,7 @@ fn a_damaged_cell_is_repaired_and_not_sent() {
 
 /// A reset counter leaves nothing behind once its floors are dropped.
 #[test]
-fn dropped_floors_do_not_return() {
+fn a_reset_counter_stays_reset_after_its_floors_are_dropped() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     for _ in 0..3 {
         take(&mut b, &write(&mut a, increment("n", 5)));
@@ -545,7 +545,7 @@ fn a_floor_in_the_context_resets_a_covered_run() {
 
 /// A context must include a floor if its sender covers the end of the reset run but not the beginning.
 #[test]
-fn a_floor_is_in_the_context_unless_all_of_its_run_is_covered() {
+fn a_transfer_context_includes_the_floor_of_a_partly_covered_run() {
     let (mut a, mut b, mut c) =
         (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
     let first = write(&mut a, increment("n", 5));

@@ -68,7 +68,7 @@ impl TransferContext {
     }
 
     /// Whether the context has pending removals or floors.
-    pub fn has_markers(&self) -> bool {
+    pub fn has_removals_or_floors(&self) -> bool {
         !self.pending_removals.is_empty() || !self.floors.is_empty()
     }
 }

@@ -147,7 +147,7 @@ impl CellStore {
         // An element or a flag may have one dot whose lease is over and another that readers see. `changes` doesn't report the
         // loss of either dot, so the key is marked for re-reading.
         if !self.lease_index().hidden(self.cell(key)).is_empty() {
-            self.lease_index_mut().note_visibility_change(key);
+            self.lease_index_mut().mark_hidden_or_shown(key);
         }
     }
 

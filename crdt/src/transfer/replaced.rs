@@ -47,7 +47,7 @@ impl CellStore {
                 }
                 for (key, (removed, new)) in cells {
                     let new: Vec<&Part> = new.iter().collect();
-                    self.note_replaced(key, self.cell(key), &removed, &new, &mut replaced);
+                    self.collect_replaced(key, self.cell(key), &removed, &new, &mut replaced);
                 }
             }
             Row::Bundle(_)
@@ -70,7 +70,7 @@ impl CellStore {
                 return;
             }
             let (removed, new) = self.compare(key, parts, &slice.extent, ours, theirs);
-            self.note_replaced(key, cell, &removed, &new, replaced);
+            self.collect_replaced(key, cell, &removed, &new, replaced);
         };
         match &slice.extent {
             Extent::Keys => {
@@ -91,7 +91,7 @@ impl CellStore {
         }
     }
 
-    fn note_replaced(
+    fn collect_replaced(
         &self,
         key: &Key,
         cell: &Cell,
@@ -103,7 +103,7 @@ impl CellStore {
         if removed.is_empty() && !new.iter().any(is_share) {
             return;
         }
-        let before = self.lease_index().visible_durable(key, cell);
+        let before = self.lease_index().shown_without_ephemeral(key, cell);
         if !before.is_live() {
             return;
         }

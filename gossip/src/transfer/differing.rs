@@ -90,7 +90,7 @@ pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> SketchResult {
         return SketchResult::Undecodable;
     }
     if !decoder.is_decoded() {
-        return SketchResult::Undecoded { enough: replica.sketch().enough(symbols) };
+        return SketchResult::Undecoded { enough: replica.sketch().estimate_symbols_needed(symbols) };
     }
     let Ok(difference) = decoder.finish() else { return SketchResult::Undecodable };
     let ours: BTreeSet<CellId> = difference.ours_only.into_iter().collect();

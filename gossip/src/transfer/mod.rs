@@ -368,9 +368,9 @@ impl Transfer {
         };
         request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
         if matches!(request.method, Method::Markers) {
-            piece = state.replica().missing_markers(piece);
+            piece = state.replica().missing_pending_removals(piece);
         }
-        if piece.has_markers() {
+        if piece.has_removals_or_floors() {
             self.rows.push((from, Row::ContextPiece(piece)));
         } else {
             self.send_next_request(cx, state.replica());
@@ -426,8 +426,9 @@ impl Transfer {
             // The peer's cells have changed before its first sketch could be decoded.
             Method::BySketch { requested, .. } => by_sketch(*requested),
             Method::Markers => {
-                let missing = state.replica().missing_markers(context);
-                self.rows.extend(missing.has_markers().then_some((from, Row::ContextPiece(missing))));
+                let missing = state.replica().missing_pending_removals(context);
+                self.rows
+                    .extend(missing.has_removals_or_floors().then_some((from, Row::ContextPiece(missing))));
                 self.request = None;
                 return Ok(());
             }

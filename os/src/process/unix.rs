@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 /// The first file descriptor after standard input, output and error.
-const FIRST_EXTRA_FD: i32 = 3;
+const FIRST_NON_STDIO_FD: i32 = 3;
 
 /// Converts a process id. Returns `None` for values that `kill` would interpret as a process group or as all processes.
 fn to_pid(pid: u32) -> Option<Pid> {
@@ -64,7 +64,7 @@ pub(super) fn exec(command: &mut Command) -> io::Error {
 }
 
 pub(super) fn close_files_on_exec() {
-    close_fds::set_fds_cloexec_threadsafe(FIRST_EXTRA_FD, &[]);
+    close_fds::set_fds_cloexec_threadsafe(FIRST_NON_STDIO_FD, &[]);
 }
 
 pub(super) fn leave_terminal() {

@@ -8,13 +8,13 @@ use tokio::sync::mpsc;
 /// A shell reports death by a signal as this number plus the signal's number.
 const SIGNAL_EXIT_BASE: i32 = 128;
 /// Signals that process 1 forwards to the child. The kernel drops signals that process 1 doesn't handle.
-const FORWARDED: [Signal; 4] = [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT];
+const FORWARDED_SIGNALS: [Signal; 4] = [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT];
 
 pub(super) async fn supervise(mut command: Command) -> io::Result<u8> {
     let mut child_exits = signal(SignalKind::child())?;
-    let (sender, mut received) = mpsc::channel(FORWARDED.len());
+    let (sender, mut received) = mpsc::channel(FORWARDED_SIGNALS.len());
     // The handlers are installed before the child starts, so that no signal is lost.
-    for number in FORWARDED {
+    for number in FORWARDED_SIGNALS {
         let (mut signals, sender) = (signal(SignalKind::from_raw(number.as_raw()))?, sender.clone());
         tokio::spawn(
             async move { while signals.recv().await.is_some() && sender.send(number).await.is_ok() {} },

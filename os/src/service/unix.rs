@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systemctl_names_the_unit_and_its_manager() {
+    fn the_systemctl_command_uses_the_unit_and_scope_from_the_cgroup() {
         let command = |cgroup: &str| systemctl("restart", cgroup);
         assert_eq!(command("0::/system.slice/chinwagd.service\n"), "sudo systemctl restart chinwagd");
         let template = "1:name=systemd:/system.slice/system-chinwagd.slice/chinwagd@home.service\n";

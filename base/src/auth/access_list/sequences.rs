@@ -9,7 +9,7 @@ use std::sync::Arc;
 const STEPS_MAX: usize = 4;
 /// A grant's role, and its expiry in milliseconds.
 type Terms = (Role, Option<u64>);
-const GRANTED: [Terms; 5] = [
+const GRANT_TERMS: [Terms; 5] = [
     (Role::Reader, Some(20)),
     (Role::Reader, None),
     (Role::Member, Some(10)),
@@ -37,7 +37,7 @@ impl Signed {
         let eviction = Removal::by_admin(&admin, own.clone(), key.id(), name(), at).unwrap();
         Signed {
             invited: (invited, grant(invited)),
-            grants: GRANTED.map(|terms| (terms, Arc::new(AccessChange::Grant(grant(terms))))).into(),
+            grants: GRANT_TERMS.map(|terms| (terms, Arc::new(AccessChange::Grant(grant(terms))))).into(),
             eviction: Arc::new(AccessChange::Removal(eviction)),
             leave: Arc::new(AccessChange::Removal(Removal::leave(&key, grant(invited), name(), at))),
         }

@@ -7,7 +7,7 @@ const KEY: [u8; 16] = [9; 16];
 
 /// Pseudo-random items: the hashes of `numbers` under the key `seed`.
 fn items(seed: u8, numbers: Range<usize>) -> Vec<u64> {
-    let keyed = Keyed::new([seed; 16]);
+    let keyed = KeyedHasher::new([seed; 16]);
     numbers.map(|number| keyed.hash(number as u64)).collect()
 }
 
@@ -129,7 +129,7 @@ fn sketches_with_different_keys_do_not_decode() {
 
 /// An extra copy of an item makes decoding fail instead of giving a wrong difference. Removing the copies repairs the sketch.
 #[test]
-fn a_duplicate_item_does_not_decode() {
+fn a_sketch_with_a_duplicated_item_does_not_decode() {
     let set = items(5, 0..50);
     let theirs = sketch(KEY, 100, &set);
     let mut ours = sketch(KEY, 100, &set);
@@ -206,7 +206,7 @@ fn assert_sound(ours: &Sketch, symbols: &[Symbol]) -> Result<(), TestCaseError> 
 fn any_symbol() -> impl Strategy<Value = Symbol> {
     let count = prop_oneof![-2_i64..3, any::<i64>(), Just(i64::MIN), Just(i64::MAX)];
     let single = (0_u64..6, any::<bool>()).prop_map(|(item, is_theirs)| {
-        let symbol = Symbol { sum: item, check: Keyed::new(KEY).hash(item), count: 1 };
+        let symbol = Symbol { sum: item, check: KeyedHasher::new(KEY).hash(item), count: 1 };
         if is_theirs { symbol } else { -symbol }
     });
     let arbitrary =
@@ -216,7 +216,7 @@ fn any_symbol() -> impl Strategy<Value = Symbol> {
 
 proptest! {
     #[test]
-    fn hostile_symbols_never_panic_and_end(
+    fn decoding_arbitrary_symbols_terminates_without_a_panic(
         ours in vec(any::<u64>(), 0..20),
         symbols in vec(any_symbol(), 0..60),
         len in 0_usize..80,
@@ -274,7 +274,7 @@ proptest! {
 /// A sketch requested piece by piece, with counts of eight bits.
 #[test]
 #[ignore = "slow"]
-fn a_stream_in_pieces_is_hardly_longer_than_necessary() {
+fn requesting_symbols_in_rounds_fetches_few_more_than_needed() {
     // Each case: the size of the difference, the symbols requested first, and the maximum mean ratio of requested to needed
     // symbols.
     let cases =
@@ -294,7 +294,7 @@ fn a_stream_in_pieces_is_hardly_longer_than_necessary() {
                     assert_eq!(decoder.finish().as_ref(), Ok(&expected));
                     break;
                 }
-                let enough = ours.enough(&symbols[..len]);
+                let enough = ours.estimate_symbols_needed(&symbols[..len]);
                 assert!(enough > len && enough <= 3 * len + 8, "{enough} after {len}");
                 (len, pieces) = (enough, pieces + 1);
             }

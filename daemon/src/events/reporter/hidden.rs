@@ -34,7 +34,8 @@ impl HiddenCells {
         Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
     }
 
-    /// The changes when values of a cell are hidden or shown again. `stored` is from [`Replica::take_visibility_changes`].
+    /// The changes when values of a cell are hidden or shown again.
+    /// `stored` is from [`Replica::take_keys_hidden_or_shown_by_leases`].
     pub(super) fn toggled(&mut self, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
         let (content, has_hidden) = replica.visible_cell(key);
         let effects = match self.0.remove(key) {

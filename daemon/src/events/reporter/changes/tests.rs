@@ -84,7 +84,7 @@ impl WatchedReplica {
             let from = self.replica.me().node;
             seen.extend(self.feed.applied(NOW, change, Path::Transferred { from }, 0, &self.replica, &names));
         }
-        for (key, stored) in self.replica.take_visibility_changes() {
+        for (key, stored) in self.replica.take_keys_hidden_or_shown_by_leases() {
             seen.extend(self.feed.toggled(NOW, &key, &stored, &self.replica, &names));
         }
         seen.iter().for_each(|change| follow(&mut self.mirror, change));
