@@ -36,7 +36,7 @@ async fn main() -> Outcome<()> {
     }
 }
 
-/// A running daemon of this user: the one with this name, or the only one.
+/// Finds this user's running daemon called `name`, or the only running daemon if no name is given.
 fn daemon(name: Option<&str>) -> Outcome<(String, Client)> {
     let mut live = Runtime::of_user().list()?.live;
     live.retain(|entry| name.is_none_or(|name| entry.name.as_str() == name));
@@ -105,7 +105,7 @@ async fn history(client: &Client) -> Outcome<Vec<String>> {
     }
 }
 
-/// The message added by a change.
+/// Returns the chat message that a watch item adds to the room, if any.
 fn added(item: WatchItem) -> Option<String> {
     match item {
         WatchItem::Change(change) => match change.what {
@@ -116,7 +116,7 @@ fn added(item: WatchItem) -> Option<String> {
     }
 }
 
-/// A message without its time, and without control characters, which must not reach a terminal.
+/// Formats a message for display: strips its timestamp, and control characters, which must not reach a terminal.
 fn display(message: &str) -> String {
     let text = message.split_once(' ').map_or(message, |(_, text)| text);
     text.chars().filter(|c| !c.is_control()).collect()
@@ -140,7 +140,7 @@ async fn demo() -> Outcome<()> {
     b?;
     receive(&mut watch, 2).await?;
 
-    // Ada has the same four messages, regardless of their order of arrival.
+    // Wait until ada has all four messages too, in whatever order they arrive.
     while history(&adas).await?.len() < 4 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -35,7 +35,7 @@ async fn main() -> Outcome<()> {
     agree(&ada, &bob, &visits, 20).await?;
     println!("together: 20 increments, and both count 20");
 
-    // The partition: the two never run at the same time, so they can't exchange anything.
+    // The partition: ada and bob never run at the same time, so they can't exchange writes.
     bob.stop().await;
     increment(&ada, &visits, 300).await?;
     println!("bob is away: ada acknowledges 300, and counts {}", count(&ada, &visits).await?);
@@ -44,7 +44,7 @@ async fn main() -> Outcome<()> {
     increment(&bob, &visits, 200).await?;
     println!("ada is away: bob acknowledges 200, and counts {}", count(&bob, &visits).await?);
 
-    // Both run again.
+    // End the partition: restart ada, so that both members run.
     let begun = Instant::now();
     let ada = common::start(dir, "ada", None).await?;
     agree(&ada, &bob, &visits, 520).await?;
@@ -59,7 +59,7 @@ async fn main() -> Outcome<()> {
 /// Increments `times` times, waiting for each acknowledgement.
 async fn increment(member: &Handle, key: &Key, times: usize) -> Outcome<()> {
     for _ in 0..times {
-        // Wait for this member only, because the other one may be away.
+        // Wait for this member only, because the other member may be away.
         member.write(vec![Op::Increment { key: key.clone(), by: 1 }], Wait::Local, TIMEOUT).await?;
     }
     Ok(())
@@ -73,7 +73,7 @@ async fn count(member: &Handle, key: &Key) -> Outcome<i128> {
     }
 }
 
-/// Waits until both count `sum`, and checks that neither ever counts more.
+/// Waits until the counter is `sum` on both members, and checks that it never exceeds `sum` on either.
 async fn agree(ada: &Handle, bob: &Handle, key: &Key, sum: i128) -> Outcome<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     chinwag_daemon::init_overlay(&ada.data, "demo".parse()?, true)?;
     let ada = Daemon::start(ada).await?;
 
-    // The second member joins with an invite, like any other.
+    // The second member joins with an invite, as a standalone daemon would.
     let invite = ada.invite(1, Duration::from_secs(60)).await?;
     let bob = Config {
         listen: vec![here],
@@ -39,7 +39,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 
-    // When this returns, the write is durable on ada and on bob, because it waits for two members.
+    // The write waits for two members, so it is durable on ada and on bob when the call returns.
     let greeting = Op::Set { key: "greeting".parse()?, value: b"hello".to_vec().try_into()? };
     let written = ada.write(vec![greeting], Wait::Count(2), TIMEOUT).await?;
     println!("greeting is on {} of {} members after {:?}", written.holders, written.of, written.after);
@@ -48,7 +48,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         other => return Err(format!("bob reads {other:?}").into()),
     }
 
-    // Both increment at the same time, and nothing is lost.
+    // Both members increment at the same time, and neither increment is lost.
     let visits: Key = "visits".parse()?;
     let visit = || vec![Op::Increment { key: visits.clone(), by: 1 }];
     let (a, b) = tokio::join!(

@@ -38,7 +38,7 @@ async fn main() -> Outcome<()> {
     let cleo = common::start(dir, "cleo", Some(&ada)).await?;
     let [adas, bobs, cleos] = ["ada", "bob", "cleo"].map(|name| common::client(dir, name));
     for client in [&adas, &bobs, &cleos] {
-        // The member that joined last may not know the others yet.
+        // The member that joined last may not know the other members yet.
         while client.status().await?.members.alive < 3 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

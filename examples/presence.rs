@@ -35,7 +35,7 @@ fn main() -> Outcome<()> {
     let clients = ["ada", "bob", "cleo"].map(|name| common::client(dir, name));
 
     ada_runtime.block_on(async {
-        // The member that joined last may not know the others yet.
+        // The member that joined last may not know the other members yet.
         for client in &clients {
             while client.status().await?.members.alive < 3 {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -51,7 +51,7 @@ fn main() -> Outcome<()> {
     println!("bob crashes");
     let crashed = Instant::now();
     bob_runtime.shutdown_timeout(Duration::from_secs(1));
-    // Dropped only now, because dropping the handle earlier would send a goodbye.
+    // Drop bob's handle only after the crash: dropping it earlier would announce a clean shutdown to the other members.
     drop(bob);
     cleo_runtime.block_on(show(&clients[2], 2))?;
     println!("(it took {} ms to suspect it)", crashed.elapsed().as_millis());
@@ -65,7 +65,7 @@ fn main() -> Outcome<()> {
     Ok(())
 }
 
-/// Offers a service for as long as this generation lasts.
+/// Publishes that this member offers `service`. The offer is valid until the member's process ends.
 async fn offer(client: &Client, service: &str) -> Result<(), Failure> {
     let status = client.status().await?;
     let value = format!("{} {service}", status.generation);
@@ -102,7 +102,7 @@ async fn present(client: &Client) -> Result<Vec<String>, Failure> {
     Ok(offers)
 }
 
-/// Waits until a member has this state.
+/// Waits until `client` sees the member `name` in `state`.
 async fn wait_for_state(client: &Client, name: &str, state: MemberState) -> Outcome<()> {
     let deadline = Instant::now() + TIMEOUT;
     while !client.members().await?.members.iter().any(|m| m.name == name && m.state == state) {
@@ -114,7 +114,7 @@ async fn wait_for_state(client: &Client, name: &str, state: MemberState) -> Outc
     Ok(())
 }
 
-/// Prints the offers, once there are `by` of them.
+/// Waits until exactly `count` services are on offer, and prints them.
 async fn show(client: &Client, by: usize) -> Outcome<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

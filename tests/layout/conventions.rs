@@ -1,4 +1,4 @@
-//! Small rules for the whole repository.
+//! Checks conventions of the whole repository: documented limits, inherited lints, paths, events and skipped tests.
 
 use crate::{root, shown, tree};
 
@@ -8,7 +8,7 @@ pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
     inherits.and_then(|value| value.as_bool()) == Some(true)
 }
 
-/// Constants without a doc comment directly above them (attributes may be in between), and the number of all constants.
+/// Returns the constants in `source` that lack a doc comment (attributes may be in between), and the total number of constants.
 fn undocumented_constants(source: &str) -> (Vec<&str>, usize) {
     let (mut missing, mut count, mut is_documented) = (Vec::new(), 0, false);
     for line in source.lines().map(str::trim) {
@@ -42,7 +42,7 @@ fn every_crate_inherits_the_workspace_lints() {
     }
 }
 
-/// Readers have this repository only, so a path that leaves it is useless.
+/// Readers have only this repository, so a path outside it is useless to them.
 #[test]
 fn no_file_names_a_path_outside_the_repository() {
     let out = [concat!("..", "/shared"), concat!("/work", "/"), concat!("/tmp/", "brief")];

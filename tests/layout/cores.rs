@@ -2,13 +2,13 @@
 
 use crate::{root, shown, tree};
 
-/// A core's top type.
+/// The top-level struct of a protocol core, and the rules that apply to it.
 struct Core {
     file: &'static str,
     name: &'static str,
     /// Maximum number of fields that are visible to other files of the crate.
     visible_fields_max: usize,
-    /// Whether all its methods, and all functions that borrow it mutably, must be in its own file.
+    /// Whether all methods of the struct, and all functions that borrow it mutably, must be in `file`.
     has_one_impl_file: bool,
 }
 
@@ -24,7 +24,7 @@ const CORES: [Core; 4] = [
     },
 ];
 
-/// The accessible fields of `pub struct NAME` in `source`.
+/// The fields of `pub struct NAME` in `source` that other files can access.
 fn visible_fields<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
     let head = format!("pub struct {name} {{");
     let mut body = source.lines().skip_while(|line| *line != head).skip(1).peekable();
@@ -32,7 +32,7 @@ fn visible_fields<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
     body.take_while(|line| *line != "}").map(str::trim).filter(|line| line.starts_with("pub")).collect()
 }
 
-/// Lines outside the core's own file that change a core's parts: its methods, and functions that take all of it.
+/// The lines in `source` that add methods to the struct `name`, or that borrow the whole struct mutably.
 fn outside_accesses<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
     let words = [format!("impl {name} {{"), format!("&mut {name},"), format!("&mut {name})")];
     source.lines().filter(|line| words.iter().any(|word| line.contains(word))).collect()

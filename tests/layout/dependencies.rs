@@ -4,7 +4,8 @@
 use crate::scan::Source;
 use crate::{fixtures, shown, tree};
 
-/// Our crates that a crate may import, including dev-dependencies. `world` and `fake` are for tests only. A new crate needs a row.
+/// For each crate, the workspace crates that it may import, including dev-dependencies. `world` and `fake` are for
+/// tests only; a new crate needs a row.
 const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("base", &[]),
     ("world", &["base"]),

@@ -1,4 +1,5 @@
-//! The modules of `daemon` and `cli` are layers: each imports only lower ones. HTTP and the operating system each have one place.
+//! The modules of `daemon` and `cli` are layers: each imports only lower layers. HTTP code and OS-specific code are
+//! each confined to their own modules.
 
 use crate::scan::{Aliases, Source};
 use crate::{root, shown, tree};
@@ -43,7 +44,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
 /// The folders that serve HTTP: the daemon's API, and the web page of the CLI.
 const HTTP_LAYERS: [&str; 2] = ["daemon/src/http/", "cli/src/web/"];
 
-/// The crates with I/O. Only `os`, below them, depends on the operating system.
+/// The crates that do I/O but must stay portable. They reach OS-specific features only through the `os` crate.
 const PORTABLE: [&str; 3] = ["api", "daemon", "cli"];
 
 /// Paths that exist on some operating systems only.
@@ -67,7 +68,7 @@ fn module_of(file: &Path) -> Vec<String> {
     segments.filter(|segment| !["mod", "lib", "main"].contains(&segment.as_str())).collect()
 }
 
-/// The lines of `module` that name a higher layer, or an item of the crate's root, which could re-export one.
+/// The lines of `module` that name a higher layer, or an item of the crate's root, which could re-export a higher layer.
 fn upward_imports(layers: &[&str], module: &[String], source: &Source) -> Vec<usize> {
     let Some(own) = module.first() else { return Vec::new() };
     let rank = |name: &str| layers.iter().position(|layer| *layer == name);

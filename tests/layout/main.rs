@@ -20,7 +20,7 @@ fn root() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
 }
 
-/// The fixtures that end in `extension`: name, what must be found in them ("" for nothing), text.
+/// Returns the fixtures whose file name ends in `extension`, each as (name, expected finding or "" for none, text).
 fn fixtures(extension: &str) -> Vec<(String, String, String)> {
     let mut fixtures = Vec::new();
     for path in tree::files(&root().join("tests/layout/fixtures")) {

@@ -10,7 +10,7 @@ use crate::{fixtures, root, shown, tree};
 enum Pattern {
     /// A path, or anything below it.
     Path(&'static str),
-    /// A path that ends in this.
+    /// A path that ends in this suffix.
     Suffix(&'static str),
     /// An identifier anywhere.
     Identifier(&'static str),
@@ -18,7 +18,7 @@ enum Pattern {
     Macro(&'static str),
 }
 
-/// A forbidden name, as used by fixtures and messages.
+/// One forbidden facility: its name in fixtures and messages, and the patterns that detect it.
 struct Rule {
     name: &'static str,
     /// Whether the rule applies to `#[cfg(test)]` code too.
@@ -34,7 +34,7 @@ const RULES: [Rule; 15] = [
     Rule { name: "std::net", in_tests: true, patterns: &[Path("std::net")] },
     Rule { name: "std::fs", in_tests: true, patterns: &[Path("std::fs")] },
     Rule { name: "std::thread", in_tests: true, patterns: &[Path("std::thread")] },
-    // The types themselves, not only their `now`: time is a `Moment` or a `WallTime`.
+    // Forbid the types themselves, not only their `now`: pure crates represent time as `Moment` or `WallTime`.
     Rule { name: "Instant", in_tests: true, patterns: &[Path("std::time::Instant"), Suffix("Instant::now")] },
     Rule {
         name: "SystemTime",
@@ -100,7 +100,7 @@ const RULES: [Rule; 15] = [
     },
 ];
 
-/// Names that could hide a forbidden one from this check: a glob or a re-export of a parent path.
+/// The name of the rule against imports that could hide a forbidden name: a glob or a re-export of a parent path.
 const HIDDEN: &str = "hidden";
 
 fn is_below(path: &[String], parent: &str) -> bool {
@@ -124,7 +124,7 @@ fn is_parent_of_forbidden(path: &[String]) -> bool {
 }
 
 /// The violations in `source`, with their lines. `aliases` are those of the whole crate, since `use super::*` imports
-/// the private ones of another file.
+/// the private aliases of another file.
 fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> Vec<(&'static str, usize)> {
     let mut found = Vec::new();
     for import in &source.imports {
@@ -183,7 +183,7 @@ fn each_fixture_violates_exactly_its_rule() {
     for (name, finds, text) in fixtures("rs") {
         let source = Source::read(&text).unwrap();
         let found = violations(&source, &Aliases::of([&source]), false);
-        // Each line but the first that has a mark must be found, and no line without one.
+        // After the first line, exactly the marked lines must be reported as violations.
         let marked: Vec<usize> = (1..)
             .zip(text.lines())
             .skip(1)
@@ -202,7 +202,7 @@ fn each_fixture_violates_exactly_its_rule() {
     assert!(clean > 0, "a clean fixture passes");
 }
 
-/// Each path, suffix, identifier and macro of each rule, alone in one line.
+/// Tests each path, suffix, identifier and macro of each rule in a one-line source of its own.
 #[test]
 fn every_pattern_of_every_rule_is_detected() {
     for rule in &RULES {

@@ -20,9 +20,9 @@ pub(crate) struct Usage {
     pub(crate) path: Vec<String>,
     pub(crate) line: usize,
     pub(crate) is_macro: bool,
-    /// Whether it is in an item under `#[cfg(test)]`.
+    /// Whether the path is in an item under `#[cfg(test)]`.
     pub(crate) is_test: bool,
-    /// How many inline modules (`mod name { … }`) enclose it.
+    /// How many inline modules (`mod name { … }`) enclose the path.
     pub(crate) depth: usize,
 }
 
@@ -104,7 +104,7 @@ impl Source {
         Ok(source)
     }
 
-    /// Our crates that the file uses, each once, with the first line.
+    /// The workspace crates that the file uses, each with the line of its first use.
     pub(crate) fn crates_of_ours(&self) -> Vec<(String, usize)> {
         let mut lines = BTreeMap::new();
         for usage in &self.usages {
@@ -175,7 +175,7 @@ impl Source {
     }
 }
 
-/// The meanings of each name that some `use` of a crate imports.
+/// Maps each name that a crate's `use` declarations import to all paths that the name may stand for.
 #[derive(Debug, Default)]
 pub(crate) struct Aliases(BTreeMap<String, BTreeSet<Vec<String>>>);
 

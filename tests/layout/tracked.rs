@@ -19,7 +19,7 @@ fn tracked() -> Vec<String> {
     }
 }
 
-/// Why a file must not be committed.
+/// Returns the reason why this file must not be committed, if there is one.
 fn violation(path: &str, content: &[u8]) -> Option<&'static str> {
     let ends_in = |endings: &[&str]| endings.iter().any(|ending| path.ends_with(ending));
     let top = path.split('/').next();

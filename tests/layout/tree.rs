@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// A member of the workspace.
 pub(crate) struct Member {
-    /// Its name without `chinwag-`.
+    /// The crate's name without the prefix `chinwag-`.
     pub(crate) folder: String,
     path: PathBuf,
     pub(crate) manifest: toml::Table,

@@ -1,11 +1,11 @@
-//! Both transports and both address families.
+//! Members connect over TCP and QUIC, and over IPv4 and IPv6.
 
 use crate::support::settings::has_ipv6;
 use crate::support::{TIMEOUT, TestEnv, register, set, wait_converged};
 use chinwag_base::Address;
 use std::time::Duration;
 
-/// Two daemons with separate runtime directories, which can only connect through these addresses.
+/// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out local discovery.
 async fn check_pair(listen: &str) {
     let (here, there) = (TestEnv::new(), TestEnv::new());
     let [alpha] = here.overlay_with(["alpha"], &["--listen", listen]).await;
@@ -24,7 +24,7 @@ async fn check_pair(listen: &str) {
         }
     }
 
-    // It reconnects through the stored addresses.
+    // After a restart, beta reconnects through the addresses that it stored.
     beta.kill_9();
     alpha.write(vec![set("meanwhile", "yes")]).await.unwrap();
     beta.restart().await;
@@ -56,7 +56,7 @@ async fn members_connect_over_ipv6() {
     assert_eq!(alpha.get("k").await, Ok(register("v")));
 }
 
-/// Without `--listen`, a daemon uses a free port, and the same one after a restart.
+/// Without `--listen`, a daemon uses a free port, and the same port after a restart.
 #[tokio::test]
 async fn restart_reuses_the_previous_port() {
     let env = TestEnv::new();

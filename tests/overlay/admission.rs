@@ -18,7 +18,7 @@ async fn invite_joins_daemons_without_a_shared_directory() {
     assert_eq!((output["uses"].as_u64(), output["role"].as_str()), (Some(1), Some("member")), "{output}");
     let token = output["token"].as_str().unwrap();
 
-    // No daemon runs there yet: `join` creates a data directory and starts one.
+    // No daemon runs in that environment yet, so `join` creates a data directory and starts a daemon.
     let output = there.cli(["join", token, "--data", "beta", "-n", "beta"]).await;
     let guard = KillOnDrop(&there);
     let output = output.exits(0);
@@ -57,7 +57,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
     let gamma = env.start("gamma").await;
     let join = async |name: &str, token: &str| env.cli(["-n", name, "join", token]).await;
 
-    // Malformed: one wrong character, truncated, not a token, another version.
+    // Malformed invites: one wrong character, truncated, not a token, another version.
     let token = alpha.invite().await;
     let last = if token.ends_with('Z') { "Y" } else { "Z" };
     let typo = format!("{}{last}", &token[..token.len() - 1]);
@@ -72,7 +72,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .exits(2)
         .assert_stderr("made by another version of chinwag");
 
-    // Expired.
+    // An expired invite.
     let request = InviteRequest { expires_s: Some(1), ..InviteRequest::default() };
     let short = alpha.client.invite(&request).await.unwrap();
     eventually("the invite expires", async || {
@@ -86,13 +86,13 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .assert_stderr("the invite has expired")
         .assert_stderr("try: make a new invite on the machine that made this one: chinwag invite");
 
-    // Unknown to the inviter: a secret that it never issued.
+    // An invite with a secret that the inviter never issued.
     let mut unknown: Invite = token.parse().unwrap();
     unknown.secret = chinwag_base::auth::invite::Secret::from_bytes([7; 10]);
     let output = join("beta", &unknown.to_string()).await.exits(4);
     output.assert_stderr("does not know this invite");
 
-    // Used by another member. A member that joins again only updates its addresses.
+    // An invite that another member has used. A member that joins again only updates its addresses.
     join("beta", &token).await.exits(0);
     join("gamma", &token).await.exits(4).assert_stderr("the invite has been used already");
     join("beta", &alpha.invite().await).await.exits(0);
@@ -124,7 +124,7 @@ async fn invite_for_another_overlay_is_refused() {
     let yankee = y.start("yankee").await;
     let solo = y.start("solo").await;
 
-    // X's token with Y's addresses: the daemon there doesn't know the invite.
+    // An invite for one overlay with the addresses of another overlay's daemon, which doesn't know the invite.
     let mut token: Invite = alpha.invite().await.parse().unwrap();
     token.addresses = yankee.status().await.addresses;
     let output = y.cli(["-n", "solo", "join", &token.to_string()]).await.exits(4);
@@ -190,7 +190,7 @@ async fn local_daemons_of_different_overlays_do_not_connect() {
     std::fs::write(env.runtime().join("liar.json"), json).unwrap();
     let yankee = env.start("yankee").await;
 
-    // Yankee dials the forged entry and is refused. It ignores alpha's real entry.
+    // Yankee dials the forged entry and is refused. Yankee ignores alpha's real entry.
     eventually("alpha refuses an unauthenticated peer", async || {
         let refused = alpha.events("grant.refused");
         ensure(!refused.is_empty(), || "no refusal is logged".into())
@@ -229,7 +229,7 @@ async fn daemon_waits_for_its_invite_file() {
     let (mut beta, ()) = tokio::join!(start, write);
     wait_converged(&[&alpha, &beta]).await;
 
-    // A member ignores the flag, even if the file is missing.
+    // A daemon that is already a member ignores `--join`, even if the file is missing.
     std::fs::remove_file(&file).unwrap();
     beta.kill_9();
     beta.restart().await;
@@ -240,7 +240,7 @@ async fn daemon_waits_for_its_invite_file() {
 #[tokio::test]
 async fn unusable_invite_file_is_reported_once_per_change() {
     let env = TestEnv::new();
-    // Two overlays of one name.
+    // Two different overlays with the same name.
     env.init("alpha", "home").await;
     env.init("yankee", "home").await;
     let alpha = env.start("alpha").await;
@@ -310,7 +310,7 @@ async fn join_with_local_keys_requires_merge_or_leave_keys() {
     assert!(alpha.get("secret").await.is_err());
 }
 
-/// The port of a daemon without an overlay is first needed when it joins one.
+/// A standalone daemon first binds its port when it joins an overlay, so a port conflict fails the join after admission.
 #[tokio::test]
 async fn join_that_fails_after_admission_loses_no_keys() {
     let env = TestEnv::new();
@@ -334,7 +334,7 @@ async fn join_that_fails_after_admission_loses_no_keys() {
     assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
 }
 
-/// A data directory of format 1.
+/// The files of a data directory in the obsolete format 1.
 const OLD_DATA_DIR: [(&str, &str); 2] = [
     ("identity.key", "947c125f5a89e573f5fa480d957a98b556a633fb5f00312b5a05e1ab4f154060"),
     (

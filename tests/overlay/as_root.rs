@@ -57,7 +57,7 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;
     let (invite, hook_log) = (env.path().join("invite"), env.path().join("told"));
     std::fs::File::create(&invite).unwrap().write_all((alpha.invite().await + "\n").as_bytes()).unwrap();
-    // Each command leaves an orphan, which ends after it.
+    // Each hook command leaves an orphan process, which exits after the command.
     let command = format!("(sleep 0.1; echo >> {}) & exit 0", hook_log.display());
     let flags = ["--join", &format!("@{}", invite.display()), "--on-member", &command, "--tags", "role=db"];
     let mut first = spawn_as_pid_1(&env, &flags);
@@ -73,7 +73,7 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     })
     .await;
 
-    // The kernel drops a signal for process 1 that it does not handle.
+    // The kernel drops signals that process 1 has no handler for, so this tests that the daemon installs one.
     rustix::process::kill_process(
         rustix::process::Pid::from_raw(one as i32).unwrap(),
         rustix::process::Signal::TERM,

@@ -20,7 +20,7 @@ fn with_ttl(ms: u64, op: impl Into<Operation>) -> Operation {
     Operation { ttl_ms: Some(ms), ..op.into() }
 }
 
-/// All keys without their versions, and with expiries as whole hours from now.
+/// Returns all cells of a daemon, without versions and with expiries as whole hours from now, so that they can be compared.
 async fn state(daemon: &Daemon) -> Vec<Cell> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let in_hours = |at: &mut Option<u64>| *at = at.map(|at| (at + HOUR_MS / 2 - now) / HOUR_MS);
@@ -46,7 +46,7 @@ async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> 
     env.run(&format!("-n {to} import keys {flags}")).await
 }
 
-/// Random operations of every type on a few keys and fields, so that they replace each other.
+/// Writes random operations of every type to a few keys and fields, so that the operations overwrite each other.
 async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
     for _ in 0..60 {
         let key = format!("k{}", rng.below(8));
@@ -70,7 +70,7 @@ async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
     }
 }
 
-/// Each round starts from the state that the previous one left, so every type is restored over every other.
+/// Each round starts from the state that the previous round left, so every CRDT type is restored over every other type.
 #[tokio::test]
 #[ignore = "slow"]
 async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
@@ -80,7 +80,7 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
     for round in 0..25 {
         write_at_random(&alpha, &mut rng).await;
         let saved = state(&alpha).await;
-        // Keys that aren't in the file stay.
+        // Keys that aren't in the backup file are kept, so compare only the saved keys.
         let only_saved_keys = |mut cells: Vec<Cell>| {
             cells.retain(|cell| saved.iter().any(|saved| saved.key == cell.key));
             cells

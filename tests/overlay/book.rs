@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// The marks of skipped blocks, and the number of blocks with each. Update it when you add such a block.
+/// Each reason for which a console block is skipped, with the expected number of such blocks. Update it when you add one.
 const NOT_RUN: [(&str, usize); 12] = [
     ("not run: it builds the programs that all other transcripts run", 1),
     ("not run: it is what runs this", 1),
@@ -32,7 +32,7 @@ const NOT_RUN: [(&str, usize); 12] = [
 /// Minimum number of commands, so that a parser that finds none fails the test.
 const COMMANDS_MIN: usize = 100;
 
-/// Whether pages are to be rewritten.
+/// Whether `CHINWAG_BLESS=1` asks to rewrite the pages with the actual output.
 fn is_blessing() -> bool {
     std::env::var_os("CHINWAG_BLESS").is_some_and(|v| v == "1")
 }
@@ -63,7 +63,7 @@ fn run_page(path: &Path) {
             );
             mismatches.push(mismatch);
             if !is_blessing() {
-                // Later steps depend on this one.
+                // Stop at once, because later steps depend on the failed step.
                 panic!("{failed}");
             }
         }
@@ -267,7 +267,7 @@ fn book_lists_all_routes_events_files_and_errors() {
     let mut events = BTreeSet::new();
     for file in files(&root().join("daemon/src"), "rs") {
         let text = std::fs::read_to_string(&file).unwrap();
-        // Test code emits its own events. It is at the end of a file.
+        // Skip the test module at the end of the file, because tests emit events of their own.
         let text = text.split("#[cfg(test)]").next().unwrap();
         if !file.components().any(|part| part.as_os_str() == "tests" || part.as_os_str() == "tests.rs") {
             events.extend(all(text, r#"(?:Level::\w+|level),\s*"(\w+[.\w]*)""#));
@@ -276,7 +276,7 @@ fn book_lists_all_routes_events_files_and_errors() {
     missing("events", events, "docs/src/operating/watching.md", 35);
     let data_dir = read("daemon/src/store/data_dir/mod.rs");
     missing("files", all(&data_dir, r"//! \| `([\w.]+)` \|"), "docs/src/operating/running.md", 7);
-    // Kinds of errors, each in a row with its exit code and its HTTP status.
+    // Each error kind must have a table row with its exit code and its HTTP status.
     for (kind, exit, status) in chinwag_api::Kind::TABLE {
         if kind == chinwag_api::Kind::Unknown {
             continue;
@@ -304,7 +304,7 @@ fn cli_reference_matches_the_help_output() {
     );
 }
 
-/// The help of both programs and of every command, as a page.
+/// Generates the command reference page from the help of both programs and of every subcommand.
 fn reference() -> String {
     let mut page =
         "# Commands\n\nWhat `--help` says, command by command. This page is generated from it.\n".to_owned();

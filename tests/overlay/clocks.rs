@@ -27,7 +27,7 @@ async fn a_start_with_the_clock_ahead_deletes_nothing() {
     let Some(mut ahead) = start_with_clock(&env, "alpha", "+365d").await else { return };
     env.run("get booking").await.exits(1);
     env.run("dht get ticket").await.exits(1);
-    // Its deletion shows that an expiry pass has run.
+    // The deletion of this short-lived value shows that an expiry pass has run.
     env.run("set brief x --ttl 1s").await.exits(0);
     eventually("only the brief value is deleted", async || {
         let keys = ahead.status().await.keys;
@@ -69,7 +69,7 @@ async fn ttl_expires_across_short_daemon_runs() {
     eventually("the value is deleted", async || {
         stop(&mut alpha).await;
         alpha.restart().await;
-        // Long enough for one round of deletions.
+        // Let the daemon run long enough for one expiry pass.
         tokio::time::sleep(std::time::Duration::from_millis(1_500)).await;
         let keys = alpha.status().await.keys;
         ensure(keys == 0, || format!("{keys} keys"))

@@ -13,7 +13,7 @@ async fn port_in_use_error_names_the_process() {
         .assert_stderr(&format!("error: port {port} is taken by chinwagd \"alpha\" (pid {})", alpha.pid()))
         .assert_stderr("try: leave --listen out: the daemon then chooses a free port");
 
-    // If another program has the port, its name is unknown.
+    // If a program other than chinwag uses the port, the error can't name the process.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = other.local_addr().unwrap().port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
@@ -29,7 +29,7 @@ async fn second_daemon_on_a_data_directory_is_refused() {
         .assert_stderr(&format!("is in use by the process with pid {}", alpha.pid()))
         .assert_stderr("try: ");
     assert_eq!(alpha.status().await.name, "alpha", "the first daemon keeps running");
-    // A taken name gets a suffix.
+    // A daemon whose name is already in use gets a numeric suffix.
     let data = env.path().join("second");
     let second = env.start_with("alpha", &["--data", data.to_str().unwrap()], &[]).await;
     assert_eq!(second.status().await.name, "alpha-2");

@@ -1,4 +1,4 @@
-//! Records on real daemons: written through one, read through another, with members killed in between.
+//! DHT records on real daemons: written through one member and read through another, with members killed in between.
 
 use crate::support::machine::MachineLock;
 use crate::support::settings::is_long;
@@ -79,14 +79,14 @@ async fn record_put_on_one_member_is_readable_on_all() {
     assert_eq!(output.err.matches("stored").count(), 3, "{output:?}");
     assert_eq!(env.run("-n gamma dht get app/config").await.exits(0).out, "blue");
 
-    // Sets.
+    // Elements put through different members merge into one set.
     env.run("-n alpha dht put fruit apple --element").await.exits(0);
     env.run("-n beta dht put fruit pear --element").await.exits(0);
     assert_eq!(env.run("-n gamma dht get fruit").await.exits(0).out, "apple\npear\n");
     env.run("-n gamma dht del fruit --element apple").await.exits(0);
     assert_eq!(env.run("-n alpha dht get fruit").await.exits(0).out, "pear\n");
 
-    // The owners of a record.
+    // `dht find` lists the owners of a record.
     let output = env.run("-n beta dht find app/config").await.exits(0);
     assert!(output.out.starts_with("app/config is on 3 of 3 owners: "), "{output:?}");
     let output = env.run("-n beta dht find app/config --trace").await.exits(0);
@@ -101,7 +101,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
     let output = env.run("-n alpha status").await.exits(0);
     assert!(output.out.contains("dht      3 members can own records · 5 records here"), "{output:?}");
 
-    // Deletion.
+    // A deleted record is absent on every member.
     env.run("-n gamma dht del app/config").await.exits(0);
     for daemon in &daemons {
         assert_eq!(get(daemon, "app/config").await, Err(Kind::NoSuchKey), "{}", daemon.name);
@@ -150,7 +150,7 @@ async fn concurrent_puts_are_both_kept() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn every_request_of_a_burst_succeeds() {
-    // Each request has the daemon's default timeout.
+    // Take the machine exclusively, because each request has only the daemon's default timeout.
     let env = TestEnv::with_lock(MachineLock::exclusive().into());
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     const BURST: usize = 400;
@@ -310,7 +310,7 @@ async fn records_survive_two_kills_and_reach_a_new_owner() {
     .await;
     eprintln!("{count} records put after {:?}", started.elapsed());
 
-    // A put is on three of five when it is acknowledged: two may die at once.
+    // An acknowledged put is stored on three of the five members, so two members may die at once.
     daemons[1].kill_9();
     daemons[3].kill_9();
     let token = daemons[0].invite().await;

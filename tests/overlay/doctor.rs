@@ -1,4 +1,4 @@
-//! `chinwag doctor`: no findings on a healthy daemon, and the right ones for each problem.
+//! `chinwag doctor` reports no problem on a healthy daemon, and names each problem on a broken one.
 
 use crate::full_disk::Disk;
 use crate::support::settings::libfaketime;
@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 const LOOPBACK: &str = "127.0.0.1:0";
 
-/// The report of a run with `--json`, whose exit code must match.
+/// Parses the output of `doctor --json`, and checks that the exit code agrees with the report.
 #[track_caller]
 fn parse_report(output: CmdOutput) -> Doctor {
     let report: Doctor = serde_json::from_value(output.json()).unwrap();
@@ -99,7 +99,7 @@ async fn doctor_checks_the_data_directory_without_a_daemon() {
     assert_eq!(finding_for(&found, "daemon").tries, [format!("chinwag up -d --data {}", data.display())]);
     assert!(finding_for(&found, "grant").message.contains("admin of home"), "{found:#?}");
 
-    // A key readable by other users, without and with a daemon.
+    // A key file that other users can read is reported, both without and with a running daemon.
     let key = data.join("identity.key");
     let chmod = |mode| std::fs::set_permissions(&key, std::fs::Permissions::from_mode(mode)).unwrap();
     chmod(0o644);
@@ -155,7 +155,7 @@ async fn clock_skew_is_reported_on_both_members() {
     env.init("alpha", "home").await;
     let alpha = env.start("alpha").await;
     let token = alpha.invite().await;
-    // Only its wall clock is wrong; the protocols use monotonic time.
+    // Only beta's wall clock is wrong; the protocols use monotonic time.
     let preload = format!("LD_PRELOAD={}", library.display());
     let program = ["/usr/bin/env", &preload, "FAKETIME=+2h", "FAKETIME_DONT_FAKE_MONOTONIC=1"];
     let beta = env.start_under(&program, "beta", &["--listen", LOOPBACK], &["--join", &token]).await;

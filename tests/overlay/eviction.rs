@@ -102,7 +102,7 @@ async fn member_evicted_while_offline_rejoins_with_one_command() {
     gamma.wait_exit().await;
     alpha.client.evict(&evict_request("gamma")).await.unwrap();
     gamma.restart().await;
-    // It learns of its eviction from the inviter.
+    // Gamma learns of its eviction from the inviter.
     let output = env.cli(["-n", "gamma", "join", &alpha.invite().await]).await.exits(0);
     assert!(output.out.starts_with("✓ joined home"), "{output:?}");
     wait_converged(&[&alpha, &beta, &gamma]).await;
@@ -193,7 +193,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         }
         run(&format!("up -d --data NAME --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
 
-        // It exits with success, so that a service manager doesn't restart it.
+        // The daemon exits with success, so that a service manager doesn't restart it.
         daemon.terminate();
         assert!(daemon.wait_exit().await.success());
         let doctor = run("doctor --data NAME").await.exits(1);

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Time limit for an example.
 const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The smoke test from the README.
+/// Runs `chinwag lab`'s self-check, which is the smoke test from the README.
 #[tokio::test]
 async fn lab_check_succeeds() {
     let env = TestEnv::new();

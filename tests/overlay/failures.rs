@@ -36,7 +36,7 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
     let generation = gamma.status().await.generation;
     let mut events = [alpha.client.events().await.unwrap(), beta.client.events().await.unwrap()];
 
-    // Acknowledged just before the kill, and possibly not replicated.
+    // These writes are acknowledged just before the kill, and may not have been replicated.
     for n in 0..20 {
         gamma.write(vec![set(format!("last/{n}"), "v"), incr("n", 1)]).await.unwrap();
     }

@@ -6,7 +6,7 @@ use chinwag_api::{Kind, MemberState};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A small separate file system, which is unmounted when this is dropped.
+/// A small separate file system, which is unmounted on drop.
 pub(crate) struct Disk(PathBuf);
 
 impl Disk {
@@ -26,7 +26,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily, because a daemon of a failed test may still have it open.
+        // Unmount lazily, because a daemon of a failed test may still have files open on the disk.
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }
@@ -54,7 +54,7 @@ async fn full_disk_refuses_writes_and_recovers_without_loss() {
     assert_eq!(refusal.kind, Kind::Storage);
     assert!(!acknowledged.is_empty() && !refusal.tries.is_empty() && refusal.message.len() > 10, "{refusal}");
 
-    // The write is refused with an error, the daemon answers, and all members see it alive.
+    // The write is refused with an error, the daemon answers, and all members see the daemon alive.
     let output = env.cli(["-n", "beta", "set", "more", &value]).await.exits(4);
     output.assert_stderr("try: free space on the disk");
     let status = beta.status().await;
@@ -70,7 +70,7 @@ async fn full_disk_refuses_writes_and_recovers_without_loss() {
     }
     assert_eq!((alpha.suspected(), beta.suspected()), (vec![], vec![]));
 
-    // With free space it continues, and receives the writes that it missed from alpha.
+    // Once the disk has space, beta accepts writes again and receives the writes that it missed from alpha.
     std::fs::remove_file(&filler).unwrap();
     eventually("beta takes writes again", async || {
         let written = beta.write(vec![set("more", &value)]).await;

@@ -17,7 +17,7 @@ pub(crate) struct Lan {
 }
 
 impl Lan {
-    /// A switch with this many machines, without addresses. `None`, with a printed reason, if it can't be created.
+    /// Creates a switch with this many machines, without addresses. Returns `None` and prints the reason if that fails.
     pub(crate) fn new(machines: usize) -> Option<Self> {
         let made = Self::build(machines);
         if let Err(why) = &made {
@@ -42,7 +42,7 @@ impl Lan {
         Ok(lan)
     }
 
-    /// Gives a machine this address and no other.
+    /// Replaces the addresses of a machine with `address`.
     pub(crate) fn address(&self, machine: usize, address: &str) {
         let namespace = &self.machines[machine];
         let family = if address.contains(':') { "-6" } else { "-4" };
@@ -99,12 +99,12 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.kill_9();
     beta.kill_9();
 
-    // A neighbour of another overlay.
+    // A daemon on the same LAN that belongs to another overlay.
     elsewhere.init("gamma", "other").await;
     let gamma = elsewhere.start_under(&lan.program(2), "gamma", &[], &[]).await;
     let foreign_id = gamma.status().await.id.to_string();
 
-    // Both have moved, so their stored addresses are stale. Without mDNS they can't reconnect.
+    // Both members have moved, so their stored addresses are stale. Without mDNS they can't reconnect.
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
     let mut alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
@@ -114,7 +114,7 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.kill_9();
     beta.kill_9();
 
-    // With mDNS they reconnect, even if one gets its address only after it has started.
+    // With mDNS the members reconnect, even if one machine gets its address only after its daemon has started.
     lan.machines[1].ip(&["addr", "flush", "dev", "eth0"]).unwrap();
     let alpha = here.start_under(&lan.program(0), "alpha", &[], &[]).await;
     let beta = there.start_under(&lan.program(1), "beta", &[], &[]).await;
@@ -126,8 +126,8 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
     alpha.write_everywhere(vec![set("from", "alpha")]).await;
     assert_eq!(beta.get("from").await, Ok(register("alpha")));
 
-    // `doctor` reports working multicast on both. One may have been dialled before it received any mDNS packet, so
-    // it needs the next query, some seconds later.
+    // `doctor` reports working multicast on both members. A member that was dialled before it received any mDNS packet
+    // needs the next query, some seconds later.
     for daemon in [&alpha, &beta] {
         eventually("multicast is seen to work", async || {
             let report = daemon.client.doctor().await.unwrap();
@@ -189,7 +189,7 @@ async fn mdns_finds_members_on_an_ipv6_only_network() {
     find_each_other_after_moving(["fd73::1/64", "fd73::2/64"], ["fd73::11/64", "fd73::22/64"]).await;
 }
 
-/// Two laptops and a cable: without DHCP each takes an address of 169.254.0.0/16.
+/// Two laptops and a cable: without DHCP each laptop takes an address of 169.254.0.0/16.
 #[tokio::test]
 async fn mdns_finds_members_on_link_local_addresses() {
     let moved = ["169.254.11.1/16", "169.254.22.2/16"];

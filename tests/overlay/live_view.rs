@@ -100,7 +100,7 @@ async fn history_is_incremental_and_its_minutes_survive_kill_9() {
     })
     .await;
 
-    // The file is written a moment after a minute is over.
+    // The history file is written shortly after each minute ends.
     let file = daemon.data.join("history");
     let first = std::fs::read(&file).unwrap();
     crate::support::eventually_with_timeout(

@@ -5,7 +5,7 @@ use chinwag_api::NodeEvent;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-/// Standard error shows nothing of what these tests look for.
+/// Flags that log only errors to standard error, so the events that these tests expect can't come from that log.
 const QUIET: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn wait_returns_when_the_members_have_confirmed_the_same_state() {
     let all = env.run("-n bob wait").await.exits(0).out;
     assert!(all.contains("converged on 3 of 3 members") && all.contains("1 key"), "{all}");
 
-    // Its last summary still equals bob's.
+    // Cleo's last reported digest still equals bob's, but `wait` needs a fresh confirmation.
     cleo.pause();
     env.run("-n bob wait --timeout 1s").await.exits(1).assert_stderr("cleo");
     cleo.resume();

@@ -32,7 +32,7 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     eprintln!("both waits ended after {:?}", started.elapsed());
     check_counts(&env, &ada).await;
 
-    // The members and their acknowledgements are on disk.
+    // Ada stores the members and their acknowledgements on disk, so the counts survive a restart.
     ada.terminate();
     ada.wait_exit().await;
     ada.restart().await;
@@ -52,7 +52,7 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     wait_converged(&[&ada, &bob, &cleo]).await;
     env.run("-n ada set k w --wait all --timeout 60").await.exits(0);
     assert_eq!(ada.status().await.only_here, 0);
-    // The log was kept, so bob received the first write as an entry, and knows how late it was.
+    // The log was kept, so bob received the first write as an entry, and knows the write's delay.
     eventually("bob knows that all have the first write", async || {
         let writes = bob.client.writes(9).await.unwrap().writes;
         let after = writes.iter().rfind(|write| write.key == "k").and_then(|write| write.after_ms);
@@ -83,7 +83,7 @@ async fn check_counts(env: &TestEnv, ada: &Daemon) {
     assert!(doctor.out.contains("1 of 3 members online; 2 writes are only on this machine"), "{doctor:?}");
     assert!(doctor.out.contains("all other members are shut down"), "{doctor:?}");
 
-    // The page draws these replies.
+    // The web page displays these API replies.
     assert_eq!(ada.client.members().await.unwrap().members.len(), 3);
     let mut latest = ada.client.writes(1).await.unwrap().writes.remove(0);
     latest.lacked_by.sort();

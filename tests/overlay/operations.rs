@@ -233,7 +233,7 @@ async fn compact_frees_the_space_of_deleted_keys() {
 async fn trace_follows_a_write_and_diff_lists_missing_keys() {
     let env = TestEnv::new();
     let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
-    // It may know gamma only through beta so far.
+    // Alpha may so far know gamma only through beta.
     eventually("alpha is connected to gamma", async || {
         alpha.member("gamma").await.and_then(|gamma| gamma.via).ok_or_else(String::new)
     })
@@ -307,7 +307,7 @@ async fn down_member_is_evicted_by_name() {
     assert_eq!(beta.get("by").await, Ok(crate::support::register("gamma")), "its writes stay");
 }
 
-/// For scripts: one frame of the live view, and whether all members agree.
+/// Scripts can use `top` to print one frame of the live view; its exit code says whether all members agree.
 #[tokio::test]
 async fn top_exit_code_shows_convergence() {
     let env = TestEnv::new();

@@ -123,7 +123,7 @@ async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
     );
 }
 
-/// After a logout the daemon is in `/tmp`, and the next session has a new runtime directory.
+/// A daemon that outlived a logout has its socket in `/tmp`, while the user's next session has a new runtime directory.
 #[test]
 fn up_finds_the_daemon_of_an_earlier_session() {
     if !rustix::process::geteuid().is_root() {

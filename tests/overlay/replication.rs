@@ -14,7 +14,7 @@ async fn three_daemons_join_by_invite_and_converge() {
     let output = env.run("invite").await.exits(0);
     let token = output.out.trim().strip_prefix("chinwag join ").unwrap().to_owned();
 
-    // One joins while it runs, the other joins at its start.
+    // Beta joins while it is already running; the third daemon joins at startup.
     let beta = env.start("beta").await;
     let output = env.cli(["-n", "beta", "join", &token]).await.exits(0);
     assert!(output.out.starts_with("✓ joined home through alpha (127.0.0.1) in "), "{output:?}");
@@ -61,7 +61,7 @@ async fn concurrent_register_writes_are_siblings_until_overwritten() {
                 seen.push(daemon.client.cell(&key, &query).await.unwrap().content);
             }
         }
-        // After both tokens, all members return the same siblings and the same winner.
+        // Once they have applied both writes, all members return the same siblings and the same winner.
         assert!(seen[1] == seen[3] && seen[3] == seen[5], "{seen:#?}");
         let Content::Register { value, siblings } = &seen[1] else { panic!("{seen:?}") };
         ensure(siblings.len() == 2, || format!("{siblings:?}"))?;
@@ -72,7 +72,7 @@ async fn concurrent_register_writes_are_siblings_until_overwritten() {
     })
     .await;
 
-    // A write that has seen both replaces both.
+    // A write that has seen both siblings replaces both.
     let key = format!("k{tries}");
     gamma.write_everywhere(vec![set(&key, "settled")]).await;
     let query = CellQuery { siblings: true, ..CellQuery::default() };

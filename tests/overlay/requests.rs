@@ -102,7 +102,7 @@ async fn invalid_writes_are_refused_with_a_reason() {
     }
     assert_eq!(alpha.status().await.digest, digest, "refused commands write nothing");
 
-    // Values may contain them. Messages escape them, and a pipe gets the exact bytes.
+    // Values may contain control characters. Messages escape these characters, and a pipe gets the exact bytes.
     let output = env.cli(["set", "k", "a\u{1b}[2Jb"]).await.exits(0);
     assert!(output.out.starts_with("k = \"a\\u{1b}[2Jb\""), "{output:?}");
     assert_eq!(env.run("get k").await.out, "a\u{1b}[2Jb");
@@ -134,7 +134,7 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
     assert!(err.contains(r#""kind":"gone""#) && err.contains("chinwagd ended"), "{err}");
 }
 
-/// A watcher that never reads is notified of missed changes, and delays no one else.
+/// A watcher that never reads is notified of missed changes, and delays no other client.
 #[tokio::test]
 async fn slow_watcher_gets_a_reset_for_missed_changes() {
     let env = TestEnv::new();
@@ -213,7 +213,7 @@ async fn watch_reset_completes_under_concurrent_writes() {
     assert!(last > Count(4_096), "{last:?}");
 }
 
-/// A hundred clients that watch, or ask for large answers, and read nothing cost the daemon a bounded amount of memory.
+/// A hundred clients open watches or request large replies, and never read. The daemon's memory must stay bounded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn clients_that_do_not_read_cost_little_memory() {
@@ -324,7 +324,7 @@ async fn api_answers_malformed_requests_with_structured_errors() {
 
     assert_eq!(alpha.status().await.digest, digest, "a refused request writes nothing");
 
-    // Errors for people who try the API by hand.
+    // Mistakes that people make when they try the API by hand get helpful errors.
     alpha.write(vec![set("a/b", "v")]).await.unwrap();
     let digest = alpha.status().await.digest;
     for (request, words) in [
@@ -352,7 +352,7 @@ async fn api_answers_malformed_requests_with_structured_errors() {
         let reply = send_partial(socket, noise);
         assert!(reply.is_empty() || reply.starts_with("HTTP/1.1 400 "), "{reply}");
     }
-    // Many idle connections.
+    // Many idle connections don't stop the daemon from answering.
     let idle: Vec<UnixStream> = (0..200).map(|_| UnixStream::connect(socket).unwrap()).collect();
     let status = alpha.status().await;
     assert!(status.healthy && status.digest == digest, "{status:?}");

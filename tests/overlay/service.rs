@@ -50,7 +50,7 @@ impl Service {
     }
 
     async fn wait_for_log(&self, text: &str) {
-        // The names of events are padded.
+        // The log pads event names with spaces, so collapse whitespace before comparing.
         let words = || self.log().split_whitespace().collect::<Vec<_>>().join(" ");
         eventually(&format!("the log says {text:?}"), async || ensure(words().contains(text), || self.log()))
             .await;
@@ -274,14 +274,14 @@ async fn daemons_started_together_form_an_overlay_and_reconnect() {
         wait_converged([&alpha, &beta, &gamma]).await;
         let keys = alpha.client().unwrap().keys(&Default::default()).await.unwrap();
         assert!(keys.keys.iter().any(|row| row.key == "first"), "{keys:?}");
-        // All at once, as after a power failure.
+        // Kill all daemons at once, as a power failure would.
         for mut service in [alpha, beta, gamma] {
             service.child.kill().unwrap();
             service.child.wait().unwrap();
         }
     }
 
-    // The name of another overlay is an error, and doesn't replace the existing one.
+    // `--init` with another overlay's name is an error, and doesn't replace the existing overlay.
     let output = env.run_daemon("alpha", &["--init", "other"]).await.exits(4);
     output.assert_stderr("already belongs to overlay home");
     let output = env.run_daemon("alpha", &["--init", "home", "--join", &from]).await.exits(2);
@@ -330,7 +330,7 @@ async fn completion_offers_keys_daemons_and_commands() {
     assert_completes(&["chinwag", "get", "gre"], &[]).await;
 }
 
-/// The completion script in bash, which every machine has.
+/// Runs the completion script in bash, the one shell that every machine has.
 #[tokio::test]
 async fn bash_completes_with_the_script() {
     let env = TestEnv::new();

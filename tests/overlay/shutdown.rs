@@ -43,7 +43,7 @@ async fn daemon_exits_when_its_stdin_closes() {
     assert_seen_stopped("beta", &[&alpha]).await;
 }
 
-/// The other members keep the writes that it misses.
+/// The other members keep the writes that the stopped member misses.
 #[tokio::test]
 async fn a_stopped_daemon_stays_a_member() {
     let env = TestEnv::new();
@@ -52,7 +52,7 @@ async fn a_stopped_daemon_stays_a_member() {
     assert!(output.out.starts_with("✓ beta has stopped after "), "{output:?}");
     assert!(output.out.ends_with("; it stays a member of home\n"), "{output:?}");
     let data = env.data_dir("beta").canonicalize().unwrap();
-    // Without its flags it would listen everywhere.
+    // The restart hint must repeat the flags, or the daemon would listen on all interfaces.
     let flags = "--listen 127.0.0.1:0";
     output.assert_stderr(&format!(
         "To start it again: chinwag -n beta up -d --data {} {flags}",
@@ -85,7 +85,7 @@ async fn a_restart_keeps_flags_log_and_process() {
 #[tokio::test]
 async fn stop_and_restart_are_refused_for_a_systemd_service() {
     let env = TestEnv::new();
-    // As systemd does: the variable has the id of the process that it starts.
+    // Like systemd, set `SYSTEMD_EXEC_PID` to the pid of the started process.
     let shell = ["sh", "-c", "SYSTEMD_EXEC_PID=$$ exec \"$0\" \"$@\""];
     let alpha = env.start_under(&shell, "alpha", &[], &[]).await;
     for command in ["stop", "restart"] {
@@ -175,7 +175,7 @@ async fn detached_daemon_serves_requests_until_stopped() {
     env.run("get k").await.exits(3);
 }
 
-/// Kills daemons in the background if the test fails.
+/// On drop, kills every detached daemon in the test's runtime directory, so that a failed test leaves no process behind.
 struct KillOnDrop<'a>(&'a TestEnv);
 
 impl Drop for KillOnDrop<'_> {

@@ -22,7 +22,7 @@ async fn standalone_daemon_persists_keys_and_opens_no_port() {
     assert!(output.out.starts_with("k = \"w\" · on 1 of 1 member after "), "{output:?}");
 }
 
-/// `chinwag join` compares a daemon's own keys with the overlay's. The other ways to join would replace them.
+/// `chinwag join` compares a daemon's own keys with the overlay's. The other ways to join would overwrite the daemon's keys.
 #[tokio::test]
 async fn only_the_join_command_merges_local_keys() {
     let env = TestEnv::new();

@@ -209,7 +209,7 @@ async fn export_and_import_preserve_all_values() {
         ])
         .await
         .unwrap();
-    // More elements than one batch has, and more bytes than one page.
+    // A set with more elements than fit one batch, and more bytes than fit one page.
     for n in 0..6u8 {
         let elements = (0..100u8).map(|m| [b'0' + n, m].repeat(1_000).into()).collect();
         alpha.write(vec![WriteOp::Add { key: "large/set".into(), elements }]).await.unwrap();
@@ -441,7 +441,7 @@ async fn a_session_reads_its_own_writes_through_any_daemon() {
         assert_eq!(there.client.cell(&key, &query).await.unwrap().content, register(&value));
         tokens.push(token.0);
     }
-    // The other kinds of read, with several tokens at once.
+    // The other kinds of read accept tokens too, even several at once.
     let after_write = Some(Token(tokens.join(",")));
     let query = KeysQuery { after_write: after_write.clone(), ..KeysQuery::default() };
     assert_eq!(daemons[1].client.keys(&query).await.unwrap().keys.len(), 60);
@@ -681,7 +681,7 @@ async fn watch_exits_when_its_stdout_closes() {
 async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
     use chinwag_api::{AppliedOp, WatchItem};
     let env = TestEnv::new();
-    // With a third member the verdict takes a moment, and not half a minute.
+    // With a third member, beta is declared down within moments instead of half a minute.
     let [alpha, mut beta, _gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut watch = alpha.client.watch_after(None, None).await.unwrap();
     assert!(matches!(watch.next().await.unwrap(), WatchItem::Ready(_)));

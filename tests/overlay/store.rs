@@ -1,4 +1,4 @@
-//! Damaged stores.
+//! How a daemon handles a damaged, lost or restored store.
 
 use crate::support::{CmdOutput, TestEnv, add, eventually, incr, register, rm, set, wait_converged};
 use chinwag_api::{Content, Count};
@@ -18,7 +18,7 @@ async fn create_store(env: &TestEnv) -> std::path::PathBuf {
     alpha.data.join("store.redb")
 }
 
-/// Starts a daemon on an unusable store.
+/// Checks that a daemon refuses to start on an unusable store, and returns the daemon's output.
 async fn assert_start_refused(env: &TestEnv, store: &Path) -> CmdOutput {
     let output = env.run_daemon("alpha", &[]).await.exits(4);
     output.assert_stderr(&format!("{}", store.file_name().unwrap().display())).assert_stderr("try: ")
@@ -192,7 +192,7 @@ async fn data_directory_restored_from_a_backup_loses_no_write() {
     }
 }
 
-/// Two processes with one key would create two histories. At least one of them must notice and stop.
+/// Two processes with one key would create two histories. At least one of the processes must notice and stop.
 #[tokio::test]
 async fn one_of_two_daemons_with_the_same_key_exits() {
     let env = TestEnv::new();
@@ -215,7 +215,7 @@ async fn one_of_two_daemons_with_the_same_key_exits() {
     assert!(loser.log().contains("a newer process has taken over this node's key"), "{}", loser.log());
     assert!(!loser.events("self.conflict").is_empty());
 
-    // A supervisor that starts it anyway does not stop the winner.
+    // If a supervisor restarts the daemon that exited, it exits again and the other daemon keeps running.
     assert_eq!(loser.try_restart().await.unwrap_err().code(), Some(code));
     let data = loser.data.to_str().unwrap();
     env.cli(["up", "-d", "--data", data]).await.exits(code).assert_stderr("has taken over");
@@ -257,7 +257,7 @@ async fn store_of_a_newer_format_is_reported_and_unchanged() {
     let output = output.assert_stderr("was written by a newer chinwagd").assert_stderr("its format is 1000");
     output.assert_stderr("try: run the newer chinwagd again");
 
-    // A database of another program.
+    // Replace the store with a redb database of another program.
     std::fs::remove_file(&store).unwrap();
     let db = redb::Database::create(&store).unwrap();
     let txn = db.begin_write().unwrap();

@@ -107,7 +107,7 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for seed in 0..2_000u64 {
         let mut bytes = noise(seed, 1 + (seed as usize * 37) % 1_400);
-        // Half of them look like a QUIC Initial packet: a long header and version 1.
+        // Half of the datagrams look like a QUIC Initial packet: a long header and version 1.
         if seed % 2 == 0 && bytes.len() > 1_200 {
             bytes[..5].copy_from_slice(&[0xc3, 0, 0, 0, 1]);
         }

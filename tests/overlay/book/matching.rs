@@ -23,7 +23,7 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     (r"/ip4/[0-9.]+/(udp/\d+/quic-v1|tcp/\d+)", "<multiaddr>"),
     (r"\b\d{1,3}(\.\d{1,3}){3}:\d+\b", "<address>"),
     (r"\b\d{1,3}(\.\d{1,3}){3}\b", "<ip>"),
-    // JSON, by the name of the field.
+    // JSON values, matched by the name of their field.
     (r#""(\w+_ms|\w+_us|\w+_per_s|pid|phi|incarnation|behind|rank)":(-?[0-9.e-]+|null)"#, r#""$1":<number>"#),
     (r#""(checksum|digest|id|generation|token|dot|position)":("[^"]*"|null)"#, r#""$1":<text>"#),
     // Log fields, by name.
@@ -33,7 +33,7 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     ),
     (r"\b(\d+m\d\ds|\d+h\d\dm|\d+d\d\dh)\b", "<time>"),
     (r"\b\d+(\.\d+)? (ms|s|µs)\b", "<time>"),
-    // A member that has just joined may not know all others yet.
+    // A member that has just joined may not know all other members yet.
     (r"^(✓ joined \w+ through \w+ \(<ip>\) in <time>): \d+ members, ", "$1: <members>, "),
     (r"\b[0-9a-f]{8}\b", "<digest>"),
     // A write token, and other long hexadecimal strings.
@@ -53,7 +53,7 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     // A record's owners depend on the ids: rows of `dht find --trace` and of `dht ls`.
     (r"^\d+ \w+ <time> ├─*● (\w+)$", "<owner> $1"),
     (r"\b(owners?): \w+(, \w+)*( and \w+)?", "$1: <names>"),
-    // A cell's size depends on ids too, and so does that of all records.
+    // A record's size depends on node ids too, and so does the total size of all records.
     (r"^blob ([0-9.]+ \w+) \d+ ", "blob $1 <rank> "),
     (r"^(register|set|deleted) [0-9.]+ \w+ \d+ ", "$1 <size> <rank> "),
     (r"\b(records? here) · [0-9.]+ \w+", "$1 · <size>"),

@@ -43,7 +43,7 @@ pub(crate) struct Step {
 pub(crate) struct Block {
     pub(crate) mode: Mode,
     pub(crate) steps: Vec<Step>,
-    /// Its first line, counted from one as editors do.
+    /// The block's first line in the page, counted from one as editors do.
     pub(crate) line: usize,
 }
 

@@ -34,7 +34,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A watcher prints nothing when it is ready, so the runner waits this long before the next block.
 const WATCHER_STARTUP: Duration = Duration::from_secs(2);
-/// The note that `invite` prints because the daemons listen on loopback.
+/// The warning that `invite` prints because the daemons listen on loopback.
 const LOOPBACK_NOTE: &str = "This daemon listens on loopback only, so only this machine can join by it.";
 /// Patterns of secrets in a command line: an invite, and a write token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
@@ -76,7 +76,7 @@ pub(crate) struct Mismatch {
 
 impl Runner {
     pub(crate) fn new() -> Self {
-        // A short path, because sockets are in it.
+        // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cwb-").tempdir_in("/tmp").unwrap();
         Runner {
             dir,
@@ -128,7 +128,7 @@ impl Runner {
         failures
     }
 
-    /// Runs a command until it exits. Returns its output if that doesn't match.
+    /// Runs a command until it exits. Returns the actual output if it differs from the expected output.
     fn run(&mut self, step: &Step, input: &str) -> Option<Vec<String>> {
         let started = Instant::now();
         loop {
@@ -145,7 +145,7 @@ impl Runner {
         }
     }
 
-    /// Starts a command in the background. Returns its output if that doesn't match.
+    /// Starts a command in the background. Returns the actual output if it differs from the expected output.
     fn start_background(&mut self, step: &Step, input: &str, mode: &Mode) -> Option<Vec<String>> {
         let mut command = self.start(&step.machine, input, &step.output);
         let started = Instant::now();
@@ -195,7 +195,7 @@ impl Runner {
         self.machine(machine).set_env(&mut command);
         command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer);
         let child = command.spawn().unwrap();
-        // Closes our copies of the pipe's write end, so that the reader gets EOF.
+        // Closes the runner's copies of the pipe's write end, so that the reading thread gets EOF.
         drop(command);
         let output = Arc::new(Mutex::new(Vec::new()));
         let sink = output.clone();
@@ -287,7 +287,7 @@ impl Machine {
             .env("TZ", "UTC")
             .env("LC_ALL", "C.UTF-8");
         if !self.name.is_empty() {
-            // Stands in for the host name.
+            // `CHINWAG_NAME` stands in for the machine's host name.
             command.env("CHINWAG_NAME", &self.name);
         }
         command.current_dir(&self.home);

@@ -12,7 +12,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 /// Chromium's program names on Debian, on other distributions, and in Google's package.
 const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-/// Headless, and without background network requests.
+/// Flags that make Chromium headless and disable its background network requests.
 const FLAGS: [&str; 9] = [
     "--headless",
     "--remote-debugging-pipe",
@@ -89,7 +89,8 @@ impl Browser {
         reply["result"]["value"].clone()
     }
 
-    /// Waits until an expression is true. A member of a small side takes half a minute to declare the others down.
+    /// Waits until a JavaScript expression is true. The timeout is long, because the minority side of a partition takes
+    /// half a minute to declare the other members down.
     pub(super) async fn until(&mut self, condition: &str) {
         self.until_with_timeout(3 * TIMEOUT, condition).await;
     }

@@ -26,7 +26,7 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// `chinwag web` or `chinwag lab --web`.
 struct WebServer {
     process: Child,
-    /// The JSON line that it prints at startup.
+    /// The JSON line that the server prints at startup.
     info: Value,
 }
 
@@ -151,7 +151,7 @@ async fn check_small_screens(browser: &mut Browser) {
     }
 }
 
-/// Stopping a lab removes its daemons and its directory. It must resume a paused daemon so that it can exit.
+/// Stopping a lab removes its daemons and its directory. The lab must resume a paused daemon, or that daemon can't exit.
 async fn check_shutdown_with_paused_daemon(env: &TestEnv, lab: WebServer) {
     let running = || Runtime::at(env.runtime()).list().unwrap().live;
     let pids: Vec<Pid> = running().iter().map(|entry| Pid::from_raw(entry.pid as i32).unwrap()).collect();
@@ -187,7 +187,8 @@ async fn daemon_page_escapes_values_and_reports_disconnects() {
     assert_eq!(browser.close().await, [""; 0], "errors in the browser");
 }
 
-/// A name with markup is refused between members and on the command line, so a relay puts it into the daemon's replies.
+/// Checks that the page escapes markup in member names. Daemons refuse such names, so a proxy injects them into the
+/// daemon's replies.
 async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     let socket = daemon.client.socket().to_owned();
     let name = hostile_text(NAME_BYTES_MAX);
@@ -228,7 +229,7 @@ fn forward(socket: &Path, request: &FakeRequest) -> (u16, String) {
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
-/// The page's summaries equal those of `chinwag top`, whose tests read the same cases.
+/// Checks that the page's summaries equal those of `chinwag top`, whose tests read the same cases.
 async fn check_summaries(browser: &mut Browser) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("cli/src/web/page/summaries.json");
     let cases: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();

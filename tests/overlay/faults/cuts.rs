@@ -65,14 +65,14 @@ async fn all_members_detect_a_crash_despite_delay_and_loss() {
     let known = killed.elapsed();
     let history = load.end().await;
     check_converged(&history, others).await;
-    // Only the result is checked, not the time that it took.
+    // Check only that the crash was detected, not how long detection took.
     recorder.check(&daemons.each_ref(), &[MACHINES - 1], known).await;
     eprintln!("known to all {known:?} after kill -9");
     let dead = declared_down(&daemons);
     assert!(dead.iter().all(|(_, member)| member == NAMES[MACHINES - 1]), "{dead:?}");
 }
 
-/// A write on each of the two members reaches the other one.
+/// Writes on each of two members, and checks that each write reaches the other member.
 async fn exchange_writes(one: &Daemon, other: &Daemon, history: &mut History) {
     let started = Instant::now();
     for (from, to) in [(one, other), (other, one)] {
@@ -106,7 +106,7 @@ async fn one_way_cut_causes_no_down_verdict() {
         let until = tokio::time::sleep(duration);
         tokio::join!(until, exchange_writes(&daemons[from], &daemons[to], &mut around));
         assert!(net.stats().cut > before, "the cut was real");
-        // `reach` on an uninvolved member, and on both ends.
+        // Run `reach` on an uninvolved member, and on both ends of the cut.
         for asked in [0, from, to] {
             assert_reach_reports_cut(&daemons[asked], [NAMES[from], NAMES[to]]).await;
         }
@@ -117,12 +117,12 @@ async fn one_way_cut_causes_no_down_verdict() {
         eprintln!("all agree {converged_after:?} after the cut from {} to {}", NAMES[from], NAMES[to]);
     }
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
-    // The three other members reach both, so indirect probes succeed.
+    // The three other members reach both ends of the cut, so indirect probes succeed.
     assert_eq!(declared_down(&daemons), []);
 }
 
-/// All members answer, and only these two don't hear each other, in either direction: TCP and QUIC close a connection
-/// without acknowledgements.
+/// Checks that `reach` gets answers from all members and reports only the two `ends` as unreachable. Both directions
+/// fail, because TCP and QUIC close a connection that gets no acknowledgements.
 async fn assert_reach_reports_cut(daemon: &Daemon, ends: [&str; 2]) {
     let reach = daemon.client.reach().await.unwrap();
     assert_eq!((reach.answers.len(), &reach.missing[..]), (NAMES.len(), &[][..]), "{reach:?}");
@@ -171,7 +171,7 @@ async fn delay_spikes_cause_no_down_verdict() {
     let daemons = net.overlay(&env, &recorder).await;
     let load = Load::begin("all", &daemons, &recorder);
     for spike in 0..if is_long() { 10 } else { 4 } {
-        // The links of one member, in both directions; the next spike affects another one.
+        // Delay the links of one member in both directions; the next spike affects another member.
         let one = [spike % MACHINES];
         for (from, to) in [(&one[..], &ALL[..]), (&ALL[..], &one[..])] {
             net.change(from, to, |link| link.delay = Duration::from_millis(400));

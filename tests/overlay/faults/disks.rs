@@ -7,7 +7,7 @@ use crate::support::{Daemon, TestEnv, add, eventually, incr, register, set, wait
 use chinwag_api::{Bytes, Content, Count, Kind, MemberState, Wait, WriteRequest};
 use std::collections::BTreeSet;
 
-/// Writes through each daemon, which must reach all members.
+/// Writes values through each daemon, and waits until all members have them.
 async fn fill(daemons: &[&Daemon], round: usize) {
     for daemon in daemons {
         let ops = vec![
@@ -31,8 +31,8 @@ async fn assert_filled(daemons: &[&Daemon], fills: usize) {
     }
 }
 
-/// Without its data directory it has no key, so it is a new member that needs an invite; the other members keep their
-/// state.
+/// A daemon that loses its data directory loses its key, so it needs an invite as a new member. The other members keep
+/// their state.
 #[tokio::test]
 async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     let env = TestEnv::new();
@@ -51,7 +51,7 @@ async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     }
     drop(gamma);
 
-    // Without a data directory it starts as a new node.
+    // Without a data directory, gamma starts as a new node.
     let token = alpha.invite().await;
     let gamma = env.start_with("gamma", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
     assert_ne!(gamma.status().await.id, id);
@@ -72,7 +72,7 @@ struct Written {
 
 impl Written {
     /// Writes a register, a counter and a set element through `daemon`. Returns whether all members have stored them,
-    /// which fails if one has stopped.
+    /// which is false if a member has stopped.
     async fn write(&mut self, daemon: &Daemon, is_damaged: bool, round: usize) -> bool {
         let name = format!("{}-{round}", daemon.name);
         let ops =
@@ -123,13 +123,13 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
                 bytes[at] ^= 1 << rng.below(8);
             }
             std::fs::write(&store, bytes).unwrap();
-            // And one bit in the used part of the journal.
+            // Also flip one bit in the used part of the journal.
             let journal = data.join("store.journal");
             let mut bytes = std::fs::read(&journal).unwrap();
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
             bytes[rng.below(used as u64) as usize] ^= 1 << rng.below(8);
             std::fs::write(&journal, bytes).unwrap();
-            // The other members continue.
+            // The other members still accept writes.
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();
             if gamma.try_restart().await.is_err() {
                 refused += 1;
@@ -176,7 +176,7 @@ async fn kill_with_a_full_disk_loses_no_acknowledged_write() {
     alpha.write(vec![set("meanwhile", &value)]).await.unwrap();
     beta.kill_9();
 
-    // On a full disk it may refuse to start, but must not damage the existing data.
+    // On a full disk the daemon may refuse to start, but must not damage the existing data.
     let started = beta.try_restart().await.is_ok();
     eprintln!("{acknowledged} writes fitted; a start on the full disk: {started}");
     std::fs::remove_file(&filler).unwrap();

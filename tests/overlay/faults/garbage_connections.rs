@@ -12,7 +12,7 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 const CONNECTIONS: u64 = 1_000;
-/// Minimum number of writes, so that all kinds occur.
+/// Minimum number of writes, so that every kind of operation occurs.
 const WRITES_MIN: usize = 80;
 /// Maximum growth of a daemon's memory.
 const GROWTH_KIB_MAX: u64 = 200 * 1_024;
@@ -32,7 +32,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
             // The daemon may refuse or close the connection.
             let Ok(mut stream) = TcpStream::connect(at) else { continue };
             let _ = stream.write_all(&noise(seed + 1, 1 << (seed % 13)));
-            // Every third connection stays open, so that they exceed the limit.
+            // Every third connection stays open, so that the open connections exceed the daemon's limit.
             if seed % 3 == 0 {
                 held.push(stream);
             }
@@ -41,7 +41,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
     };
     let held = tokio::task::spawn_blocking(connect_all).await.unwrap();
     let (took, writes) = (started.elapsed(), load.done());
-    // On a fast machine the connections end after a few writes, but the checkers need some of each kind.
+    // On a fast machine the connections end after a few writes, but the checkers need some writes of each kind.
     let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
     eventually("the writers make progress", more).await;
     let history = load.end().await;

@@ -15,10 +15,10 @@ use chinwag_sim::observation::Host;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The complete history is checked on all three in the last rounds, and in every n-th one.
+/// The complete history is checked on all three daemons once in this many rounds, and in the last rounds.
 const ROUNDS_BETWEEN_CHECKS: usize = 20;
 const WRITERS_EACH: usize = 2;
-/// Maximum time until a start is killed.
+/// Maximum delay between spawning a daemon and killing it during startup.
 const START_MAX: Duration = Duration::from_millis(60);
 
 /// The times of one daemon's faults in one round.

@@ -46,7 +46,7 @@ pub(crate) fn sort_by_time(mut facts: Vec<TimedFact>) -> Vec<Observation> {
         .collect()
 }
 
-/// Removes the answers whose log entries may have been lost with the process, and returns their number.
+/// Removes the acknowledgements whose log entries a kill may have lost, and returns how many it removed.
 ///
 /// A daemon writes its log asynchronously, so kill -9 loses the last entries, including those of acknowledged writes.
 /// The checkers know what a write replaced only from its entry, so such a write must look unanswered to them.
@@ -63,7 +63,7 @@ pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> us
             Fact::WriteAnswered { request, answer: Answer::Written { .. } } => {
                 since_last_entry.entry(host_of[request]).or_default().push(index);
             }
-            // Entries are written in order, so if this one was written, all earlier ones were too.
+            // Log entries are written in order, so if this entry was written, all earlier entries were too.
             Fact::Applied { host, local: true, .. } => {
                 since_last_entry.remove(host);
             }
@@ -82,7 +82,7 @@ pub(crate) fn remove_unlogged_answers(observations: &mut Vec<Observation>) -> us
 
 /// Reads the log of one daemon.
 pub(crate) struct Reader<'a> {
-    /// The host of this log.
+    /// The host whose daemon wrote this log.
     pub(crate) host: Host,
     /// Maps a member's name to its host.
     pub(crate) host_of: &'a dyn Fn(&str) -> Option<Host>,
@@ -162,7 +162,7 @@ fn flag(entry: &LogEvent, field: &str) -> bool {
     entry.fields.get(field).and_then(|value| value.as_bool()).unwrap_or_default()
 }
 
-/// A number, or its digits if it exceeds 64 bits.
+/// Reads a numeric field of a log entry. A number that exceeds 64 bits is logged as a string of digits.
 fn number(entry: &LogEvent, field: &str) -> Option<i128> {
     let value = entry.fields.get(field)?;
     value.as_i64().map(i128::from).or_else(|| value.as_str()?.parse().ok())
@@ -177,7 +177,7 @@ mod tests {
     use chinwag_sim::observation::{Request, Stop};
     use std::time::Duration;
 
-    /// The checkers that fail if the second of two daemons has logged these entries.
+    /// Returns the names of the checkers that report a violation if the second of two daemons has logged `entries`.
     fn failed_checkers(entries: &[&str]) -> Vec<&'static str> {
         let value = Value::new(&b"v"[..]).unwrap();
         let host_of = |name: &str| ["alpha", "beta"].iter().position(|n| *n == name).map(|n| Host(n as u32));

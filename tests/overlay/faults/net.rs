@@ -25,17 +25,17 @@ const TUN: &str = "/dev/net/tun";
 /// Five machines that reach each other only through the router.
 #[derive(Debug)]
 pub(crate) struct Net {
-    // First, because devices must be closed before their namespaces are removed.
+    // Declared first so that it is dropped first: devices must be closed before their namespaces are removed.
     router: Router,
     machines: Vec<Namespace>,
 }
 
 impl Net {
-    /// A network without delay, loss or cuts. `None`, with a printed reason, if it can't be created.
+    /// Creates a network without delay, loss or cuts. Returns `None` and prints the reason if this machine can't create one.
     ///
     /// # Panics
     ///
-    /// If it can't be created although it is required: as root in CI.
+    /// If the network can't be created although the test must not be skipped: as root in CI.
     pub(crate) fn new(seed: u64) -> Option<Self> {
         let made = Self::build(seed);
         made.inspect_err(|why| skip(why, is_strict())).ok()
@@ -74,7 +74,7 @@ impl Net {
         }
     }
 
-    /// Repairs these links.
+    /// Restores the links from each machine in `from` to each machine in `to`.
     pub(crate) fn heal(&self, from: &[usize], to: &[usize], recorder: &Recorder) {
         for (from, to) in pairs(from, to) {
             self.router.change(from, to, |link| link.cut = false);
@@ -126,7 +126,7 @@ fn pairs(from: &[usize], to: &[usize]) -> impl Iterator<Item = (usize, usize)> {
 
 /// Creates a machine's device `wan` and its address. Returns the network's end of the device.
 pub(crate) fn attach_tun(machine: &Namespace, address: Ipv4Addr) -> Result<SyncDevice, String> {
-    // Interface names have at most 15 bytes, and this one must be unique on the host for a moment.
+    // Interface names have at most 15 bytes, and this name must be unique on the host for a moment.
     static DEVICES: AtomicUsize = AtomicUsize::new(0);
     let name = format!("cw{}t{}", std::process::id(), DEVICES.fetch_add(1, Ordering::Relaxed));
     let device = DeviceBuilder::new().name(&name).enable(false).build_sync();

@@ -1,4 +1,4 @@
-//! The default log of each of three machines, as text, after one was cut off. The README shows bob's.
+//! The default log of each of three machines, as text, after one machine was cut off. The README shows bob's log.
 
 use super::net::Net;
 use super::recorder::Recorder;
@@ -87,7 +87,8 @@ async fn each_default_log_alone_shows_a_partition_and_its_repair() {
     cleo.wait_for_line("WARN member.(unreachable|down) name=bob").await;
     for (tail, key) in [(ada, "wifi"), (bob, "note"), (cleo, "note"), (cleo, "todo"), (cleo, "trip")] {
         tail.daemon.write(vec![set(key, &format!("secret of {}", tail.daemon.name))]).await.unwrap();
-        // Waits until this write has reached its side of the partition, so that the next one follows it.
+        // Wait until this write has reached every member on its side of the partition, so that the next write causally
+        // follows it.
         for side in &tails {
             if (side.daemon.name == "cleo") == (tail.daemon.name == "cleo") {
                 side.wait_for_line(&format!("write.(local|received) key={key} op=set")).await;
@@ -111,7 +112,7 @@ async fn each_default_log_alone_shows_a_partition_and_its_repair() {
         assert!(seconds(&after[0]) <= cut.elapsed().as_secs_f64() + 1.0);
         for name in missing {
             let (back, away) = tail.wait_for_line(&format!(r"member.alive name={name} away=(\S+)")).await;
-            // It was last heard a little before the cut.
+            // The logged absence starts at the peer's last message, a little before the cut.
             let possible = at_least - 1.0..cut.elapsed().as_secs_f64() + 5.0;
             assert!(back < agreed && possible.contains(&seconds(&away[0])), "{away:?} for {possible:?}");
         }

@@ -9,7 +9,7 @@ use crate::support::{TIMEOUT, TestEnv};
 use chinwag_sim::observation::Host;
 use std::time::{Duration, Instant};
 
-/// Maximum pause: long enough to be declared down.
+/// Maximum length of a pause: long enough for the paused member to be declared down.
 const PAUSE_MS_MAX: u64 = 4_000;
 /// Maximum time between two pauses.
 const RUN_MS_MAX: u64 = 1_000;
@@ -25,7 +25,7 @@ async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() 
     let duration = Duration::from_secs(if is_long() { 40 } else { 8 });
     let (started, mut pauses) = (Instant::now(), 0);
     while started.elapsed() < duration {
-        // Never the first one: one member must run throughout, and no other may accuse it.
+        // Never pause the first daemon: it runs throughout, so no member may declare it down.
         let one = 1 + rng.below(2) as usize;
         recorder.record_pause(Host(one as u32));
         daemons[one].pause();

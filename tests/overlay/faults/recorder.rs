@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Records all actions of a test. Clones share the record.
+/// Records a test's requests and faults as observations. Clones append to the same recording.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Recorder(Arc<Mutex<Recording>>);
 
@@ -24,8 +24,8 @@ struct Recording {
     keys: BTreeSet<Key>,
 }
 
-/// The checkers' time limits: as long as any in these tests, since a busy machine is slow. The checks show that events
-/// happen, not how fast.
+/// Returns generous time limits for the checkers, because a busy machine is slow. These tests check that events happen,
+/// not how fast.
 fn deadlines(crash_known: Duration) -> TimeLimits {
     TimeLimits { crash_known, meshed: TIMEOUT, converged: TIMEOUT, grace_period: Duration::from_secs(10) }
 }
@@ -49,7 +49,7 @@ impl Recorder {
         self.recording().facts.push(TimedFact::after_logs(now_unix_ms(), fact));
     }
 
-    /// A client is about to send a request to a host's daemon.
+    /// Records that a client is about to send a request to a host's daemon.
     pub(crate) fn record_request(&self, host: Host, op: &WriteOp) -> Request {
         let ops = ops_of(op);
         let mut recording = self.recording();
@@ -63,44 +63,44 @@ impl Recorder {
         request
     }
 
-    /// The write was acknowledged, with this number of holders. The disks aren't inspected.
+    /// Records that a write was acknowledged as stored by `holders` members. The disks aren't inspected.
     pub(crate) fn record_ack(&self, request: Request, holders: usize) {
         let answer = Answer::Written { holders, durable_on: holders, met: true };
         self.record(Fact::WriteAnswered { request, answer });
     }
 
-    /// The write was refused.
+    /// Records that a write was refused.
     pub(crate) fn record_refusal(&self, request: Request) {
         self.record(Fact::WriteAnswered { request, answer: Answer::Refused });
     }
 
-    /// A daemon is about to be started.
+    /// Records that a daemon is about to be started.
     pub(crate) fn record_start(&self, host: Host) {
-        // No process logs anything within a millisecond of its start, but the previous one may have.
+        // Order this fact after the logs of the same millisecond: those entries can only be from the host's previous process.
         self.record(Fact::Started { host });
     }
 
-    /// A daemon has been killed.
+    /// Records that a daemon has been killed.
     pub(crate) fn record_kill(&self, host: Host) {
         self.record(Fact::Stopped { host, how: Stop::Killed });
     }
 
-    /// A daemon is about to be paused.
+    /// Records that a daemon is about to be paused.
     pub(crate) fn record_pause(&self, host: Host) {
         self.record_before_logs(Fact::Paused { host });
     }
 
-    /// A daemon is about to be resumed.
+    /// Records that a daemon is about to be resumed.
     pub(crate) fn record_resume(&self, host: Host) {
         self.record_before_logs(Fact::Resumed { host });
     }
 
-    /// No packet passes from one host to the other any more.
+    /// Records that the link from `from` to `to` is cut.
     pub(crate) fn record_cut(&self, from: usize, to: usize) {
         self.record_before_logs(Fact::Cut { from: Host(from as u32), to: Host(to as u32) });
     }
 
-    /// Packets pass again.
+    /// Records that the link from `from` to `to` is restored.
     pub(crate) fn record_heal(&self, from: usize, to: usize) {
         self.record(Fact::Restored { from: Host(from as u32), to: Host(to as u32) });
     }

@@ -9,7 +9,8 @@ impl Rng {
         Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
-    /// Seeded from the clock. Prints the seed: a real run can't be repeated exactly, but its random choices can.
+    /// Creates a generator seeded from the clock, and prints the seed. A real run can't be repeated exactly, but its
+    /// random choices can.
     pub(crate) fn from_clock() -> Self {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let seed = now.map_or(1, |now| now.as_nanos() as u64);
@@ -22,7 +23,7 @@ impl Rng {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
-        // The upper bits are the good ones.
+        // The upper bits of xorshift64* are more random than the lower bits.
         (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 32) % bound
     }
 }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 pub(crate) const MTU: usize = 1_400;
 /// Maximum number of packets in flight per link; a full queue drops new ones.
 const IN_FLIGHT_MAX: usize = 4_096;
-/// Maximum time until the thread notices that it should end.
+/// Maximum time until the router's thread notices that it should stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -34,7 +34,7 @@ pub(crate) struct Link {
     pub(crate) delay: Duration,
     /// Lost packets per thousand.
     pub(crate) loss_permille: u64,
-    /// No packet passes.
+    /// Whether the link drops every packet.
     pub(crate) cut: bool,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Stats {
     pub(crate) overflowed: u64,
 }
 
-/// A link and its state.
+/// A link's settings and the state of its packets in flight.
 #[derive(Debug)]
 struct LinkState {
     link: Link,
@@ -129,7 +129,7 @@ fn destination(packet: &[u8]) -> Option<usize> {
     }
 }
 
-/// A packet in flight. The next one to arrive compares as the greatest, as required by the heap.
+/// A packet in flight. The next packet to arrive compares as the greatest, as required by the heap.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct InFlight {
     due: Reverse<(Instant, u64)>,
@@ -138,7 +138,7 @@ struct InFlight {
     packet: Vec<u8>,
 }
 
-/// A thread that owns all devices and forwards packets between them until this is dropped.
+/// A thread that owns all devices and forwards packets between them until the `Router` is dropped.
 #[derive(Debug)]
 pub(crate) struct Router {
     topology: Arc<Mutex<Topology>>,

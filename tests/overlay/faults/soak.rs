@@ -1,7 +1,7 @@
 //! Keys are created and deleted constantly, and must leave nothing behind in memory or on disk. With `CHINWAG_LONG=1`
 //! this takes ten minutes, for a single daemon, and for an overlay with one member down half of the time.
 //!
-//! Only the log may grow, up to its limit, which is low here. Once it is full, nothing may grow any more.
+//! Only the log may grow, up to its limit, which is low here. Once the log is full, neither memory nor the store may grow.
 
 use crate::support::settings::is_long;
 use crate::support::{Daemon, TestEnv, del, set, wait_converged};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "256"];
 /// Number of keys that exist at any time.
 const KEYS: usize = 64;
-/// Maximum growth from the middle to the end, in percent.
+/// Maximum allowed growth of a daemon's memory or store between two periods of samples, in percent of the initial size.
 const GROWTH_MAX: u64 = 5;
 const SAMPLES: usize = 80;
 
@@ -20,7 +20,7 @@ fn duration() -> Duration {
     Duration::from_secs(if is_long() { 600 } else { 20 })
 }
 
-/// Resident memory and the size of the store's file, in bytes.
+/// One sample of a daemon's resource use: resident memory and the size of the store's file, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Size {
     memory: u64,
@@ -35,7 +35,7 @@ fn size(daemon: &Daemon) -> Size {
     Size { memory: kib * 1024, disk }
 }
 
-/// Creates new keys and deletes them. Returns the number of keys so far.
+/// Creates new keys and deletes them. Returns the total number of keys created so far.
 async fn churn(client: &Client, from: usize) -> usize {
     let keys = || (from..from + KEYS).map(|n| format!("churn/{n}"));
     for ops in [
@@ -47,13 +47,13 @@ async fn churn(client: &Client, from: usize) -> usize {
     from + KEYS
 }
 
-/// The measured sizes of a daemon, in order.
+/// Samples of a daemon's resource use, oldest first.
 #[derive(Default)]
 struct SizeSeries(Vec<Size>);
 
 impl SizeSeries {
-    /// Compares the maximum of the latest samples' last quarter with that of their third quarter, when the log is full.
-    /// The limit is relative to the very first samples, so that growth isn't measured against itself.
+    /// Fails if peak memory or disk use grew too much from the third to the last quarter of the latest samples. The
+    /// allowed growth is relative to the very first samples, so that a leak doesn't raise its own limit.
     fn check_flat(&self, name: &str) -> Result<(), String> {
         let samples = &self.0[self.0.len().saturating_sub(SAMPLES)..];
         let quarter = samples.len() / 4;
@@ -76,7 +76,7 @@ impl SizeSeries {
     }
 }
 
-/// Daemons with constantly changing keys.
+/// A soak test: daemons that constantly create and delete keys, with samples of their resource use.
 struct Soak<'a> {
     daemons: Vec<(&'a Daemon, SizeSeries)>,
     keys: usize,
@@ -101,8 +101,8 @@ impl<'a> Soak<'a> {
         }
     }
 
-    /// One-time allocations may come late on a busy machine. If the size has grown, the test continues, at most twice:
-    /// a one-time step is over then, a leak isn't.
+    /// Checks that resource use has stopped growing. After growth it samples again, at most twice, because a late
+    /// one-time allocation stops growing and a leak doesn't.
     async fn check_flat(&mut self) {
         for is_last in [false, false, true] {
             let results = self.daemons.iter().map(|(daemon, series)| series.check_flat(&daemon.name));
@@ -134,7 +134,7 @@ async fn key_churn_does_not_grow_a_standalone_daemon() {
     assert_empty_and_healthy(&alpha).await;
 }
 
-/// Two members continue while the third is down for the first half; it gets a state transfer when it returns.
+/// Two members continue while the third is down for the first half; the third member gets a state transfer when it returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
-/// Writes of a daemon between its start and a kill. Counted instead of timed, because on a busy machine a short time
-/// has none.
+/// Maximum number of writes between a daemon's start and its kill. Writes are counted instead of timed, because a busy
+/// machine may complete no write in a short time.
 const UPTIME_WRITES_MAX: u64 = 100;
-/// Additional time until the kill, so that kills fall into all stages of a start and a write.
+/// Maximum extra delay before the kill, so that kills hit all stages of a start and of a write.
 const TAIL_MAX: Duration = Duration::from_millis(20);
 
 /// The time that a daemon runs under load before it is killed.
@@ -113,7 +113,7 @@ pub(crate) async fn check_converged(history: &History, daemons: &[Daemon]) -> Du
     took
 }
 
-/// The down verdicts of each daemon, as pairs of observer and member.
+/// Returns a pair (declaring daemon, member) for each time that a daemon logged a member as down.
 pub(crate) fn declared_down(daemons: &[Daemon]) -> Vec<(String, String)> {
     let by = |daemon: &Daemon| {
         let rows = daemon.events("member.down").into_iter();

@@ -8,7 +8,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
 const LAN: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
-/// PCP and NAT-PMP grant another port and a shorter lifetime than asked for, as a router may.
+/// The external port that PCP and NAT-PMP grant. Like `LIFETIME_S`, it differs from what the client asks for, as on a
+/// real router.
 const PORT: u16 = 27_171;
 const LIFETIME_S: u32 = 8;
 const SERVICE: &str = "urn:schemas-upnp-org:service:WANIPConnection:1";
@@ -16,7 +17,7 @@ const SERVICE: &str = "urn:schemas-upnp-org:service:WANIPConnection:1";
 pub(super) struct Gateway {
     router: Arc<Namespace>,
     external: Ipv4Addr,
-    /// By transport: the nftables rule, and how often it was requested.
+    /// For each transport: the nftables rule of its mapping, and how often the mapping was requested.
     rules: Mutex<BTreeMap<&'static str, (String, usize)>>,
 }
 
@@ -64,21 +65,21 @@ impl Gateway {
         self.router.run(&format!("nft flush chain router mapped {rules}")).unwrap();
     }
 
-    /// Grants a request with these fields. Returns the external port and the lifetime.
+    /// Grants a mapping request, given its raw port and lifetime fields. Returns the external port and the granted lifetime.
     fn grant(&self, is_udp: bool, client: IpAddr, port: &[u8], lifetime: &[u8]) -> ([u8; 2], [u8; 4]) {
         let is_wanted = lifetime != [0; 4];
         self.map(is_udp, client, is_wanted.then(|| (PORT, u16::from_be_bytes([port[0], port[1]]))));
         if is_wanted { (PORT.to_be_bytes(), LIFETIME_S.to_be_bytes()) } else { Default::default() }
     }
 
-    /// RFC 6887, sections 7.2 and 11.1.
+    /// Answers a PCP request (RFC 6887, sections 7.2 and 11.1).
     fn pcp(&self, client: IpAddr, request: &[u8]) -> Vec<u8> {
         let (port, lifetime) = self.grant(request[36] == 17, client, &request[40..42], &request[4..8]);
         let ip = self.external.to_ipv6_mapped().octets();
         [&[2, 0x81, 0, 0][..], &lifetime, &[0; 16], &request[24..42], &port, &ip].concat()
     }
 
-    /// RFC 6886, sections 3.2, 3.3 and 3.5.
+    /// Answers a NAT-PMP request (RFC 6886, sections 3.2, 3.3 and 3.5).
     fn nat_pmp(&self, client: IpAddr, request: &[u8]) -> Vec<u8> {
         let head = |result| [0, 128 + request[1], 0, result, 0, 0, 0, 0];
         match request {

@@ -1,4 +1,4 @@
-//! Ports that a router forwards.
+//! Connections through ports that a router forwards.
 
 use super::gateway::Gateway;
 use super::testbed::Internet;

@@ -41,7 +41,7 @@ async fn wait_connected(hosts: &[&Host], routes: &[&str]) {
     }
 }
 
-/// Waits until the line of `status` about this machine's reach contains `words`.
+/// Waits until the line of `status` about this machine's reachability contains `words`.
 async fn wait_for_reach_status(host: &Host, words: &str) {
     eventually(&format!("{} says {words:?}", host.name), async || {
         let out = host.run("status").await.out;

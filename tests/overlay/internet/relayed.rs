@@ -12,7 +12,7 @@ use chinwag_api::{DhtBlobQuery, MemberState};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// The time from a newcomer's first connection to its first relayed one.
+/// The time from the first connection of `host` to its first relayed connection.
 fn time_to_relay(host: &Host) -> Duration {
     let opened = host.events("connection.opened");
     let relayed = opened.iter().find(|row| !row.field("relay").is_empty()).unwrap();
@@ -64,7 +64,7 @@ async fn a_relayed_connection_becomes_direct_under_load() {
     let (bob, cyn) = (net.join("bob", 1, &ada, &[]).await, net.join("cyn", 2, &ada, &[]).await);
     wait_connected(&[&bob, &cyn], &["ada"]).await;
     let upgrade = async {
-        // Waits until the first dials have timed out, so that only hole punching can connect them.
+        // Waits until the first dials have timed out, so that only hole punching can connect bob and cyn.
         sleep(Duration::from_secs(13)).await;
         net.cut(1, 2, false);
         let is_direct = async || ensure(via(&bob, &cyn).await.as_deref() == Some(DIRECT), String::new);
@@ -119,7 +119,7 @@ async fn relay_failure_causes_no_suspicion_of_other_members() {
             wait_connected(&laptops, &["eve"]).await;
             report_time(&format!("five members through the second relay after {end}"), started.elapsed(), 5);
             eve.wait_for_state("ada", MemberState::Down).await;
-            // Until QUIC has timed out too.
+            // Wait until the QUIC connections have timed out too.
             sleep(Duration::from_secs(10).saturating_sub(started.elapsed())).await;
         };
         under_load(&laptops, 1, failover).await;

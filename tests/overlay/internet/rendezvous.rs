@@ -17,7 +17,7 @@ async fn members_that_both_moved_reconnect_through_the_bittorrent_dht() {
     let mut bob = net.init("bob", 1, &flags).await;
     let mut cyn = net.join("cyn", 1, &bob, &flags).await;
     wait_connected(&[&bob, &cyn], &[DIRECT]).await;
-    // So cyn remembers bob as left, and bob remembers cyn as alive.
+    // Stop bob first, so that cyn remembers bob as stopped, while bob remembers cyn as alive.
     for (laptop, site) in [(&mut bob, 2), (&mut cyn, 3)] {
         laptop.terminate();
         laptop.wait_exit().await;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-/// One way between a router and the backbone.
+/// One-way delay between a router and the backbone.
 const ACCESS_DELAY: Duration = Duration::from_millis(15);
 
 /// The kind of device that has a site's public address.
@@ -23,20 +23,21 @@ const ACCESS_DELAY: Duration = Duration::from_millis(15);
 pub(super) enum Site {
     /// A host without a NAT.
     Server,
-    /// A router that keeps ports.
+    /// A router whose NAT preserves source ports.
     EasyNat,
-    /// A router that takes a random port for each destination.
+    /// A router whose NAT picks a random source port for each destination.
     HardNat,
     /// A router that blocks UDP.
     UdpBlocked,
 }
 
 pub(super) struct Internet {
-    // First, because devices must be closed before their namespaces are removed.
+    // Declared first so that it is dropped first: devices must be closed before their namespaces are removed.
     backbone: Router,
     sites: Vec<(Site, Arc<Namespace>)>,
     last_laptop: AtomicU8,
-    /// Exclusive: a thread of the test forwards all packets, and on a busy machine members would suspect each other.
+    /// The machine lock, taken exclusively: a thread of the test forwards all packets, so on a busy machine members
+    /// would suspect each other.
     lock: Arc<MachineLock>,
 }
 
@@ -45,12 +46,12 @@ pub(super) struct Host {
     daemon: Daemon,
     env: TestEnv,
     machine: Arc<Namespace>,
-    /// The last byte of its private address.
+    /// The last byte of the machine's private IPv4 address.
     number: u8,
 }
 
 impl Internet {
-    /// `None`, with a printed reason, without root, `/dev/net/tun` or nftables.
+    /// Builds a network with these sites. Returns `None` and prints the reason if root, `/dev/net/tun` or nftables is missing.
     pub(super) fn new(sites: &[Site]) -> Option<Self> {
         Self::build(sites).inspect_err(|why| skip(why, is_strict())).ok()
     }
@@ -90,7 +91,7 @@ impl Internet {
         self.backbone.change(b, a, |link| link.cut = is_cut);
     }
 
-    /// Empties a router's NAT table: Linux does when the interface goes down.
+    /// Empties a router's NAT table by taking its WAN interface down and up.
     pub(super) fn reset_nat(&self, site: usize) {
         for command in ["ip link set wan down", "ip link set wan up", "ip route add default dev wan"] {
             self.site(site).run(command).unwrap();

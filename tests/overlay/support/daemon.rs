@@ -43,7 +43,7 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    /// Starts a daemon with this command, and additional arguments for this start only, without waiting for it.
+    /// Spawns a daemon from `command` without waiting until it is ready. `first_start_flags` aren't repeated on restarts.
     pub(crate) fn spawn(env: &TestEnv, name: &str, command: Command, first_start_flags: &[&str]) -> Self {
         let log = env.path().join(format!("{name}.log"));
         let child = spawn(&command, &log, first_start_flags);
@@ -68,7 +68,7 @@ impl Daemon {
         }
     }
 
-    /// Waits until it has announced itself and answers requests, or has ended.
+    /// Waits until the daemon is listed in the runtime directory and answers requests. Returns its exit status if it exits first.
     pub(crate) async fn wait_ready(&mut self) -> Result<(), ExitStatus> {
         let runtime = Runtime::at(&self.runtime);
         let started = Instant::now();
@@ -100,7 +100,7 @@ impl Daemon {
         self.wait_ready().await
     }
 
-    /// Restarts it after it has ended, without waiting for it.
+    /// Restarts the daemon after it has exited, without waiting until it is ready.
     pub(crate) fn respawn(&mut self) {
         self.child.wait().unwrap();
         self.child = spawn(&self.command, &self.log, &[]);
@@ -111,7 +111,7 @@ impl Daemon {
         kill_process(pid, signal).unwrap();
     }
 
-    /// Kills it with `SIGKILL`.
+    /// Kills the daemon with `SIGKILL`.
     pub(crate) fn kill_9(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -125,7 +125,7 @@ impl Daemon {
         self.signal(Signal::CONT);
     }
 
-    /// Closes its standard input, like the end of its parent process.
+    /// Closes the daemon's standard input, as the exit of its parent process would.
     pub(crate) fn close_stdin(&mut self) {
         drop(self.child.stdin.take());
     }
@@ -134,12 +134,12 @@ impl Daemon {
         self.signal(Signal::TERM);
     }
 
-    /// Its exit status, if it has ended.
+    /// The daemon's exit status, if it has exited.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    /// Waits until it ends.
+    /// Waits until the daemon exits.
     pub(crate) async fn wait_exit(&mut self) -> ExitStatus {
         let name = self.name.clone();
         let child = &mut self.child;
@@ -147,7 +147,7 @@ impl Daemon {
         eventually(&format!("{name} ends"), ended).await
     }
 
-    /// A new invite.
+    /// Creates an invite and returns its token.
     pub(crate) async fn invite(&self) -> String {
         self.client.invite(&Default::default()).await.unwrap().token
     }
@@ -156,13 +156,13 @@ impl Daemon {
         self.client.status().await.unwrap_or_else(|e| panic!("{} has no status: {e}", self.name))
     }
 
-    /// Its view of the member `name`.
+    /// The daemon's view of the member `name`.
     pub(crate) async fn member(&self, name: &str) -> Option<Member> {
         let members = self.client.members().await.unwrap().members;
         members.into_iter().find(|member| member.name == name)
     }
 
-    /// Waits until it sees the member `name` in this state.
+    /// Waits until the daemon sees the member `name` in this state.
     pub(crate) async fn wait_for_state(&self, name: &str, state: MemberState) {
         eventually(&format!("{} sees {name} as {state}", self.name), async || {
             let seen = self.member(name).await.map(|member| member.state);
@@ -186,27 +186,27 @@ impl Daemon {
         reply
     }
 
-    /// Its value for `key`.
+    /// Reads the daemon's value for `key`.
     pub(crate) async fn get(&self, key: &str) -> Result<Content, Failure> {
         self.client.cell(key, &CellQuery::default()).await.map(|Cell { content, .. }| content)
     }
 
-    /// Its whole output on standard output and standard error, over all starts.
+    /// Everything that the daemon has written to standard output and standard error, across restarts.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap()
     }
 
-    /// All events in its log, over all starts.
+    /// All events in the daemon's log, across restarts.
     pub(crate) fn all_events(&self) -> Vec<LogEvent> {
         self.log().lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
-    /// The logged events with this name, over all starts.
+    /// The logged events with this name, across restarts.
     pub(crate) fn events(&self, event: &str) -> Vec<LogEvent> {
         self.all_events().into_iter().filter(|entry| entry.event == event).collect()
     }
 
-    /// The names of all members that it ever suspected or declared down.
+    /// The names of all members that the daemon ever suspected or declared down.
     pub(crate) fn suspected(&self) -> Vec<String> {
         let mut accused: Vec<String> = ["member.suspect", "member.down"]
             .iter()
@@ -234,7 +234,7 @@ impl Drop for Daemon {
 
 fn spawn(command: &Command, log: &Path, first_start_flags: &[&str]) -> Child {
     let log = File::options().create(true).append(true).open(log).unwrap();
-    // Arguments can't be removed from a command, so additional ones need a separate command.
+    // Arguments can't be removed from a `Command`, so copy the command before adding the one-time flags.
     let mut this = Command::new(command.get_program());
     this.args(command.get_args()).args(first_start_flags).env_clear();
     this.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The answer to a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It is durable.
+    /// The write was acknowledged as durable.
     Acknowledged,
-    /// It was refused.
+    /// The write was refused.
     Refused,
     /// There was no answer, or the daemon ended: the write may have been stored.
     None,
@@ -35,7 +35,7 @@ pub(crate) struct History {
     registers: BTreeMap<String, Vec<(Option<String>, Answer)>>,
     /// For each key and element, the operations in order.
     elements: BTreeMap<(String, String), Vec<(SetOp, Answer)>>,
-    /// For each key, in any order.
+    /// For each counter key, the increments in any order.
     increments: BTreeMap<String, Vec<(i64, Answer)>>,
 }
 
@@ -52,8 +52,8 @@ impl History {
         self.increments.entry(key.into()).or_default().push((by, answer));
     }
 
-    /// Appends later operations of the same writer, or those of another one, whose registers and elements are
-    /// different.
+    /// Appends later operations of the same writer, or the operations of another writer that uses different registers
+    /// and elements.
     pub(crate) fn append(&mut self, later: History) {
         for (key, writes) in later.registers {
             self.registers.entry(key).or_default().extend(writes);
@@ -66,7 +66,7 @@ impl History {
         }
     }
 
-    /// The part with keys that satisfy `wanted`.
+    /// Returns the part of the history whose keys satisfy `wanted`.
     pub(crate) fn filter(&self, wanted: impl Fn(&str) -> bool) -> History {
         let mut part = self.clone();
         part.registers.retain(|key, _| wanted(key));
@@ -83,7 +83,7 @@ impl History {
         registers.chain(elements).chain(increments).filter(|a| **a == answer).count()
     }
 
-    /// The violations in a final state.
+    /// Describes each way in which the final `state` contradicts this history.
     pub(crate) fn violations(&self, state: &BTreeMap<String, Content>) -> Vec<String> {
         let mut violations = Vec::new();
         violations

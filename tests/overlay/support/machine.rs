@@ -1,25 +1,25 @@
-//! A lock on this machine, for the few tests that fail if other daemons take the processor.
+//! A machine-wide lock, for the few tests that fail if other tests' daemons compete for the CPU.
 
 use std::fs::File;
 
 /// A shared or exclusive lock, released on drop.
 ///
-/// It is a file lock, so it also works with runners that start a process per test. A waiting exclusive lock doesn't block
-/// shared ones, so a test may take several of those.
+/// It is a file lock, so it also works with runners that start a process per test. A waiting exclusive lock doesn't
+/// block shared ones, so a test may take several shared locks.
 #[derive(Debug)]
 pub(crate) struct MachineLock {
     _file: File,
 }
 
 impl MachineLock {
-    /// Waits until no test has the exclusive lock.
+    /// Takes a shared lock, waiting until no test has the exclusive lock.
     pub(crate) fn shared() -> Self {
         let file = open();
         file.lock_shared().unwrap();
         MachineLock { _file: file }
     }
 
-    /// Waits until no other test has a lock.
+    /// Takes the exclusive lock, waiting until no other test has a lock.
     pub(crate) fn exclusive() -> Self {
         let file = open();
         file.lock().unwrap();
@@ -27,7 +27,7 @@ impl MachineLock {
     }
 }
 
-/// Opens this test's executable, which exists and is readable for every user who runs it.
+/// Opens the file to lock: the test executable, which every user who runs the tests can read.
 fn open() -> File {
     File::open(std::env::current_exe().unwrap()).unwrap()
 }

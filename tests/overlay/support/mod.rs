@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// Time limit for conditions. Much longer than usual, because the machine may be busy.
+/// Time limit for `eventually`. Much longer than a condition usually needs, because the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -104,9 +104,9 @@ impl TestEnv {
         Self::with_lock(Arc::new(MachineLock::shared()))
     }
 
-    /// For a test that has taken the exclusive lock.
+    /// Creates the environment under a machine lock that the test already holds.
     pub(crate) fn with_lock(lock: Arc<MachineLock>) -> Self {
-        // A short path, because it contains sockets.
+        // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();
         let runtime = dir.path().join("run");
         Runtime::at(&runtime).create().unwrap();
@@ -126,10 +126,10 @@ impl TestEnv {
         self.path().join(name)
     }
 
-    /// A program in the directory and the environment of this test.
+    /// Builds a command that runs `program` in this test's directory and with its environment variables.
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        // Suggested commands have the program's path unless it is in PATH.
+        // Put the binaries in PATH, or the commands that chinwag suggests would contain their full path.
         let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap().display();
         command.env_clear().env("PATH", format!("{programs}:/usr/local/bin:/usr/bin:/bin"));
         command.env("HOME", self.path()).env("CHINWAG_RUNTIME_DIR", &self.runtime);
@@ -199,7 +199,7 @@ impl TestEnv {
 
     /// Starts a daemon that may refuse to start.
     pub(crate) async fn try_start(&self, name: &str) -> Result<Daemon, CmdOutput> {
-        // A refusal is quick and changes nothing, so a second start returns its message.
+        // A refused start is quick and changes nothing, so the daemon is run a second time to capture its error message.
         let mut daemon = self.spawn(name, &["--listen", LOOPBACK], &[]);
         match daemon.wait_ready().await {
             Ok(()) => Ok(daemon),
@@ -240,7 +240,7 @@ impl TestEnv {
         flags: &[&str],
         first_start_flags: &[&str],
     ) -> Daemon {
-        // A test that chooses a format gets the log that users get.
+        // Log JSON at debug level, unless the test chooses a log format; that test gets the default log that users see.
         if !flags.contains(&"--log-format") {
             command.args(["--log-format", "json", "--log", "warn,chinwag=debug", "--log-private"]);
         }
@@ -248,7 +248,7 @@ impl TestEnv {
         Daemon::spawn(self, name, command, first_start_flags)
     }
 
-    /// Starts an overlay of daemons with these names, and waits until it has converged. The first one creates it.
+    /// Starts an overlay of daemons with these names, and waits until it has converged. The first daemon creates the overlay.
     pub(crate) async fn overlay<const N: usize>(&self, names: [&str; N]) -> [Daemon; N] {
         self.overlay_with(names, &["--listen", LOOPBACK]).await
     }
@@ -272,7 +272,7 @@ async fn run_to_exit(mut command: Command) -> CmdOutput {
     let mut command = tokio::process::Command::from(command);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().unwrap();
-    // Kept open, because a daemon exits when its standard input closes.
+    // Keep standard input open, because a daemon exits when its standard input closes.
     let stdin = child.stdin.take();
     let output = tokio::time::timeout(2 * TIMEOUT, child.wait_with_output());
     let output = output.await.unwrap_or_else(|_| panic!("the command does not exit: {command:?}")).unwrap();
@@ -285,7 +285,7 @@ async fn run_to_exit(mut command: Command) -> CmdOutput {
     }
 }
 
-/// Waits until all daemons see each other alive and have the same state. Returns its digest.
+/// Waits until all daemons see each other alive and have the same state. Returns the digest of that state.
 pub(crate) async fn wait_converged(daemons: &[&Daemon]) -> String {
     eventually("all members converge", async || {
         let mut digests = Vec::new();
@@ -323,7 +323,7 @@ pub(crate) fn rm(key: impl Into<String>, elements: &[&str]) -> WriteOp {
     WriteOp::Rm { key: key.into(), elements: elements.iter().map(|e| Bytes::from(*e)).collect() }
 }
 
-/// A register with this value and no concurrent ones.
+/// The content of a register that has this value and no siblings.
 pub(crate) fn register(value: &str) -> Content {
     Content::Register { value: value.into(), siblings: Vec::new() }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A separate network without outside connections. It is removed when this is dropped, also after a panic.
+/// A network namespace without outside connections. It is removed on drop, also after a panic.
 #[derive(Debug)]
 pub(crate) struct Namespace {
     name: String,
@@ -37,7 +37,7 @@ impl Namespace {
         ip(&["netns", "exec", &self.name].into_iter().chain(command.split_whitespace()).collect::<Vec<_>>())
     }
 
-    /// Calls `make` on a thread in this namespace. The sockets and threads that it makes stay there.
+    /// Calls `make` on a thread in this namespace. The sockets and threads that `make` creates stay in the namespace.
     #[cfg(target_os = "linux")]
     pub(crate) fn within<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
         use std::os::fd::AsFd;
@@ -46,7 +46,7 @@ impl Namespace {
         std::thread::scope(|scope| scope.spawn(enter).join().unwrap().unwrap())
     }
 
-    /// The command prefix that runs a program in this namespace. It is replaced by the program, so its process id is
+    /// The command prefix that runs a program in this namespace. `ip` execs the program, so the child's process id is
     /// the program's.
     pub(crate) fn program(&self) -> [&str; 4] {
         [ip_program(), "netns", "exec", &self.name]

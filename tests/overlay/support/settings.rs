@@ -21,15 +21,15 @@ pub(crate) fn is_strict() -> bool {
 ///
 /// # Panics
 ///
-/// If it must not be skipped.
+/// If `is_required` says that the test must not be skipped.
 #[track_caller]
 pub(crate) fn skip(why: &str, is_required: bool) {
     assert!(!is_required, "this may not be skipped here: {why}");
     eprintln!("SKIPPED: {why}");
 }
 
-/// The path of libfaketime, or `None` after a skip. Tests preload the library, because the program `faketime` would be the
-/// daemon's parent process.
+/// The path of libfaketime, or `None` after reporting the test as skipped. Tests preload the library, because the
+/// program `faketime` would be the daemon's parent process.
 pub(crate) fn libfaketime() -> Option<PathBuf> {
     let folders = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
     let folders = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);
@@ -40,7 +40,7 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
     library
 }
 
-/// Whether this machine has IPv6 on loopback. Returns `false` after a skip.
+/// Whether this machine has IPv6 on loopback. If not, reports the test as skipped.
 pub(crate) fn has_ipv6() -> bool {
     let bound = std::net::UdpSocket::bind("[::1]:0");
     bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_strict())).is_ok()

@@ -29,7 +29,7 @@ fn squeeze(lines: &[String]) -> String {
     lines.iter().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()
 }
 
-/// The output in the format of a session.
+/// Formats a command's output and exit code as lines of a transcript.
 fn render(output: &CmdOutput) -> Vec<String> {
     let out = output.out.lines().map(str::to_owned);
     let err = output.err.lines().map(|line| format!("! {line}"));

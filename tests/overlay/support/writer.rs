@@ -37,19 +37,19 @@ impl Writer {
         }
     }
 
-    /// Reports its requests and answers to a recorder.
+    /// Makes the writer report its requests and their answers to a recorder.
     pub(crate) fn with_recorder(mut self, host: Host, by: &Recorder) -> Self {
         self.recorder = Some((host, by.clone()));
         self
     }
 
-    /// Whether it is the only writer of this key.
+    /// Whether this writer is the only client that writes `key`.
     pub(crate) fn owns(&self, key: &str) -> bool {
         let mut parts = key.split('/').skip(1);
         parts.next() == Some(&self.name)
     }
 
-    /// Its operations, with their answers.
+    /// The writer's operations, with their answers.
     pub(crate) fn history(&self) -> &History {
         &self.history
     }
@@ -59,12 +59,12 @@ impl Writer {
         self.done.clone()
     }
 
-    /// When set, the writer stops after the current write.
+    /// Returns the stop flag. Once the flag is set, the writer stops after its current write.
     pub(crate) fn stop(&self) -> Arc<AtomicBool> {
         self.stop.clone()
     }
 
-    /// Continues with a restarted daemon.
+    /// Switches the writer to the client of a restarted daemon.
     pub(crate) fn resume(&mut self, client: Client) {
         self.client = client;
         self.stop.store(false, Ordering::Relaxed);
@@ -78,7 +78,7 @@ impl Writer {
         self.history
     }
 
-    /// Writes until it is stopped.
+    /// Writes until the stop flag is set.
     pub(crate) async fn run_until_stopped(mut self) -> Self {
         while !self.stop.load(Ordering::Relaxed) {
             self.step().await;
@@ -144,7 +144,8 @@ impl Writer {
         answer
     }
 
-    /// Retries until there is an answer, or until the result is unknown. Also returns the number of holders.
+    /// Sends `op`, retrying until there is an answer or the result is unknown. Also returns the number of members that
+    /// stored the write.
     async fn send(&self, op: WriteOp) -> (Answer, usize) {
         let request = WriteRequest { ops: vec![op.into()], ..WriteRequest::default() };
         let started = Instant::now();

@@ -7,7 +7,7 @@ use crate::observation::Host;
 use chinwag_base::Generation;
 use chinwag_node::{Config, Input, Output, Recovered};
 
-/// A hook that changes a node's inputs, outputs or initial state: a mutant, or a hostile member.
+/// A hook that changes a node's inputs, outputs or initial state, to simulate a buggy node (a mutant) or a hostile member.
 pub trait Interceptor {
     /// Called before the node handles an input. Returns the input to use instead; `None` drops it.
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
@@ -21,7 +21,7 @@ pub trait Interceptor {
         vec![output]
     }
 
-    /// Called with the initial state of a process.
+    /// Called before a process starts. May change the process's configuration, generation and recovered state.
     fn start(
         &mut self,
         host: Host,
@@ -33,7 +33,7 @@ pub trait Interceptor {
     }
 }
 
-/// Two interceptors, one after the other.
+/// Chains two interceptors, so that both apply.
 impl Interceptor for [Box<dyn Interceptor>; 2] {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         self.iter_mut().try_fold(input, |input, interceptor| interceptor.input(host, input))

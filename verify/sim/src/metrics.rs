@@ -12,23 +12,23 @@ use std::time::Duration;
 /// The measurements of one or more runs.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics {
-    /// From a crash to the first suspicion, in milliseconds.
+    /// Time from a crash until the first member suspected the crashed host, in milliseconds.
     pub first_suspect_ms: Vec<u64>,
-    /// From a crash to the first verdict.
+    /// Time from a crash until the first member declared the crashed host down.
     pub first_down_ms: Vec<u64>,
-    /// From a crash until every member that ran throughout had the verdict.
+    /// Time from a crash until every member that ran throughout considered the crashed host down.
     pub all_down_ms: Vec<u64>,
-    /// From a write until every host that ran at the end had it.
+    /// Time from a write until every host that ran at the end had applied the write.
     pub spread_ms: Vec<u64>,
-    /// From healing until all members considered each other alive.
+    /// Time from the end of the faults until all members considered each other alive.
     pub meshed_ms: Vec<u64>,
-    /// From healing until all states were equal permanently.
+    /// Time from the end of the faults until all replicas were equal and stayed equal.
     pub converged_ms: Vec<u64>,
     /// Average bytes sent per host and second, including packet and encryption overhead.
     pub bytes_per_host_second: Vec<u64>,
-    /// Verdicts about running members.
+    /// Number of times that a running member was declared down.
     pub false_deaths: u64,
-    /// Suspicions of running members.
+    /// Number of times that a running member was suspected.
     pub false_suspicions: u64,
 }
 
@@ -46,7 +46,7 @@ pub struct Percentiles {
 }
 
 impl Percentiles {
-    /// The spread of some values; `None` if there are none.
+    /// Computes the percentiles of `values`; `None` if `values` is empty.
     pub fn of(values: &[u64]) -> Option<Percentiles> {
         let mut sorted = values.to_vec();
         sorted.sort_unstable();
@@ -93,7 +93,7 @@ struct Propagation {
     hosts: usize,
 }
 
-/// Follows writes until all hosts have them.
+/// Measures how long each write takes to reach all hosts.
 #[derive(Debug, Default)]
 pub struct Recorder {
     running: BTreeSet<Host>,
@@ -125,7 +125,7 @@ impl Recorder {
         }
     }
 
-    /// For each write that reached every host running at the end: the time it took, in milliseconds.
+    /// Returns the propagation time in milliseconds of each write that reached every host running at the end.
     fn spread_ms(&self) -> Vec<u64> {
         let running = self.running.len();
         let whole = self.propagations.values().filter(|way| way.hosts >= running && running > 1);

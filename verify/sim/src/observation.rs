@@ -20,7 +20,7 @@ use std::time::Duration;
 pub struct Host(pub u32);
 
 impl Host {
-    /// Its index in a list of all hosts.
+    /// The host's index in a list of all hosts.
     pub const fn index(self) -> usize {
         self.0 as usize
     }
@@ -48,27 +48,27 @@ pub struct Observation {
 /// The kinds of observation.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Fact {
-    /// A process started on a host. The beliefs of an earlier one are gone.
+    /// A process started on a host. The membership view of the host's previous process no longer applies.
     Started {
         /// The host.
         host: Host,
     },
-    /// After healing, a host made a reach call.
+    /// After the faults ended, a host ran `reach`, which asks every member to ping its peers.
     ReachChecked {
-        /// The caller.
+        /// The host that ran `reach`.
         host: Host,
         /// Number of running hosts.
         running: usize,
         /// Number of hosts that answered.
         answered: usize,
-        /// Number of pairs of running hosts in which one didn't hear the other, but should have.
+        /// Number of pairs of running hosts whose ping got no answer although it should have.
         unheard: usize,
     },
     /// A process ended.
     Stopped {
         /// The host.
         host: Host,
-        /// The cause.
+        /// How the process ended.
         how: Stop,
     },
     /// A process was suspended (SIGSTOP, a sleeping laptop).
@@ -86,39 +86,41 @@ pub enum Fact {
         /// The skipped time.
         time: Duration,
     },
-    /// A disk was damaged while no process ran on its host, or a hostile member that may write has removed writes.
+    /// A disk was damaged while no process ran on its host, or a hostile member with write access has deleted other
+    /// members' writes.
     Damaged {
         /// The host.
         host: Host,
         /// The kind of damage; `None` if it was a hostile member.
         how: Option<Damage>,
-        /// Writes that only this disk held durably, or that the member has removed; losing them is no violation.
+        /// Writes that only this disk had stored, or that the hostile member deleted. Losing these writes is no violation.
         lost: Vec<LostWrite>,
     },
     /// An entry that another member has written became durable on a host, in a run with hostile members.
     EntryStored {
         /// The host.
         host: Host,
-        /// Whether its author has written it, as far as the author is correct, and may write.
+        /// Whether the entry's author has write access and, unless the author is hostile, really wrote the entry.
         is_authentic: bool,
     },
-    /// A commit took values away that none of its entries removes, in a run with hostile members.
+    /// In a run with hostile members, a commit dropped values although no entry in the commit removes them.
     Erased {
         /// The host.
         host: Host,
         /// The register values and set elements without a lease that are gone.
         erased: Vec<LostWrite>,
-        /// The values that the commit saved.
+        /// The values of which the commit saved a copy before dropping them.
         saved: Vec<LostWrite>,
     },
-    /// A node's access list has an eviction. Repeated at the end of the run.
+    /// A node's access list contains the eviction of a member. Reported again at the end of the run.
     Evicted {
         /// The node's host.
         host: Host,
         /// The evicted member.
         about: Host,
     },
-    /// A node drops or refuses a guest whose time is over by its clock. That may be undone.
+    /// A node disconnects or refuses a guest (a member with a temporary grant) because the grant has expired by the
+    /// node's clock. The node may admit the guest again later.
     GuestEnded {
         /// The node's host.
         host: Host,
@@ -149,13 +151,13 @@ pub enum Fact {
     /// No further fault happens from here on: all links are restored, all pauses over, all disks have space, and every
     /// process that is to run was started.
     Healed,
-    /// Every running process considers exactly the running hosts alive, and has a working connection to each of them.
+    /// Every running process considers exactly the running hosts alive, and has a working connection to each of these hosts.
     Meshed,
     /// A client sent a write request, which takes effect completely or not at all.
     WriteRequested {
         /// The request.
         request: Request,
-        /// The host that received it.
+        /// The host that received the request.
         host: Host,
         /// The operations. Register values and set elements are used once per run.
         ops: Arc<[Op]>,
@@ -168,24 +170,24 @@ pub enum Fact {
         /// The answer.
         answer: Answer,
     },
-    /// A node answered that the wait of a write is met.
+    /// A node told a client that as many members have stored a write as the client waited for.
     WaitMet {
         /// The request.
         request: Request,
-        /// The wait.
+        /// The members that the client waited for.
         wait: WaitFor,
         /// Number of hosts whose disks have stored the write.
         holders: usize,
-        /// Number of members that the node has to count.
+        /// Number of members that the node must count, running or not.
         members: usize,
         /// The counted members whose disks have never stored the write.
         lacking: Vec<Host>,
     },
-    /// A node reported that all members have its state.
+    /// A node reported that all members have the same state as the node.
     Converged {
         /// The node's host.
         host: Host,
-        /// The members that it has to count, and whose disks have never stored all of its writes.
+        /// The members that the node must count, and whose disks have never stored all writes in the node's state.
         lacking: Vec<Host>,
     },
     /// A node's state differs from that of a connected peer. Repeated every second.
@@ -197,39 +199,39 @@ pub enum Fact {
         /// A digest of both states.
         states: Digest,
     },
-    /// A node reported that its difference to a peer makes no progress.
+    /// A node reported that its state differs from a peer's and that sync makes no progress.
     DifferenceReported {
         /// The node's host.
         host: Host,
         /// The peer.
         peer: Host,
     },
-    /// A node deleted a value for its ttl.
+    /// A node deleted a value because its ttl had passed.
     Expired {
         /// The node's host.
         host: Host,
         /// The value's key.
         key: Key,
     },
-    /// At the end, a node stores a value with a ttl, hidden or not.
+    /// At the end of the run, a node still stores a value with a ttl, even if reads no longer return the value.
     TtlValueLeft {
         /// The node's host.
         host: Host,
         /// The value's key.
         key: Key,
     },
-    /// A client with the token of a write waited at a node until the write was visible there.
+    /// A client presented the token of a write to a node, and waited for that node to apply the write.
     TokenAwaited {
         /// The node's host.
         host: Host,
         /// The request that produced the token.
         request: Request,
-        /// Whether the node reported it as visible.
+        /// Whether the node answered that it has applied the write.
         is_reported: bool,
-        /// Whether it was visible in the node's state.
+        /// Whether the node's state really contained the write.
         holds: bool,
     },
-    /// An entry became visible at a node.
+    /// A node applied an entry, so that reads now show the change.
     Applied {
         /// The node's host.
         host: Host,
@@ -237,7 +239,7 @@ pub enum Fact {
         key: Key,
         /// The change.
         what: ChangeKind,
-        /// Whether a client of this node wrote it.
+        /// Whether a client of this node wrote the entry.
         local: bool,
     },
     /// A read of one key on a running node.
@@ -246,23 +248,23 @@ pub enum Fact {
         host: Host,
         /// The key.
         key: Key,
-        /// The result.
+        /// The value read; `None` if the key is absent.
         read: Option<Read>,
     },
     /// The digests of a node.
     Digests {
         /// The node's host.
         host: Host,
-        /// Digest of its replicated state.
+        /// Digest of the node's replicated state.
         state: Digest,
-        /// Digest of its clock.
+        /// Digest of the node's causal clock.
         clock: Digest,
     },
     /// A client sent a put request for a DHT record: an element to add to a set.
     RecordPutRequested {
         /// The request.
         request: Request,
-        /// The host that received it.
+        /// The host that received the request.
         host: Host,
         /// The record's key.
         key: Key,
@@ -276,7 +278,7 @@ pub enum Fact {
         /// The record's key.
         key: Key,
     },
-    /// The put or delete was answered.
+    /// A node answered a client's put or delete of a DHT record.
     RecordAnswered {
         /// The request.
         request: Request,
@@ -292,9 +294,9 @@ pub enum Fact {
         /// The elements; `None` if the read failed.
         elements: Option<Vec<Value>>,
     },
-    /// A node's belief about a member changed.
+    /// A node's view of a member changed.
     MemberChanged {
-        /// The observer.
+        /// The host whose view changed.
         host: Host,
         /// The member.
         about: Host,
@@ -304,34 +306,35 @@ pub enum Fact {
         generation: Option<Generation>,
         /// The member's incarnation, if the event names it.
         incarnation: Option<Incarnation>,
-        /// Whether it is by silence alone; such a belief isn't gossiped.
+        /// Whether the member is considered down by silence alone, without confirmation by other members. Such a state
+        /// isn't gossiped.
         unverified: bool,
     },
-    /// A node no longer shows a member.
+    /// A node dropped a member from its member list.
     MemberRemoved {
-        /// The observer.
+        /// The host that dropped the member.
         host: Host,
         /// The member.
         about: Host,
     },
-    /// A snapshot of a node's belief about a member.
+    /// A snapshot of a node's view of a member.
     MemberSnapshot {
-        /// The observer.
+        /// The host whose view this is.
         host: Host,
         /// The member.
         about: Host,
         /// The state; `None` if the member is unknown.
         state: Option<State>,
     },
-    /// A measured size that has a bound.
+    /// A measurement of a size that has a limit, such as the length of a queue.
     Measured {
         /// The host.
         host: Host,
-        /// The name of its bound in `base::limits`.
+        /// The name of the limit in `base::limits`.
         bound: &'static str,
         /// The measured size.
         value: u64,
-        /// The bound.
+        /// The value of the limit.
         max: u64,
     },
     /// The run is over.
@@ -341,11 +344,11 @@ pub enum Fact {
 /// The cause of a process's end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
-    /// kill -9: its host resets open connections and refuses new ones.
+    /// The process was killed with kill -9. Its host resets open connections and refuses new connections.
     Killed,
-    /// Its host lost power and answers nothing.
+    /// The process's host lost power and answers no packets.
     PowerCut,
-    /// It was shut down, and announced that to its peers.
+    /// The process shut down cleanly and announced the shutdown to its peers.
     Clean,
 }
 
@@ -353,7 +356,7 @@ pub enum Stop {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Damage {
-    /// Empty: a new disk with the old key.
+    /// The disk is empty, but the host keeps its identity key.
     Wiped,
     /// Restored to an earlier state.
     RolledBack,
@@ -364,11 +367,11 @@ pub enum Damage {
 /// A write that may be lost permanently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LostWrite {
-    /// Its key.
+    /// The key that was written.
     pub key: Key,
     /// The register value or set element that was written, if any.
     pub value: Option<Value>,
-    /// The request that wrote it.
+    /// The request that made the write, if known.
     pub request: Option<Request>,
 }
 
@@ -377,13 +380,13 @@ pub struct LostWrite {
 pub enum Answer {
     /// The write is durable.
     Written {
-        /// Number of members that hold it durably, as reported by the node.
+        /// Number of members that have stored the write durably, as reported by the node.
         holders: usize,
-        /// Number of hosts whose disks contain it at this moment.
+        /// Number of hosts whose disks really contain the write at the time of the answer.
         durable_on: usize,
-        /// Whether the requested number of holders was reached, as reported by the node.
+        /// Whether as many members stored the write as the client asked for, as reported by the node.
         met: bool,
     },
-    /// It had no effect and won't have any.
+    /// The write was refused and will never take effect.
     Refused,
 }

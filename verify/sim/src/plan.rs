@@ -14,14 +14,14 @@ use std::time::Duration;
 pub struct Plan {
     /// Seed for everything that the plan doesn't define: latencies, losses, jitter, the nodes' random choices.
     pub seed: u64,
-    /// Number of hosts. All join through the first one.
+    /// Number of hosts. All hosts join through the first host.
     pub hosts: u32,
     /// Profile of the failure detector.
     #[serde(default)]
     pub profile: Profile,
     /// Time in virtual milliseconds at which faults and clients end, and the run *heals*: links, disks and processes are restored.
     pub heal_ms: u64,
-    /// Minimum time in virtual milliseconds that the run continues after that.
+    /// Minimum time in virtual milliseconds that the run continues after `heal_ms`.
     #[serde(default)]
     pub settle_ms: u64,
     /// The network.
@@ -33,17 +33,17 @@ pub struct Plan {
     /// Log and transfer sizes of the replicas.
     #[serde(default)]
     pub state: StatePlan,
-    /// Hosts that advertise a newer protocol as well.
+    /// Hosts that advertise a newer protocol version in addition to the current version.
     #[serde(default)]
     pub newer_protocol: Vec<Host>,
     /// Hosts that aren't restarted at healing.
     #[serde(default)]
     pub never_restarted: Vec<Host>,
-    /// Members with a changed program. They stop at healing, and an admin evicts them. With an odd seed it
-    /// also does so after two thirds of the faults, while they run.
+    /// Members that run a malicious program; they stop at healing, and an admin evicts them. With an odd seed the admin
+    /// also evicts them two thirds into the fault phase, while they still run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hostile: Vec<Hostile>,
-    /// Hosts that aren't plain members from the start, and how processes start.
+    /// Hosts that join late or with a limited grant, and the startup delay of processes.
     #[serde(default)]
     pub laptops: LaptopPlan,
     /// Client operations and faults, in time order.
@@ -51,56 +51,55 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// Late joins, temporary grants and slow starts: the laptop behaviour that isn't a step.
+/// Late joins, temporary grants and slow starts: the laptop behaviour that a `Step` can't express.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LaptopPlan {
-    /// Hosts whose first grant is a reader's. At healing, they become members permanently: a reader can't serve
-    /// a state transfer, so writes that only it holds might otherwise stay there.
+    /// Hosts that join with a read-only grant. At healing they become permanent members, because a reader can't serve a
+    /// state transfer, so writes that only a reader has stored might never spread.
     pub readers: Vec<Host>,
-    /// A restarted process is a member at once, and has read its keys after up to this many milliseconds. With 0 it starts in
-    /// one step.
+    /// Maximum time in milliseconds that a restarted process needs to load its replicated state, while membership
+    /// already runs. With 0, the process starts in one step.
     pub read_ms: u64,
-    /// Hosts whose first grant ends. At healing, they become members permanently, or with an odd seed are
-    /// evicted.
+    /// Hosts that join with a temporary grant. At healing, they become members permanently, or with an odd seed are evicted.
     pub guests: Vec<Guest>,
-    /// Hosts that join with their first `start`, or at healing.
+    /// Hosts that join late: at their first `start` step, or at healing.
     pub newcomers: Vec<Newcomer>,
 }
 
-/// A host whose first grant ends.
+/// A host that joins with a temporary grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Guest {
     /// The host.
     pub host: Host,
-    /// The end, in milliseconds of real time since the start of the run, including skipped time.
+    /// When the grant expires, in milliseconds of real time since the start of the run, including skipped time.
     pub until_ms: u64,
 }
 
-/// A host that joins later.
+/// A host that joins after the start of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Newcomer {
     /// The host.
     pub host: Host,
-    /// The former member whose name it takes: the same machine, with a new key.
+    /// The former member whose name the newcomer takes, as when a machine rejoins with a new key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name_of: Option<Host>,
 }
 
 impl LaptopPlan {
-    /// Whether a host's first grant ends.
+    /// Whether `host` joins with a temporary grant.
     pub fn is_guest(&self, host: Host) -> bool {
         self.guests.iter().any(|guest| guest.host == host)
     }
 
-    /// Whether a host joins later.
+    /// Whether `host` joins after the start of the run.
     pub fn is_newcomer(&self, host: Host) -> bool {
         self.newcomers.iter().any(|newcomer| newcomer.host == host)
     }
 
-    /// Removes what refers to hosts from this number on.
+    /// Removes all entries for hosts numbered `hosts` or higher.
     pub fn retain_hosts_below(&mut self, hosts: u32) {
         self.readers.retain(|host| host.0 < hosts);
         self.guests.retain(|guest| guest.host.0 < hosts);
@@ -108,15 +107,15 @@ impl LaptopPlan {
     }
 }
 
-/// A member with a changed program and its real key.
+/// A member that has a valid key but runs a malicious program.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Hostile {
-    /// The host. No client writes there.
+    /// The hostile member's host. No client writes through this host.
     pub host: Host,
-    /// Its role.
+    /// Whether the hostile member has write access.
     pub role: HostileRole,
-    /// Its attacks.
+    /// The attacks that the hostile member performs.
     pub attacks: Vec<Attack>,
 }
 
@@ -124,9 +123,9 @@ pub struct Hostile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HostileRole {
-    /// It may not write.
+    /// The hostile member has read-only access.
     Reader,
-    /// It may write.
+    /// The hostile member has write access.
     Member,
 }
 
@@ -136,13 +135,13 @@ pub enum HostileRole {
 pub enum Attack {
     /// Withholds entries.
     Omit,
-    /// Claims to hold entries that it lacks, also some that aren't written yet.
+    /// Claims to have entries that it lacks, including entries that aren't written yet.
     Overclaim,
     /// Leaves cells out in a state transfer.
     Erase,
     /// Sends entries in the name of other members.
     Forge,
-    /// Replaces and deletes the values of all keys, and removes writes before they are made.
+    /// Replaces and deletes the values of all keys, and sends removals that cover future writes.
     Write,
     /// Invents generations and authors.
     Invent,
@@ -158,7 +157,7 @@ pub struct NetworkPlan {
     pub transport: Transport,
     /// One-way latency of a frame in microseconds, uniform within this range.
     pub latency_us: (u64, u64),
-    /// Constant additional latency of each directed link in microseconds, uniform between zero and this.
+    /// Constant additional latency of each directed link in microseconds, uniform between zero and this value.
     pub distance_us: u64,
     /// Fraction of packets lost.
     pub loss: f64,
@@ -184,7 +183,7 @@ impl Default for NetworkPlan {
     }
 }
 
-/// The transport that carries the lanes.
+/// The simulated transport protocol, which carries the probe, gossip and bulk lanes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
@@ -197,7 +196,7 @@ pub enum Transport {
     Datagrams,
 }
 
-/// Properties of the disks, unless a step slows one down.
+/// Properties of all disks. A `SlowDisk` step overrides them for one host.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DiskPlan {
@@ -219,9 +218,9 @@ pub struct StatePlan {
     pub log_bytes: usize,
     /// Size of a slice of a state transfer, in bytes.
     pub slice_bytes: usize,
-    /// Log rows between two checkpoints.
+    /// Number of log rows between two checkpoints.
     pub checkpoint_rows: u64,
-    /// Number of peers to which a writer pushes directly; with more, writes travel along a tree.
+    /// Number of peers to which a writer pushes directly; with more peers, writes travel along a tree.
     pub push_peers: usize,
 }
 
@@ -280,11 +279,11 @@ pub enum Action {
         /// The skipped time in milliseconds.
         ms: u64,
     },
-    /// The founder gives a host the role of a member.
+    /// The founder (host 0) grants a host the member role.
     Grant {
         /// The host.
         host: Host,
-        /// For how many milliseconds; `None` permanently.
+        /// Duration of the grant in milliseconds; `None` for a permanent grant.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         for_ms: Option<u64>,
     },
@@ -293,7 +292,7 @@ pub enum Action {
         /// The host.
         host: Host,
     },
-    /// kill -9.
+    /// The host's process is killed with kill -9.
     Kill {
         /// The host.
         host: Host,
@@ -312,7 +311,7 @@ pub enum Action {
     Leave {
         /// The host.
         host: Host,
-        /// Whether it leaves even if it can't hand over.
+        /// Whether the host leaves even if it can't hand off its data.
         #[serde(default)]
         force: bool,
     },
@@ -320,7 +319,7 @@ pub enum Action {
     Start {
         /// The host.
         host: Host,
-        /// Damage to its disk before the start.
+        /// Damage done to the host's disk before the process starts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         damage: Option<Damage>,
     },
@@ -353,9 +352,9 @@ pub enum Action {
         /// The receiving host.
         to: Host,
     },
-    /// Cuts all links between these hosts and the others.
+    /// Cuts all links between the hosts in `side` and all other hosts.
     Partition {
-        /// One side.
+        /// The hosts on one side of the partition.
         side: Vec<Host>,
     },
     /// Restores all links.
@@ -412,7 +411,7 @@ pub enum PlannedOp {
     Remove(u32),
     /// Increment `count/KEY`.
     Increment(u32),
-    /// Increment `tally/KEY`, which is also reset.
+    /// Increment `tally/KEY`, a counter that clients also reset.
     Tally(u32),
     /// Reset `tally/KEY`.
     ResetTally(u32),
@@ -441,17 +440,17 @@ impl Plan {
         Duration::from_millis(self.heal_ms)
     }
 
-    /// Whether a member with a changed program runs on a host.
+    /// Whether `host` runs a hostile member.
     pub fn is_hostile(&self, host: Host) -> bool {
         self.hostile.iter().any(|hostile| hostile.host == host)
     }
 
-    /// Whether a hostile member may write.
+    /// Whether any hostile member has write access.
     pub fn has_hostile_writer(&self) -> bool {
         self.hostile.iter().any(|hostile| hostile.role == HostileRole::Member)
     }
 
-    /// Whether any step is such an action.
+    /// Whether the action of any step satisfies `is_wanted`.
     pub fn has(&self, is_wanted: impl Fn(&Action) -> bool) -> bool {
         self.steps.iter().any(|step| is_wanted(&step.action))
     }
@@ -530,7 +529,7 @@ impl Action {
         }
     }
 
-    /// Whether it is a client operation and not a fault.
+    /// Whether this action is a client operation rather than a fault.
     pub fn is_client_op(&self) -> bool {
         matches!(self, Action::Write { .. } | Action::Put { .. } | Action::DeleteRecord { .. })
     }

@@ -15,17 +15,17 @@ pub struct Outcome {
     pub seed: u64,
     /// Hash of all events. Equal plans give equal hashes in every process.
     pub trace_hash: u64,
-    /// Number of events.
+    /// Number of simulator events executed.
     pub events: u64,
-    /// Virtual duration.
+    /// Duration of the run in virtual time.
     pub lasted: Duration,
-    /// Violations.
+    /// The violations that the checkers reported.
     pub failed: Vec<Violation>,
     /// Counts of the faults and client operations that took place.
     pub exercised: Tally,
     /// Counts of what the checkers examined.
     pub checked: Tally,
-    /// Measurements.
+    /// Detection times, propagation times and traffic per host.
     pub metrics: Metrics,
     /// Network statistics.
     pub traffic: Traffic,
@@ -42,7 +42,7 @@ impl Outcome {
     }
 }
 
-/// The faults, by their name in the tally.
+/// The names under which `Outcome::exercised` counts faults.
 const FAULTS: [&str; 16] = [
     "kills",
     "power_cuts",
@@ -138,7 +138,8 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         _ => 2,
     };
     let retries = round_trip.max(Duration::from_millis(30)) * lossy;
-    // With advertised stalls, a decision by silence alone takes four times as long as phi does.
+    // When members advertise stalls, declaring a member down by silence alone takes four times as long as reaching the
+    // phi threshold.
     let cuts = plan.has(|action| matches!(action, Action::Cut { .. } | Action::Partition { .. }));
     let sleeps = plan.has(|action| matches!(action, Action::Skip { .. }));
     let stalls = sleeps || plan.has(|action| matches!(action, Action::Pause { .. }));
@@ -159,7 +160,8 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
             + 2 * retries
             + rest
     } else if plan.has_hostile_writer() {
-        // Its false transfer clocks leave replicas unsettled, which compare their cells only after this time.
+        // A hostile member's false clocks in state transfers leave replicas unsettled; they compare their cells only
+        // after this back-off.
         chinwag_gossip::Config::default().peer_backoff
     } else {
         Duration::ZERO

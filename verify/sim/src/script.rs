@@ -41,7 +41,7 @@ use std::time::Duration;
 pub struct ScriptError {
     /// Line number, starting at 1.
     pub line: usize,
-    /// The error.
+    /// What is wrong with the line.
     pub why: String,
 }
 
@@ -75,7 +75,7 @@ pub fn play(text: &str) -> Result<String, ScriptError> {
     Ok(out)
 }
 
-/// The differing lines of two texts, for people.
+/// Formats the lines in which `played` differs from `expected`.
 pub fn difference(expected: &str, played: &str) -> String {
     let mut text = String::new();
     let (old, new): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), played.lines().collect());
@@ -90,7 +90,7 @@ pub fn difference(expected: &str, played: &str) -> String {
     text
 }
 
-/// Delayed frames.
+/// The frames that a script's `hold` command delays, and the rules that select them.
 #[derive(Default)]
 struct DelayedFrames {
     rules: Vec<(Host, String)>,

@@ -7,7 +7,7 @@
 use crate::plan::{DiskPlan, NetworkPlan, Plan};
 use crate::run::run;
 
-/// Maximum number of runs.
+/// Maximum number of runs spent on shrinking one plan.
 const TRIES_MAX: u64 = 600;
 
 /// The smallest plan found in which `checker` still reports a violation. `progress` receives the number of each run.

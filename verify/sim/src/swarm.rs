@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeSet;
 
-/// Fixed properties of a drawn plan, whatever the seed.
+/// Properties of a plan that the caller sets instead of letting the seed draw them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Overrides {
     /// Number of hosts.
@@ -30,11 +30,11 @@ pub struct Overrides {
     pub writes: Option<u32>,
     /// Duration of faults and client operations in milliseconds.
     pub duration_ms: Option<u64>,
-    /// Profile.
+    /// The failure detector's timing profile.
     pub profile: Option<Profile>,
-    /// Transport.
+    /// The transport protocol.
     pub transport: Option<Transport>,
-    /// No faults except those requested.
+    /// Whether to draw no faults, other than those set in these overrides.
     pub quiet: bool,
     /// Whether hosts are shut down, sleep, leave and join.
     pub laptops: Option<bool>,
@@ -74,7 +74,7 @@ const KINDS: [Kind; 12] = [
 
 /// Draws the plan of a seed.
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
-    // A separate random stream from the world's, which starts with the same seed.
+    // The world's generator has the same seed, so draw the plan from a different stream.
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(1);
     let hosts = draw_hosts(&mut rng);
@@ -133,7 +133,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if plan
         .has(|it| matches!(it, Action::Kill { host } | Action::PowerCut { host } if plan.never_restarted.contains(host)))
     {
-        // Long enough for every host to detect it.
+        // Run long enough for every host to detect the crash.
         plan.settle_ms = if plan.profile == Profile::Wan { 95_000 } else { 50_000 };
     }
     plan.steps.sort_by_key(|step| step.at_ms);
@@ -158,8 +158,8 @@ fn draw_state(seed: u64) -> StatePlan {
     plan
 }
 
-/// In a third of the plans, one host in five is hostile, at least one of four. Uses a random stream of its own, so that
-/// other draws stay the same.
+/// In half of the plans with 4 to 12 hosts, makes one host in five hostile, and at least one host.
+/// Uses its own random stream, so that other draws stay the same.
 fn draw_hostile(plan: &mut Plan) {
     const ATTACKS: [Attack; 7] = [
         Attack::Omit,
@@ -175,7 +175,7 @@ fn draw_hostile(plan: &mut Plan) {
     if !(4..=12).contains(&plan.hosts) || !rng.random_bool(0.5) {
         return;
     }
-    // The founder evicts them.
+    // Host 0 is never hostile, because it is the founder that evicts the hostile members.
     let mut others: Vec<Host> =
         (1..plan.hosts).map(Host).filter(|host| !plan.never_restarted.contains(host)).collect();
     others.shuffle(&mut rng);
@@ -190,11 +190,11 @@ fn draw_hostile(plan: &mut Plan) {
 
 /// When faults and client operations begin, in milliseconds.
 const BEGIN_MS: u64 = 5_000;
-/// Time until all members know an advertised stall; the `wan` profile takes twice as long.
+/// Time until all members know a member's advertised stall time; the `wan` profile takes twice as long.
 const STALL_SPREAD_MS: u64 = 12_000;
 const NOT_EMPTY: &str = "an element, because the list is not empty";
 
-/// Draws mostly few hosts: most bugs need only three.
+/// Draws the number of hosts, usually a small one: most bugs need only three hosts.
 fn draw_hosts(rng: &mut ChaCha8Rng) -> u32 {
     match rng.random_range(0..100) {
         0..10 => rng.random_range(1..=2),
@@ -248,7 +248,7 @@ impl PlanBuilder<'_> {
                 Kind::PowerCuts => self.down(at, duration_ms, Action::PowerCut { host }, host, None),
                 Kind::Damage => self.damage(at, duration_ms, host),
                 Kind::Pauses => {
-                    // And once more, when all members know the advertised stall.
+                    // Pause the host a second time, once all members know its advertised stall time.
                     let spread_ms =
                         if self.plan.profile == Profile::Wan { 2 * STALL_SPREAD_MS } else { STALL_SPREAD_MS };
                     for at in [at, at + duration_ms + spread_ms] {
@@ -299,7 +299,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Stops a process for a while; sometimes permanently.
+    /// Adds steps that stop the process of `host` and usually restart it after `duration_ms`.
     fn down(&mut self, at: u64, duration_ms: u64, how: Action, host: Host, damage: Option<Damage>) {
         self.push(at, how);
         if self.plan.hosts >= 5

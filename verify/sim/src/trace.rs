@@ -48,7 +48,7 @@ pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'sta
     })
 }
 
-/// An input as text; `None` if it isn't shown.
+/// Formats a node's input for the trace; `None` if the trace omits this input.
 pub(crate) fn describe_input(world: &World, host: Host, input: &Input) -> Option<String> {
     match input {
         Input::Frame { from, lane, bytes } => {
@@ -151,7 +151,7 @@ fn describe_update(world: &World, update: &Update) -> String {
     }
 }
 
-/// An event as text; `None` if it isn't shown.
+/// Formats a node's event for the trace; `None` if the trace omits this event.
 pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option<String> {
     use chinwag_gossip::Event as G;
     use chinwag_membership::Event as M;
@@ -179,7 +179,7 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
             other => format!("{other:?}"),
         },
         Event::Gossip(event) => match event {
-            // Shown as an observation.
+            // The trace shows this event as a `Fact` instead.
             G::Applied { .. } => return None,
             G::ExchangeDone { equal: true, .. } | G::VisibilityChanged { .. } => return None,
             G::ExchangeDone { peer, sent, received, .. } => {
@@ -206,7 +206,7 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
     Some(format!("{host} {what}"))
 }
 
-/// An observation as text; `None` if it isn't shown.
+/// Formats a fact for the trace; `None` if the trace omits this fact.
 pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
     Some(match fact {
         Fact::Started { host } => format!("-- {host} starts"),

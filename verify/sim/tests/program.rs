@@ -6,7 +6,7 @@ use std::process::Command;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_chinwag-sim");
 
-/// Two processes with one seed print equal objects, except for the duration.
+/// Two processes with the same seed print the same JSON, except for the elapsed time.
 #[test]
 #[ignore = "slow"]
 fn a_seed_gives_the_same_run_in_every_process() {

@@ -21,7 +21,7 @@ use chinwag_base::{Key, Value};
 use chinwag_crdt::Read;
 use std::collections::BTreeSet;
 
-/// Compares all registers at the end with the answers that clients received.
+/// Compares the final value of every register with the answers that clients received for their writes.
 #[derive(Debug)]
 pub struct Acknowledged {
     registers: Registers,
@@ -142,7 +142,7 @@ mod tests {
         run_checker_untimed(&mut checker, history)
     }
 
-    /// A write at a host, applied by its origin, with the values that it replaced.
+    /// The facts of one acknowledged write of `v` at `host`, which replaces the values in `was`.
     fn write(request: u64, host: u32, v: &str, was: &[&str]) -> Vec<Fact> {
         vec![
             asked(request, host, [set("reg/a", v)]),
@@ -151,7 +151,7 @@ mod tests {
         ]
     }
 
-    /// `a`, then `b` replacing it, and `c` concurrently.
+    /// A history of three writes: `a`, then `b` replacing `a`, and `c` concurrently with both.
     fn three() -> Vec<Fact> {
         [write(1, 0, "a", &[]), write(2, 0, "b", &["a"]), write(3, 1, "c", &[])].concat()
     }

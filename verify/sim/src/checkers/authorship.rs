@@ -1,12 +1,12 @@
 //! Members store an entry only if its author has written it and may write.
 //!
 //! A hostile member can sign entries with its own key only. So no entry in the name of a correct member differs from
-//! what that member has written, and none of a reader reaches another disk.
+//! what that member has written, and no entry by a read-only member reaches another member's disk.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};
 
-/// Counts the entries that correct members store in runs with hostile members.
+/// Checks that every entry stored by a correct member is authentic, in runs with hostile members.
 #[derive(Debug, Default)]
 pub struct Authorship {
     stored: u64,

@@ -1,4 +1,4 @@
-//! A set of small numbers, such as host numbers, with one bit each. A run may need hosts × hosts of them.
+//! A set of small numbers, such as host numbers, with one bit each. A run may need hosts × hosts such bits.
 
 /// A set of small numbers.
 #[derive(Debug, Clone, Default)]
@@ -40,7 +40,7 @@ impl BitSet {
         self.0.clear();
     }
 
-    /// The intersection.
+    /// Returns the numbers that are in both sets.
     pub(super) fn and(&self, other: &BitSet) -> BitSet {
         BitSet(self.0.iter().zip(&other.0).map(|(a, b)| a & b).collect())
     }

@@ -1,10 +1,10 @@
-//! Everything that a peer can grow stays within its bound.
+//! Every queue, table or frame that a peer can grow stays within its size limit.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Compares sizes with their bounds. An excess is reported once per host.
+/// Compares measured sizes with their limits. An exceeded limit is reported once per host.
 #[derive(Debug, Default)]
 pub struct Bounds {
     /// Number of measurements per bound.

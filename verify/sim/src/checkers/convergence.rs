@@ -26,13 +26,13 @@ pub struct Convergence {
     hosts: Vec<Option<Process>>,
     /// Number of running processes.
     running: usize,
-    /// Number of processes per pair of digests.
+    /// Number of running processes that have each pair of state and clock digests.
     digest_counts: BTreeMap<DigestPair, usize>,
     healed: Option<Moment>,
     meshed: Option<Moment>,
     /// Time of the last write. Expiring leases delete their values, which counts as a write.
     written: Option<Moment>,
-    /// Since when all replicas are equal, if they are.
+    /// The time since which all replicas have been equal; `None` while they differ.
     equal: Option<Moment>,
     reads: LastReads,
     was_late_to_mesh: bool,
@@ -51,7 +51,7 @@ struct Process {
 }
 
 impl Convergence {
-    /// A checker with the given time limits.
+    /// Creates the checker with the given time limits.
     pub fn new(time_limits: TimeLimits) -> Self {
         Convergence {
             time_limits,
@@ -75,7 +75,7 @@ impl Convergence {
         Some(self.meshed?.since(self.healed?).as_millis() as u64)
     }
 
-    /// Milliseconds from `Healed` until all replicas were equal permanently; `None` if they are not.
+    /// Milliseconds from `Healed` until all replicas were equal permanently; `None` if the replicas still differ.
     pub fn converged_ms(&self) -> Option<u64> {
         self.meshed?;
         Some(self.equal?.since(self.healed?).as_millis() as u64)
@@ -104,7 +104,7 @@ impl Checker for Convergence {
             }
             Fact::Applied { local: true, .. } => self.written = Some(now),
             Fact::Healed => (self.healed, self.meshed) = (Some(now), None),
-            // They may have meshed before, at the start of the run.
+            // Hosts also mesh at the start of the run; only meshing after healing counts.
             Fact::Meshed if self.healed.is_some() => self.meshed = self.meshed.or(Some(now)),
             Fact::Ended => self.compare_reads(violations),
             _ => {}
@@ -145,7 +145,8 @@ impl Convergence {
         self.equal = if all_show_one { self.equal.or(Some(now)) } else { None };
     }
 
-    /// Checks the time limits. Called before the observation is applied, because it may be the late one.
+    /// Reports missed deadlines for meshing and convergence. Runs before an observation is applied, because that
+    /// observation may itself be too late.
     fn check_deadlines(&mut self, now: Moment, is_end: bool, violations: &mut Vec<String>) {
         let is_over = |since: Moment, time_limits: Duration| {
             let passed = now.since(since);
@@ -171,7 +172,7 @@ impl Convergence {
         }
     }
 
-    /// Describes the hosts that differ from the majority.
+    /// Describes the hosts whose digests differ from the most common digests.
     fn differences(&self) -> String {
         let Some((most, _)) = self.digest_counts.iter().max_by_key(|(_, count)| **count) else {
             return "no replica was examined".to_owned();
@@ -230,7 +231,7 @@ mod tests {
         Fact::Digests { host: Host(host), state: digest(state), clock: digest(clock) }
     }
 
-    /// Three hosts, healed at 1000 ms. Each time limit is 1000 ms.
+    /// Runs the checker on `history` for three hosts whose faults end at 1000 ms. Each time limit is 1000 ms.
     fn check(history: Vec<(u64, Fact)>) -> (Convergence, Vec<String>) {
         let mut checker = Convergence::new(time_limits());
         let before = [(0, started(0)), (0, started(1)), (0, started(2)), (1000, Fact::Healed)];
@@ -242,7 +243,7 @@ mod tests {
         check(history).1.len()
     }
 
-    /// All hosts mesh at 1500 ms, and two of them are equal.
+    /// A history in which all hosts mesh at 1500 ms, and two hosts then report equal digests.
     fn meshed_history() -> Vec<(u64, Fact)> {
         vec![(1500, Fact::Meshed), (1600, digests(0, "x", "c")), (1700, digests(1, "x", "c"))]
     }

@@ -18,10 +18,10 @@ use chinwag_base::Key;
 use chinwag_crdt::{ChangeKind, Op, Read};
 use std::collections::BTreeMap;
 
-/// Up to this many uncertain increments, all combinations are tried: at most a million sums.
+/// With up to this many uncertain increments, the checker tries every subset: at most a million sums.
 const EXACT_MAX: usize = 20;
 
-/// Compares counters with their increments.
+/// Compares each counter's value with the increments that clients requested.
 #[derive(Debug)]
 pub struct Counters {
     ledger: Ledger,
@@ -182,7 +182,8 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// 5 + 2 acknowledged, 10 and 100 + 1 unanswered, 1000 refused; then `more`, then a read.
+    /// Returns the violations in this history: increments of 5 and 2 acknowledged, 10 and 100 + 1 unanswered, 1000
+    /// refused; then the facts in `more`, then `final_read`.
     fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
         let mut history = vec![
             started(0),

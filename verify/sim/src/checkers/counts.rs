@@ -1,18 +1,19 @@
-//! Counts are true of all members, whether they run or not.
+//! A node's claims about how many members have a write must count all members, running or not.
 //!
 //! - A wait for all members is met only if every member's disk has stored the write, and a wait for a majority only if
 //!   more than half of them have.
 //! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
 //!
 //! The members are those that the node has ever shown, and those that its inviter showed when it joined. A member no
-//! longer counts once its removal is signed, or its time as a guest may be over. A hostile member's word counts as its disk.
+//! longer counts once its removal is signed, or its time as a guest may be over. A hostile member always counts as
+//! having stored a write.
 
 use super::Checker;
 use super::reads::names;
 use crate::observation::{Fact, Observation, Request};
 use crate::plan::WaitFor;
 
-/// Compares met waits and reports of convergence with the members' disks.
+/// Checks each successful write wait and each report of convergence against the contents of the members' disks.
 #[derive(Debug, Default)]
 pub struct Counts {
     waits: u64,

@@ -21,20 +21,20 @@ use chinwag_membership::State;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Tracks which observers detect each crash, and when.
+/// Tracks which members detect each crash, and when.
 #[derive(Debug)]
 pub struct CrashKnown {
     time_limits: TimeLimits,
     faults: Faults,
-    /// Per member, the observers that consider it alive or suspect.
+    /// For each member, the hosts that consider that member alive or suspect.
     present: Vec<BitSet>,
-    /// The last end of each host that doesn't run.
+    /// The latest crash or shutdown of each host that isn't running.
     crashes: BTreeMap<Host, Crash>,
-    /// When each crash is checked.
+    /// The time by which each crashed host must have been detected, earliest first.
     deadlines: VecDeque<(Moment, Host)>,
     detections: Vec<Detection>,
     is_healed: bool,
-    /// All hosts have meshed since healing.
+    /// Whether all hosts have connected to each other since the faults ended.
     has_meshed: bool,
     checked: u64,
     observers: u64,
@@ -45,7 +45,7 @@ pub struct CrashKnown {
 struct Crash {
     at: Moment,
     how: Stop,
-    /// Observers that must detect it and haven't.
+    /// Hosts that must detect this crash and haven't yet.
     waiting: BitSet,
     /// Whether no cut has disturbed the detection so far.
     is_undisturbed: bool,
@@ -55,18 +55,18 @@ struct Crash {
 /// Detection times of one crash, measured from the crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Detection {
-    /// Killed with kill -9, so that the host still resets connections; otherwise a power cut.
+    /// Whether the process was killed with kill -9, so that its host still resets connections; false for a power cut.
     pub killed: bool,
     /// Time until the first suspicion.
     pub first_suspect: Option<Duration>,
-    /// Time until the first verdict.
+    /// Time until the first member declared the crashed host down.
     pub first_down: Option<Duration>,
-    /// Time until all undisturbed observers that had considered it alive reached or accepted the verdict.
+    /// Time until every undisturbed member that had considered the crashed host alive considered it down.
     pub all_down: Option<Duration>,
 }
 
 impl CrashKnown {
-    /// A checker with the given time limits.
+    /// Creates the checker with the given time limits.
     pub fn new(time_limits: TimeLimits) -> Self {
         CrashKnown {
             time_limits,
@@ -158,7 +158,7 @@ impl CrashKnown {
         }
     }
 
-    /// Closes a crash: the host runs again, or the run is over.
+    /// Stops tracking the crash of `host`, because the host runs again or the run is over.
     fn close(&mut self, host: Host) {
         if let Some(crash) = self.crashes.remove(&host)
             && crash.how != Stop::Clean
@@ -173,7 +173,7 @@ impl CrashKnown {
         });
     }
 
-    /// Exempts an observer that doesn't run all the time.
+    /// Frees `observer` from having to detect the current crashes, because its own process was paused or ended.
     fn exempt(&mut self, observer: Host) {
         self.crashes.values_mut().for_each(|crash| {
             crash.waiting.remove(observer.index());
@@ -189,8 +189,8 @@ impl CrashKnown {
             Some(State::Alive) => {
                 present.insert(host.index());
             }
-            // A suspicion changes nothing: a member that was alive still counts as present, one that was down by
-            // silence alone doesn't.
+            // A suspicion doesn't change `present`: a member that was alive stays in the set, and a member that was
+            // down by silence alone stays out.
             Some(State::Suspect) => {}
             Some(State::Down | State::Stopped) | None => {
                 present.remove(host.index());
@@ -213,11 +213,11 @@ impl CrashKnown {
         }
     }
 
-    /// Judges the crashes whose time limit ended before `now`.
+    /// Reports undetected crashes whose deadline passed before `now`.
     fn check_due(&mut self, now: Moment, violations: &mut Vec<String>) {
         while let Some(&(deadline, host)) = self.deadlines.front().filter(|(deadline, _)| *deadline < now) {
             self.deadlines.pop_front();
-            // The host may have returned and crashed again since.
+            // The host may have restarted and crashed again since this deadline was set.
             let Some(crash) = self.crashes.get_mut(&host) else { continue };
             if crash.at + self.time_limits.crash_known != deadline || !crash.is_undisturbed {
                 continue;
@@ -234,7 +234,7 @@ impl CrashKnown {
         }
     }
 
-    /// Checks one belief at the end of the run.
+    /// At the end of the run, checks one host's view of one member against whether that member really runs.
     fn check_belief(
         &mut self,
         host: Host,
@@ -255,7 +255,7 @@ impl CrashKnown {
             }
         } else if state.is_some_and(State::is_online) {
             let time_limits = self.time_limits.crash_known;
-            // A host that was cut off or has just started gets the full time from then on.
+            // A host that was cut off or has just started gets the full detection time, counted from that fault.
             let is_exempt = self.faults.is_cut(now, time_limits)
                 || self.faults.is_disturbed(host, now, time_limits)
                 || self.faults.is_disturbed(about, now, time_limits);
@@ -271,7 +271,8 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Three hosts that know each other; host 2 is killed at 5000 ms and must be detected by 6000 ms.
+    /// Runs the checker on `history` for three hosts that know each other. Host 2 is killed at 5000 ms and must be
+    /// detected by 6000 ms.
     fn check(history: Vec<(u64, Fact)>) -> (CrashKnown, Vec<String>) {
         let mut checker = CrashKnown::new(time_limits());
         let mut all: Vec<(u64, Fact)> = (0..3).map(|host| (0, started(host))).collect();

@@ -8,11 +8,11 @@ use crate::observation::{Fact, Host, Observation};
 use chinwag_membership::State;
 use std::collections::BTreeSet;
 
-/// Follows which member knows which eviction.
+/// Tracks which member knows of which eviction.
 #[derive(Debug, Default)]
 pub struct Eviction {
     running: BTreeSet<Host>,
-    /// Pairs of a member and an evicted node.
+    /// The pairs (member, evicted node) in which the member has stored the eviction.
     known: BTreeSet<(Host, Host)>,
 }
 

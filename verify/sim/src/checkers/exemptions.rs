@@ -1,4 +1,4 @@
-//! Faults that exempt a false death from being a violation: those that an observer can't distinguish from a crash.
+//! Decides when declaring a running member down is excusable: after faults that a peer can't distinguish from a crash.
 //!
 //! The failure detector guarantees more than "no false verdict without a fault":
 //!
@@ -14,22 +14,23 @@ use chinwag_base::Moment;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// An advertised stall decays with a half-life of ten minutes; for this long the remainder still covers its length.
+/// How long an advertised stall time still covers a pause of the original length. The advertised time decays with a
+/// half-life of ten minutes.
 const STALL_MEMORY: Duration = Duration::from_secs(300);
 /// Longer stalls aren't fully tolerated: the advertised mean is bounded, so that crashes stay detectable.
 const TOLERATED_STALL_MAX: Duration = Duration::from_secs(30);
-/// An update reaches all members within this fraction of the grace period.
+/// A membership update is assumed to reach all members within the grace period divided by this number.
 const SPREADS_PER_GRACE_PERIOD: u32 = 4;
 
-/// The faults observed so far.
+/// Tracks recent faults, to decide whether they excuse declaring a running member down.
 #[derive(Debug)]
 pub(super) struct Exemptions {
     grace_period: Duration,
     pub(super) faults: Faults,
-    /// Pairs of hosts cut off from each other, in either direction, since the first cut that is open or whose grace period
-    /// isn't over.
+    /// For each host, the hosts that it was cut off from in either direction. Covers the time since the first cut that
+    /// is still open or within its grace period.
     cut_from: BTreeMap<Host, BTreeSet<Host>>,
-    /// Hosts disturbed during that time.
+    /// Hosts that were paused, started or stopped during the time that `cut_from` covers.
     disturbed: BTreeSet<Host>,
     /// When a link was last cut.
     cut_until: Option<Moment>,
@@ -41,7 +42,7 @@ pub(super) struct Exemptions {
 /// The pauses of one process.
 #[derive(Debug, Clone, Copy, Default)]
 struct Stalls {
-    /// When this process started, unless it is the host's first: an accusation may refer to the previous one.
+    /// When this process started, unless it is the host's first: an accusation may refer to the host's previous process.
     began: Option<Moment>,
     /// The longest pause before the latest one, and when it ended.
     advertised: Option<(Duration, Moment)>,
@@ -50,7 +51,7 @@ struct Stalls {
 }
 
 impl Exemptions {
-    /// `grace_period` is the time after a fault in which it still exempts a verdict.
+    /// Creates an empty tracker. A fault excuses a false death until `grace_period` after the fault has ended.
     pub(super) fn new(grace_period: Duration) -> Self {
         Exemptions {
             grace_period,
@@ -70,7 +71,8 @@ impl Exemptions {
         }
         if !self.faults.is_cut(now, self.grace_period) {
             self.cut_from.clear();
-            // A host disturbed just before a cut may be accused for that, and the cut can delay that update.
+            // A host that was paused or restarted just before a cut may be suspected for that reason, and the cut can
+            // delay the update.
             let (faults, grace_period) = (&self.faults, self.grace_period);
             self.disturbed.retain(|host| faults.is_disturbed(*host, now, grace_period));
         }
@@ -89,7 +91,7 @@ impl Exemptions {
                 self.disturbed.insert(*host);
                 self.tolerated_pauses += u64::from(self.is_tolerated(*host, now));
             }
-            // No advertised stall covers a sleep.
+            // A machine that slept was silent for longer than any advertised stall time.
             Fact::TimeSkipped { .. } => {
                 self.stalls
                     .values_mut()
@@ -105,12 +107,13 @@ impl Exemptions {
         self.faults.observe(observation);
     }
 
-    /// Number of pauses that must not lead to a verdict.
+    /// Number of pauses so far that were too short to excuse declaring the paused member down.
     pub(super) fn tolerated_pauses(&self) -> u64 {
         self.tolerated_pauses
     }
 
-    /// Whether `host` is exempt for declaring the running host `about` down; `alone`: by silence, without NACKs.
+    /// Whether a fault excuses `host` for declaring the running host `about` down. `alone` means that `host` decided by
+    /// silence, without NACKs from other members.
     pub(super) fn exempts(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
         let is_disturbed = |it| self.faults.is_disturbed(it, now, self.grace_period);
         is_disturbed(host)
@@ -164,7 +167,7 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Whether host 0 is exempt for declaring host 1 down at `ms`; the grace period is 500 ms.
+    /// Whether `history` excuses host 0 for declaring host 1 down at `ms`. The grace period is 500 ms.
     fn exempted(history: &[(u64, Fact)], ms: u64, alone: bool) -> bool {
         let mut exemptions = Exemptions::new(time_limits().grace_period);
         (0..5).for_each(|host| exemptions.observe(&at(0, started(host))));

@@ -18,7 +18,7 @@ use crate::observation::{Fact, Observation};
 use chinwag_membership::State;
 use std::time::Duration;
 
-/// Compares death verdicts with the running hosts.
+/// Reports each running member that is declared down without a fault that excuses it.
 #[derive(Debug)]
 pub struct FalseDeath {
     exemptions: Exemptions,
@@ -29,23 +29,23 @@ pub struct FalseDeath {
 }
 
 impl FalseDeath {
-    /// `grace_period` is the time after a fault in which it still exempts a verdict.
+    /// Creates the checker. A fault excuses a false death until `grace_period` after the fault has ended.
     pub fn new(grace_period: Duration) -> Self {
         let exemptions = Exemptions::new(grace_period);
         FalseDeath { exemptions, deaths: 0, exempted: 0, unexplained: 0, suspicions: 0 }
     }
 
-    /// Number of false deaths, per observer, that a fault explains.
+    /// Number of times that a host declared a running member down, and a fault excused it.
     pub fn exempted(&self) -> u64 {
         self.exempted
     }
 
-    /// Number of false deaths without an exemption: violations.
+    /// Number of times that a host declared a running member down without an excuse. Each is a violation.
     pub fn unexplained(&self) -> u64 {
         self.unexplained
     }
 
-    /// Number of suspicions of running members, per observer.
+    /// Number of times that a host suspected a running member.
     pub fn false_suspicions(&self) -> u64 {
         self.suspicions
     }
@@ -100,7 +100,7 @@ mod tests {
         member_changed(0, 1, State::Down)
     }
 
-    /// Two hosts that run since 0 ms; the grace period is 500 ms.
+    /// Runs the checker on `history` for two hosts that have run since 0 ms. The grace period is 500 ms.
     fn check(history: Vec<(u64, Fact)>) -> (FalseDeath, usize) {
         let mut checker = FalseDeath::new(time_limits().grace_period);
         let started = [(0, started(0)), (0, started(1)), (0, started(2))];

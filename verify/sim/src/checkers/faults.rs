@@ -1,4 +1,4 @@
-//! Current and recent faults, which may explain an accusation.
+//! Tracks current and recent faults, which may explain why a running member is suspected or declared down.
 
 use super::bit_set::BitSet;
 use crate::observation::{Fact, Host, Observation};
@@ -17,7 +17,7 @@ pub(super) struct Faults {
     begun: BitSet,
     /// When a host's process last restarted, ended, was paused or resumed.
     changed: Vec<Option<Moment>>,
-    /// Hosts that members refuse.
+    /// Hosts that were evicted while they ran, so that members refuse their connections.
     evicted: BTreeSet<Host>,
     cuts: BTreeSet<(Host, Host)>,
     /// When a cut link was last restored.
@@ -56,7 +56,7 @@ impl Faults {
                 let sleepers: Vec<usize> = self.running.iter().collect();
                 sleepers.into_iter().for_each(|index| self.change(Host(index as u32), now));
             }
-            // To the guest, the other members look cut off.
+            // Once members refuse an expired guest, the guest sees them as if the links were cut.
             Fact::GuestEnded { about, .. } => self.change(*about, now),
             Fact::Evicted { about, .. } if self.is_running(*about) => {
                 self.evicted.insert(*about);

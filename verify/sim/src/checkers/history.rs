@@ -7,7 +7,7 @@ use chinwag_crdt::{ChangeKind, Dot, Hlc, Kind, Op, Read, Sibling};
 use chinwag_membership::State;
 use std::time::Duration;
 
-/// One second for every limit, and half a second for the grace period.
+/// Time limits for tests: one second for every limit, and half a second for the grace period.
 pub(crate) fn time_limits() -> TimeLimits {
     let second = Duration::from_secs(1);
     TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second / 2 }
@@ -35,7 +35,7 @@ pub(crate) fn run_checker_untimed(
     run_checker(checker, history.into_iter().enumerate().map(|(n, fact)| (n as u64, fact)))
 }
 
-/// One of the checker's counts.
+/// Returns the checker's coverage count called `name`.
 pub(crate) fn coverage(checker: &dyn Checker, name: &str) -> u64 {
     let all = checker.coverage();
     all.iter().find(|(it, _)| *it == name).unwrap_or_else(|| panic!("no {name} among {all:?}")).1
@@ -160,7 +160,7 @@ pub(crate) fn elements(texts: &[&str]) -> Option<Read> {
     Some(Read::Set(values(texts)))
 }
 
-/// A belief about generation 1 at incarnation 0.
+/// The fact that `host` now sees `about` in `state`, at generation 1 and incarnation 0.
 pub(crate) fn member_changed(host: u32, about: u32, state: State) -> Fact {
     member_changed_at(host, about, state, Some((1, 0)))
 }

@@ -1,4 +1,4 @@
-//! A node's belief about a member never decreases.
+//! A node's view of a member never goes back to an older generation, incarnation or state.
 //!
 //! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation alive <
 //! suspect < down < left; a restart is a new generation above all earlier incarnations. Merging takes the larger one,
@@ -17,10 +17,10 @@ use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::State;
 
-/// Tracks the beliefs of each observer about each member.
+/// Tracks the generation, incarnation and state that each host has last reported for each member.
 #[derive(Debug, Default)]
 pub struct Incarnations {
-    /// By observer, then by member.
+    /// The last reported state, indexed by the reporting host and then by the member.
     beliefs: Vec<Vec<Option<Belief>>>,
     compared: u64,
 }
@@ -30,7 +30,7 @@ struct Belief {
     generation: Generation,
     incarnation: Incarnation,
     state: State,
-    /// Down by silence alone since this incarnation started, without a verdict since.
+    /// Whether the member was considered down by silence alone in this incarnation, and no verified down has followed.
     unverified: bool,
 }
 
@@ -108,7 +108,7 @@ impl Belief {
         }
     }
 
-    /// The belief to remember when this one follows `last`.
+    /// Returns the belief to store when `self` is reported after `last`.
     fn after(mut self, last: &Belief) -> Belief {
         let is_settled = matches!(self.state, State::Down | State::Stopped);
         if self.version() == last.version() && last.unverified && !is_settled {
@@ -138,7 +138,7 @@ mod tests {
         member_changed_at(0, 1, state, Some((generation, incarnation)))
     }
 
-    /// A belief in the form in which events of suspicion and death report it.
+    /// A state change with an incarnation but no generation, as suspect and down events report it.
     fn at_incarnation(state: State, number: u64, unverified: bool) -> Fact {
         let incarnation = Some(Incarnation::new(number));
         Fact::MemberChanged {

@@ -1,4 +1,4 @@
-//! A difference to a connected peer that makes no progress is reported, whatever its cause.
+//! A node must report when its state differs from a connected peer's and sync makes no progress, whatever the cause.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation};
@@ -6,17 +6,17 @@ use chinwag_base::{Digest, Moment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node reports after a minute. It learns of the difference and of its own deadline a few rounds later.
+/// Time limit for a node to report a stuck sync: its own threshold of a minute, plus a few rounds to notice the difference.
 const REPORTED_WITHIN: Duration = Duration::from_secs(70);
-/// A difference is observed once a second. After a longer gap it counts as a new one.
+/// A difference is observed once a second. After a gap longer than this, the checker counts a new difference.
 const GAP_MAX: Duration = Duration::from_millis(1_500);
 
-/// Follows the differences between connected hosts.
+/// Tracks how long the states of connected hosts differ without progress.
 #[derive(Debug, Default)]
 pub struct LastingDifference {
-    /// By observer and peer.
+    /// The current state differences, keyed by host and peer.
     differences: BTreeMap<(Host, Host), Difference>,
-    /// The pairs that the observer's process has reported.
+    /// The pairs (host, peer) for which the host's current process has reported a stuck sync.
     reported: BTreeSet<(Host, Host)>,
     checked: u64,
 }
@@ -71,7 +71,8 @@ mod tests {
 
     const HOSTS: (Host, Host) = (Host(0), Host(1));
 
-    /// A difference for 100 s, with `states` at each second, and `other` in the middle.
+    /// Counts the violations when two hosts differ for 100 s. `states` gives the digest at each second, and the fact
+    /// `other` occurs halfway.
     fn violations(states: fn(u64) -> u8, other: Fact) -> usize {
         let (host, peer) = HOSTS;
         let differs = |s| (s * 1_000, Fact::Differs { host, peer, states: Digest::of("", &[states(s)]) });

@@ -9,40 +9,40 @@ use std::sync::Arc;
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequestStatus {
-    /// No answer: it may or may not have taken effect.
+    /// The client got no answer, so the request may or may not have taken effect.
     Open,
-    /// It was acknowledged.
+    /// The request was acknowledged.
     Written,
-    /// It was refused and had no effect.
+    /// The request was refused and had no effect.
     Refused,
 }
 
 /// Whether a write took effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Certainty {
-    /// It was refused.
+    /// The write was refused.
     Not,
-    /// No answer, or the only disk that had it was damaged.
+    /// The write got no answer, or the only disk that stored it was damaged.
     Maybe,
-    /// Acknowledged, and not lost.
+    /// The write was acknowledged, and not lost with a disk.
     Sure,
 }
 
-/// One operation of a request.
+/// Identifies an operation: its request, and its index within the request.
 pub(super) type OpId = (Request, usize);
 
-/// One request.
+/// A client's write request and its outcome.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) host: Host,
     pub(super) at: Moment,
     pub(super) ops: Arc<[Op]>,
     pub(super) status: RequestStatus,
-    /// Per operation, whether it is lost; empty if none is.
+    /// For each operation, whether it was lost with a damaged disk; empty if no operation was lost.
     lost: Vec<bool>,
 }
 
-/// All requests for one namespace.
+/// All write requests for the keys of one namespace, with their outcomes.
 #[derive(Debug)]
 pub(super) struct Ledger {
     namespace: &'static str,
@@ -85,7 +85,7 @@ impl Ledger {
         }
     }
 
-    /// A loss without a request id may refer to any matching operation on its key.
+    /// Marks the operations behind `lost` as lost. Without a request id, any matching operation on the key may be the lost one.
     fn mark_lost(&mut self, lost: &LostWrite) {
         let ids = match (lost.request, self.by_key.get(&lost.key)) {
             (Some(request), _) => {
@@ -115,7 +115,7 @@ impl Ledger {
         self.requests.get(&request)
     }
 
-    /// An operation, without its conditions, and its request.
+    /// Returns the operation `id`, stripped of its conditions, and the request that contains it.
     pub(super) fn op(&self, id: OpId) -> Option<(&Op, &Entry)> {
         let entry = self.requests.get(&id.0)?;
         Some((entry.ops.get(id.1)?.bare(), entry))

@@ -60,11 +60,11 @@ use std::time::Duration;
 /// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// The checker that reported it.
+    /// The name of the checker that reported the violation.
     pub checker: &'static str,
     /// Virtual milliseconds since the start of the run.
     pub at_ms: u64,
-    /// Description for people.
+    /// A human-readable description of the violation.
     pub what: String,
 }
 
@@ -83,17 +83,17 @@ pub trait Checker: Any {
 /// Time limits for a run, derived from its plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimeLimits {
-    /// From a crash until every running, undisturbed host has detected it.
+    /// Time limit from a crash until every running, undisturbed host has detected the crash.
     pub crash_known: Duration,
-    /// From [`Healed`](crate::observation::Fact::Healed) until [`Meshed`](crate::observation::Fact::Meshed).
+    /// Time limit from [`Healed`](crate::observation::Fact::Healed) until [`Meshed`](crate::observation::Fact::Meshed).
     pub meshed: Duration,
-    /// From `Meshed` until all digests are equal: three anti-entropy rounds plus the transfer time of the data.
+    /// Time limit from `Meshed` until all digests are equal: three anti-entropy rounds plus the transfer time of the data.
     pub converged: Duration,
-    /// The time after a cut or a pause in which an accusation may still be its consequence.
+    /// How long after a cut or a pause that fault may still cause a member to be suspected or declared down.
     pub grace_period: Duration,
 }
 
-/// All checkers.
+/// Creates one checker of every kind.
 pub fn all(time_limits: TimeLimits) -> Checkers {
     Checkers::new(vec![
         Box::new(Acknowledged::default()),
@@ -117,17 +117,17 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
     ])
 }
 
-/// A set of checkers for one stream.
+/// A set of checkers that read the same stream of observations.
 pub struct Checkers {
     all: Vec<Box<dyn Checker>>,
     violations: Vec<Violation>,
 }
 
-/// Violations kept per checker and run; the first ones are the most useful.
+/// Maximum number of violations kept per checker and run; the earliest violations are the most useful.
 const VIOLATIONS_MAX: usize = 20;
 
 impl Checkers {
-    /// A set of the given checkers.
+    /// Creates a set of the given checkers.
     pub fn new(all: Vec<Box<dyn Checker>>) -> Self {
         Checkers { all, violations: Vec::new() }
     }
@@ -152,12 +152,12 @@ impl Checkers {
         &self.violations
     }
 
-    /// The checker of this type, if present, to read its counts and times.
+    /// Returns the checker of type `T`, if the set has one, so that its counts and times can be read.
     pub fn get<T: Checker>(&self) -> Option<&T> {
         self.all.iter().find_map(|checker| (checker.as_ref() as &dyn Any).downcast_ref())
     }
 
-    /// The counts of all checkers.
+    /// The coverage counts of all checkers.
     pub fn coverage(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         self.all.iter().flat_map(|checker| checker.coverage())
     }

@@ -1,9 +1,9 @@
-//! After healing, every member answers a reach call and hears every peer that it should hear.
+//! After the faults end, every member answers a `reach` request and can reach every peer that it should.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};
 
-/// Checks the results of reach calls.
+/// Checks the results of `reach` requests, in which every member pings its peers.
 #[derive(Debug, Default)]
 pub struct Reach {
     calls: u64,

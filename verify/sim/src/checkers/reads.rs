@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// The last read of each key on each host.
 #[derive(Debug, Default)]
 pub(super) struct LastReads {
-    /// `None` for all namespaces.
+    /// The namespace whose keys are tracked; `None` for all namespaces.
     namespace: Option<&'static str>,
     keys: BTreeMap<Key, KeyReads>,
     running: BitSet,
@@ -81,7 +81,7 @@ impl KeyReads {
     }
 }
 
-/// Lists hosts for people: the first few by name, the rest as a count.
+/// Formats hosts for a message: the first few by name, the rest as a count.
 pub(super) fn names(hosts: &[Host]) -> String {
     const NAMED_MAX: usize = 5;
     let named: Vec<String> = hosts.iter().take(NAMED_MAX).map(Host::to_string).collect();

@@ -13,14 +13,14 @@ use crate::observation::{Fact, Host, Observation, Request};
 use chinwag_base::{Key, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Compares reads of records with the puts.
+/// Compares the DHT records that nodes read with the puts and deletes that clients requested.
 #[derive(Debug, Default)]
 pub struct Records {
     requests: BTreeMap<Request, (Key, Value)>,
     elements: BTreeMap<Key, BTreeMap<Value, Element>>,
-    /// Deletes by request.
+    /// The key that each delete request names.
     deletes: BTreeMap<Request, Key>,
-    /// The keys of all deletes, and whether one of them is stored.
+    /// For each key that a client deleted, whether any of its deletes was confirmed as stored.
     deleted: BTreeMap<Key, bool>,
     is_healed: bool,
     readers: BitSet,
@@ -114,7 +114,7 @@ impl Records {
         }
         self.readers.insert(host.index());
         if let Some(&is_stored) = self.deleted.get(key) {
-            // With several elements it is unknown which of them the delete has seen.
+            // With several elements it is unknown which elements the delete has seen.
             if is_stored && elements.len() == 1 && elements.values().all(|it| !it.is_lost) {
                 self.deletions += 1;
                 if !shown.is_empty() {
@@ -154,7 +154,8 @@ mod tests {
         Fact::RecordRead { host: Host(host), key: key("rec"), elements: elements.map(values) }
     }
 
-    /// `a` is stored, `b` isn't, `c` has no answer; then `more`.
+    /// Returns the violations after three puts and the facts in `more`. The put of `a` is stored, `b` isn't, and `c`
+    /// gets no answer.
     fn violations(more: impl IntoIterator<Item = Fact>) -> Vec<String> {
         let history = [put(1, "a"), put(2, "b"), put(3, "c"), stored(1, true), stored(2, false)];
         run_checker_untimed(&mut Records::default(), history.into_iter().chain(more))

@@ -18,7 +18,7 @@ pub(super) struct Registers {
     deletes: Vec<(Key, Host)>,
     deleted: BTreeSet<(Key, Host)>,
     lost_deletes: BTreeSet<(Key, Host)>,
-    /// When processes ended, per host.
+    /// For each host, the times at which its processes ended.
     ends: Vec<Vec<Moment>>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Registers {
 struct Write {
     key: Key,
     id: OpId,
-    /// The origin showed it: the replaced values are known, and it was durable there.
+    /// Whether the writing node applied the write. If so, the write was durable there and the values that it replaced are known.
     is_applied: bool,
     replaced_by: Vec<Replacer>,
 }
@@ -42,7 +42,7 @@ enum Replacer {
 pub(super) struct UnobservedWrite {
     /// The value written; `None` for a delete.
     value: Option<Value>,
-    /// End of its process, if it ended: the write can't have replaced anything requested later.
+    /// When the writing process ended, if it did. The write can't have replaced a value that was requested later.
     until: Option<Moment>,
 }
 
@@ -116,8 +116,8 @@ impl Registers {
         }
     }
 
-    /// An event doesn't name the request that deleted. If one delete is lost, any delete of that key by that host may
-    /// be.
+    /// Marks deletes of `key` as possibly lost. Events don't name the deleting request, so one lost delete casts doubt
+    /// on every delete of that key by the same host.
     fn lose_deletes(&mut self, key: &Key) {
         for &id in self.ledger.of_key(key) {
             if let Some((Op::Delete { .. }, entry)) = self.ledger.op(id)
@@ -128,19 +128,20 @@ impl Registers {
         }
     }
 
-    /// Whether a value was written to a key.
+    /// How certain it is that `value` was written to `key`.
     pub(super) fn certainty(&self, key: &Key, value: &Value) -> Certainty {
         let Some(write) = self.writes.get(value).filter(|write| &write.key == key) else {
             return Certainty::Not;
         };
         match self.ledger.certainty(write.id) {
-            // Writes are durable before they are visible: what the origin showed remains, answered or not.
+            // Writes are durable before they are applied, so a write that its origin applied survives even if the
+            // client got no answer.
             Certainty::Maybe if write.is_applied && !self.ledger.is_lost(write.id) => Certainty::Sure,
             certainty => certainty,
         }
     }
 
-    /// Whether a write that had seen this value replaced it.
+    /// How certain it is that a later write or delete replaced `value`.
     pub(super) fn replaced(&self, key: &Key, value: &Value) -> Certainty {
         let Some(write) = self.writes.get(value) else { return Certainty::Not };
         let by = write.replaced_by.iter().map(|replacer| match replacer {
@@ -174,7 +175,7 @@ impl Registers {
         unobserved
     }
 
-    /// Whether one of these writes may have replaced a value.
+    /// Whether any of the `unobserved` writes may have replaced the value.
     pub(super) fn may_have_replaced(
         &self,
         unobserved: &[UnobservedWrite],
@@ -184,7 +185,7 @@ impl Registers {
         let asked = self.writes.get(value).and_then(|write| self.ledger.get(write.id.0)).map(|it| it.at);
         unobserved.iter().any(|by| {
             let is_later = by.until.is_none_or(|until| asked.is_none_or(|asked| asked <= until));
-            // A write that took effect is present, unless it was replaced itself.
+            // A write that took effect is in the final read, unless another write replaced it.
             let took_effect = by.value.as_ref().is_none_or(|by| {
                 let is_replaced = self.writes.get(by).is_some_and(|write| !write.replaced_by.is_empty());
                 shown.contains(by) || is_replaced || unobserved.len() > 1
@@ -193,7 +194,7 @@ impl Registers {
         })
     }
 
-    /// The end of the process that received the request.
+    /// When the process that received this request ended, if it did.
     fn end_of(&self, entry: &Entry) -> Option<Moment> {
         let ends = self.ends.get(entry.host.index())?;
         ends.get(ends.partition_point(|&end| end < entry.at)).copied()

@@ -23,7 +23,8 @@ use std::collections::BTreeSet;
 /// Tracks the values that each host has seen removed.
 #[derive(Debug)]
 pub struct Resurrection {
-    /// Numbers of the values that some host has seen removed. Only looked up, never iterated.
+    /// An index number for each value that some host has seen removed. The map is never iterated, so its order can't
+    /// affect a run.
     numbers: FxHashMap<Key, FxHashMap<Value, usize>>,
     numbered: usize,
     /// Per host, the numbers of the values that it has seen removed.
@@ -191,7 +192,7 @@ mod tests {
         violations
     }
 
-    /// An element that was added and removed at host 0.
+    /// A history in which host 0 adds a set element and removes it.
     fn element() -> Vec<Fact> {
         vec![
             asked(1, 0, [add("set/a", "x")]),
@@ -203,7 +204,7 @@ mod tests {
         ]
     }
 
-    /// A register in which `b` replaced `a` and was then deleted, at host 0.
+    /// A history in which host 0 writes `a` to a register, replaces it with `b`, and deletes `b`.
     fn values() -> Vec<Fact> {
         vec![
             asked(1, 0, [set("reg/a", "a")]),

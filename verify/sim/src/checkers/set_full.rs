@@ -1,4 +1,4 @@
-//! A set element is never lost once it is known.
+//! A set element is never lost once its add was acknowledged or a read returned it.
 //!
 //! Maelstrom's `set-full` rule (Kingsbury): an element is *known* once its add was acknowledged or any read returned
 //! it. Every later read must contain it. Reads are taken after healing and convergence, so the last read of each host
@@ -27,16 +27,16 @@ pub struct SetFull {
     compared: u64,
 }
 
-/// The state of one element.
+/// What the requests say about one set element.
 #[derive(Default)]
 struct Element {
-    /// Its add was requested and not refused.
+    /// Whether an add of the element was requested and not refused.
     may_exist: bool,
-    /// Its add was acknowledged and isn't lost.
+    /// Whether an add of the element was acknowledged and not lost.
     acknowledged: bool,
-    /// Its add was only on a damaged disk.
+    /// Whether the add of the element was stored only on a disk that was then damaged.
     lost: bool,
-    /// Its removal was requested and not refused.
+    /// Whether a removal of the element was requested and not refused.
     removed: bool,
 }
 
@@ -105,7 +105,7 @@ impl SetFull {
         (self.known, self.compared) = (known, compared);
     }
 
-    /// Every requested element of a key.
+    /// Returns every element that clients tried to add to or remove from `key`, with the outcome.
     fn elements(&self, key: &Key) -> BTreeMap<&Value, Element> {
         let mut elements: BTreeMap<&Value, Element> = BTreeMap::new();
         for &id in self.ledger.of_key(key) {
@@ -157,7 +157,8 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    /// Four adds (acknowledged, unanswered, refused, acknowledged and removed), then `more`, then a read on one host.
+    /// Returns the violations after four adds (acknowledged, unanswered, refused, acknowledged and removed), the facts
+    /// in `more`, and `final_read` on one host.
     fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
         let mut history = vec![
             started(0),

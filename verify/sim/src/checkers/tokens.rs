@@ -1,19 +1,19 @@
-//! Answers about durability and visibility are true.
+//! A node tells the truth about how many members have stored a write, and about whether it has applied a write.
 //!
 //! A client that waits for n holders receives the number of members that hold its write durably. At that moment at
 //! least that many disks must contain it, including disks of stopped machines. A disk damaged since the request may
 //! have contained it, and counts as one. An acknowledged write is on at least one disk.
 //!
-//! A client that awaits a token at another node is answered "visible" only if the write is visible there.
+//! A client that waits at another node with a write's token is answered "visible" only if that node has applied the write.
 
 use super::Checker;
 use crate::observation::{Answer, Fact, Observation, Request};
 use std::collections::BTreeMap;
 
-/// Compares the nodes' answers with the disks and replicas.
+/// Checks the nodes' answers to writes and token waits against the actual disks and replicas.
 #[derive(Debug, Default)]
 pub struct Tokens {
-    /// Unanswered requests, each with the number of disks damaged before it.
+    /// The unanswered requests, each with the number of disks that had been damaged when it was sent.
     open: BTreeMap<Request, usize>,
     damaged: usize,
     written: u64,

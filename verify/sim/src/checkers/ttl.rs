@@ -1,7 +1,7 @@
 //! A value with a ttl is deleted after that time has really passed, never before, whatever the wall clocks show.
 //!
-//! Each key under `ttl/` is written once and deleted by no client. A run with
-//! such keys ends with a skip that is longer than every ttl; no host may store one after it.
+//! Each key under `ttl/` is written once and deleted by no client. A run with such keys ends with a skip that is longer
+//! than every ttl; no host may store such a key after that skip.
 
 use super::Checker;
 use crate::observation::{Fact, Observation};
@@ -10,13 +10,13 @@ use chinwag_crdt::{Op, Term};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The namespace of the keys.
+/// The namespace of the keys that have a ttl.
 pub const NAMESPACE: &str = "ttl";
 
-/// Compares expiries with the real time.
+/// Checks the time at which each value expires against the true time.
 #[derive(Debug, Default)]
 pub struct Ttl {
-    /// The real time is this much ahead of the observations' times.
+    /// Total skipped time. The true time is this far ahead of the timestamps of observations.
     skipped: Duration,
     /// The real time at which each value's ttl has passed.
     ends: BTreeMap<Key, Moment>,

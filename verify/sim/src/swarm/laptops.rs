@@ -9,14 +9,14 @@ use rand_chacha::ChaCha8Rng;
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
-/// Larger overlays cost too much, and show nothing more.
+/// Maximum number of hosts in a plan with laptop behaviour. Larger overlays take too long and find no more bugs.
 const HOSTS_MAX: u32 = 12;
-/// Records that are put once and deleted have numbers from here on.
+/// The lowest number of the DHT records that are put once and then deleted.
 const FIRST_DELETED_RECORD: u32 = 100;
-/// Long enough for a difference to be reported.
+/// How long a disk stays full: long enough for a node to report that sync is stuck.
 const LASTING_FULL_DISK_MS: u64 = 75_000;
 
-/// Adds some kinds of events to half of the plans, or as `wanted`. Uses a random stream of its own, so that other draws
+/// Adds laptop behaviour to half of the plans, unless `wanted` decides. Uses its own random stream, so that other draws
 /// stay the same.
 pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed);
@@ -26,7 +26,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
         return;
     }
     let mut builder = PlanBuilder { rng: &mut rng, plan, begin_ms: BEGIN_MS };
-    // Newcomers are drawn first, so that they take part in the rest.
+    // Newcomers are drawn first, so that they take part in the steps drawn afterwards.
     type AddSteps = fn(&mut PlanBuilder<'_>);
     let kinds: [(f64, AddSteps); 11] = [
         (0.3, |builder| builder.newcomer(None)),
@@ -49,7 +49,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
 }
 
 impl PlanBuilder<'_> {
-    /// Most hosts are shut down, sometimes for weeks, and return one by one.
+    /// Adds steps in which most hosts shut down, sometimes for weeks, and return one by one.
     fn shutdown(&mut self) {
         let mut hosts = self.laptops();
         let left_running = self.rng.random_range(0..=hosts.len() / 3);
@@ -76,7 +76,7 @@ impl PlanBuilder<'_> {
         self.push(at, Action::Skip { ms });
     }
 
-    /// Values with a ttl, and wall clocks that are wrong for a while.
+    /// Adds writes with a ttl, and steps that set wall clocks wrong for a while.
     fn ttls(&mut self) {
         for _ in 0..self.rng.random_range(3..15) {
             let ttl_ms = *[1_000, 4_000, 15_000, HOUR_MS, 20 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
@@ -93,7 +93,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// A data directory is restored from an earlier backup.
+    /// Adds steps that restore a host's data directory from an earlier backup.
     fn backup(&mut self) {
         let (host, at) = (self.laptop(), self.any_time());
         let (earlier, off) = (self.rng.random_range(self.begin_ms..=at), self.rng.random_range(1_000..8_000));
@@ -112,7 +112,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// A reader becomes a member, permanently or for a while.
+    /// Adds steps in which a reader becomes a member, permanently or for a while.
     fn promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
@@ -122,7 +122,8 @@ impl PlanBuilder<'_> {
         self.push(at, Action::Grant { host, for_ms });
     }
 
-    /// A guest's time ends during the run, or in an absence. It may be extended before or after that.
+    /// Gives one host a temporary grant that expires during the run or during skipped time. The grant may be extended
+    /// before or after it expires.
     fn guest(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         let until_ms = if self.rng.random_bool(0.7) { self.any_time() } else { 2 * DAY_MS };
@@ -133,7 +134,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// A member leaves or is evicted, and its machine joins again with a new key.
+    /// Adds steps in which a member leaves or is evicted, and its machine joins again with a new key.
     fn rejoin(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         let at = self.any_time();
@@ -145,14 +146,14 @@ impl PlanBuilder<'_> {
         self.newcomer(Some((host, at)));
     }
 
-    /// A further host joins at some time, or after the removal of the member whose name it takes.
+    /// Adds a host that joins at a random time, or after the removal of the member whose name it takes.
     fn newcomer(&mut self, after: Option<(Host, u64)>) {
         let host = Host(self.plan.hosts);
         self.plan.hosts += 1;
         self.plan.laptops.newcomers.push(Newcomer { host, name_of: after.map(|(former, _)| former) });
         let at = after.map_or(self.any_time(), |(_, at)| at + 3_000);
         self.push(at, Action::Start { host, damage: None });
-        // Its first write comes before it has met all members.
+        // The newcomer's first write happens before it has connected to all members.
         for after_ms in [1, 200, 1_000, 3_000, 8_000] {
             let wait = *[WaitFor::Majority, WaitFor::Online, WaitFor::All].choose(self.rng).expect(NOT_EMPTY);
             self.push(at + after_ms, Action::Write { host, ops: vec![PlannedOp::Add(0)], wait });
@@ -163,14 +164,14 @@ impl PlanBuilder<'_> {
         self.plan.laptops.read_ms = *[20, 500, 4_000].choose(self.rng).expect(NOT_EMPTY);
     }
 
-    /// A disk stays full after the last write, so that a difference lasts.
+    /// Adds steps that keep a disk full after the last write, so that its replica stays behind.
     fn lasting_full_disk(&mut self) {
         let (at, host) = (self.any_time(), self.laptop());
         self.push(at, Action::FullDisk { host });
         self.plan.heal_ms += LASTING_FULL_DISK_MS;
     }
 
-    /// The correct hosts that aren't gone permanently, in random order.
+    /// Returns the hosts that are neither hostile nor permanently gone, in random order.
     fn laptops(&mut self) -> Vec<Host> {
         let plan = &*self.plan;
         let is_laptop = |host: &Host| !plan.is_hostile(*host) && !plan.never_restarted.contains(host);
@@ -183,7 +184,7 @@ impl PlanBuilder<'_> {
         self.laptops().pop().unwrap_or(Host(0))
     }
 
-    /// A host other than the founder that has been a plain member from the start.
+    /// Picks a host other than the founder that has been a plain member from the start.
     fn ordinary_member(&mut self) -> Option<Host> {
         let hosts = self.laptops();
         let laptops = &self.plan.laptops;

@@ -17,7 +17,7 @@ const ADA: Host = Host(0);
 const BOB: Host = Host(1);
 const CLEO: Host = Host(2);
 
-/// Three hosts on a good network, with these steps. All faults end five seconds after the last one.
+/// A plan for three hosts on a good network, with these steps. All faults end five seconds after the last step.
 fn three(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     steps.sort_by_key(|step| step.at_ms);
@@ -46,8 +46,8 @@ fn a_year_alone() -> Vec<(u64, Action)> {
 
 const YEAR_IS_OVER_MS: u64 = 120_000;
 
-/// Runs a plan that must pass. Returns the facts from a moment on, and Ada's number of members at the end of the year and
-/// at the end of the run.
+/// Runs a plan that must pass. Returns its outcome, the facts from `from_ms` on, and Ada's number of members at the end
+/// of the year and at the end of the run.
 fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
     let (mut facts, mut members) = (Vec::new(), [0; 2]);
     let outcome = run_observed(World::new(plan), &mut |world, seen| {
@@ -99,7 +99,7 @@ fn two_of_three_are_evicted_after_a_year() {
     assert!(outcome.exercised["evicted_refused"] > 0, "Bob is refused");
 }
 
-/// Counts only the members that are online.
+/// A mutant whose write waits count only the members that are online.
 struct WaitsForOnline;
 
 impl Interceptor for WaitsForOnline {
@@ -111,7 +111,7 @@ impl Interceptor for WaitsForOnline {
     }
 }
 
-/// Ada writes while Bob and Cleo are shut down.
+/// A plan in which Ada writes while Bob and Cleo are shut down.
 fn alone(wait: WaitFor) -> [Plan; 1] {
     let stops = [BOB, CLEO].map(|host| (6_000, Action::Stop { host }));
     [three(stops.into_iter().chain([(8_000, write(ADA, PlannedOp::Add(0), wait))]))]
@@ -124,7 +124,7 @@ fn a_wait_that_ignores_stopped_members_is_detected() {
     killed_by("counts", &alone(WaitFor::All), || WaitsForOnline);
 }
 
-/// Reports convergence when the online members agree.
+/// A mutant that reports convergence as soon as the online members agree.
 struct ConvergesOnline;
 
 impl Interceptor for ConvergesOnline {
@@ -141,7 +141,7 @@ fn convergence_without_the_stopped_members_is_detected() {
     killed_by("counts", &alone(WaitFor::Local), || ConvergesOnline);
 }
 
-/// Replaces every ttl with this many milliseconds.
+/// A mutant that replaces every ttl with this many milliseconds.
 struct OtherTtl(u64);
 
 impl Interceptor for OtherTtl {
@@ -164,12 +164,12 @@ fn an_early_or_missing_expiry_is_detected() {
         (7_000, Action::Clock { host: BOB, by_ms }),
         (17_000, Action::Clock { host: BOB, by_ms: -by_ms }),
     ])];
-    // As if the wall clock decided.
+    // The value expires early, as it would if a wall clock that jumped ahead decided.
     killed_by("ttl", &plans, || OtherTtl(2_000));
     killed_by("ttl", &plans, || OtherTtl(TTL_MS_MAX));
 }
 
-/// Drops its tombstones at a restart.
+/// A mutant that drops its DHT tombstones at a restart.
 struct DropsTombstones;
 
 impl Interceptor for DropsTombstones {
@@ -191,7 +191,7 @@ fn a_deleted_record_that_returns_is_detected() {
     killed_by("records", &[plan], || DropsTombstones);
 }
 
-/// Never reports a difference.
+/// A mutant that never reports that sync with a peer is stuck.
 struct HidesDifferences;
 
 impl Interceptor for HidesDifferences {

@@ -20,7 +20,7 @@ use chinwag_node::{Config, Event, Input, Output, Recovered, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Six hosts over TCP with constant client writes and all kinds of process faults.
+/// A plan for six hosts over TCP, with constant client writes and all kinds of process faults.
 fn busy(seed: u64) -> Plan {
     let mut steps = Vec::new();
     let mut push = |at_ms: u64, action: Action| steps.push(Step { at_ms, action });
@@ -70,7 +70,7 @@ fn with(seed: u64, more: &[(u64, Action)]) -> Plan {
     plan
 }
 
-/// Runs the plans with the mutant until `checker` detects it. The unmodified run of the same plan must pass.
+/// Runs the plans with the mutant until `checker` reports a violation. The same plan must pass without the mutant.
 #[track_caller]
 pub(super) fn killed_by<S: Interceptor + 'static>(checker: &str, plans: &[Plan], mutant: impl Fn() -> S) {
     let mut caught = BTreeSet::new();
@@ -112,7 +112,7 @@ fn bundles_of(message: &mut Gossip) -> Option<&mut Vec<Arc<Bundle>>> {
     }
 }
 
-/// Reports an fsync as done without writing.
+/// A mutant that reports an fsync of the log as done without writing.
 struct DiskLies;
 
 impl Interceptor for DiskLies {
@@ -130,7 +130,7 @@ impl Interceptor for DiskLies {
     }
 }
 
-/// All hosts lose power at once, so that unwritten state is lost.
+/// Plans in which all hosts lose power at once, so that unwritten state is lost.
 fn blackout() -> Vec<Plan> {
     let mut more = Vec::new();
     for n in 0..6 {
@@ -148,7 +148,7 @@ fn a_skipped_fsync_of_the_log_is_detected() {
     killed_by("counters", &blackout(), || DiskLies);
 }
 
-/// Reports an fsync of DHT records as done without writing.
+/// A mutant that reports an fsync of DHT records as done without writing.
 struct RecordDiskLies;
 
 impl Interceptor for RecordDiskLies {
@@ -166,7 +166,7 @@ fn a_skipped_fsync_of_dht_records_is_detected() {
     killed_by("records", &blackout(), || RecordDiskLies);
 }
 
-/// Acknowledges entries on arrival instead of after the commit.
+/// A mutant that acknowledges entries on arrival instead of after the commit.
 #[derive(Default)]
 struct AcksOnArrival {
     arrived: BTreeMap<Host, BTreeSet<Dot>>,
@@ -210,7 +210,7 @@ fn a_premature_acknowledgement_is_detected() {
     killed_by("tokens", &[with(1, &more), with(2, &more)], AcksOnArrival::default);
 }
 
-/// Reports every write as visible.
+/// A mutant that tells every client waiting with a token that the write has been applied.
 struct AllIsVisible;
 
 impl Interceptor for AllIsVisible {
@@ -232,7 +232,7 @@ fn a_false_visibility_answer_is_detected() {
     killed_by("tokens", &[with(1, &partitioned), with(2, &partitioned)], || AllIsVisible);
 }
 
-/// Ignores the removals in peers' writes, and never serves a state transfer, which would repair that.
+/// A mutant that ignores the removals in peers' writes. It also never serves a state transfer, which would repair the damage.
 struct IgnoresRemovals;
 
 impl Interceptor for IgnoresRemovals {
@@ -245,7 +245,7 @@ impl Interceptor for IgnoresRemovals {
                     let without =
                         |entry: &Arc<Entry>| Arc::new(Entry { removed: Dots::new(), ..Entry::clone(entry) });
                     let entries: Vec<_> = bundle.entries().iter().map(without).collect();
-                    // The node believes that the author signed it so.
+                    // Sign the changed entries with the author's key, so that the node accepts them.
                     let author = (0..6).map(|n| keypair(Host(n))).find(|key| key.id() == bundle.author());
                     let signer = Signer::new(author.expect("a host wrote it"), overlay());
                     *bundle = signer.sign(&entries).remove(0);
@@ -262,7 +262,7 @@ fn ignored_removals_are_detected() {
     killed_by("resurrection", &seeds(), || IgnoresRemovals);
 }
 
-/// Never starts an anti-entropy exchange.
+/// A mutant that never starts an anti-entropy exchange.
 struct NoAntiEntropy;
 
 impl Interceptor for NoAntiEntropy {
@@ -282,7 +282,7 @@ fn without_anti_entropy_replicas_stay_different() {
     killed_by("convergence", &seeds(), || NoAntiEntropy);
 }
 
-/// Applies each increment twice, like a retry with a new dot.
+/// A mutant that applies each increment twice, like a retry with a new dot.
 struct CountsTwice;
 
 impl Interceptor for CountsTwice {
@@ -304,7 +304,7 @@ fn a_duplicate_increment_is_detected() {
     killed_by("counters", &seeds(), || CountsTwice);
 }
 
-/// Starts every process with the generation of the first one, on a disk that lost its last rows: dots are reused.
+/// A mutant that reuses dots: every process starts with the host's first generation, on a disk that lost its last rows.
 #[derive(Default)]
 struct OneGeneration {
     first: BTreeMap<Host, Generation>,
@@ -324,7 +324,7 @@ fn a_reused_dot_is_detected() {
     killed_by("set-full", &seeds(), OneGeneration::default);
 }
 
-/// Reports each return of a member one return late.
+/// A mutant that follows each `Alive` event with the previous one for the same member, which has an older incarnation.
 #[derive(Default)]
 struct ReportsLate {
     last: BTreeMap<(Host, chinwag_base::NodeId), Event>,
@@ -347,7 +347,7 @@ fn a_decreasing_incarnation_is_detected() {
     killed_by("incarnations", &seeds(), ReportsLate::default);
 }
 
-/// Indirect probes always report a refused connection, and the verdict threshold is low.
+/// A mutant whose indirect probes always report a refused connection, and whose threshold for declaring a member down is low.
 struct ConvictsEarly;
 
 impl Interceptor for ConvictsEarly {
@@ -360,7 +360,7 @@ impl Interceptor for ConvictsEarly {
     }
 }
 
-/// Replaces the result of every finding.
+/// Replaces the result of an indirect probe in an outgoing frame with `found`.
 fn replace_findings(found: ProbeResult, mut output: Output) -> Vec<Output> {
     if let Output::Send { lane: lane @ Lane::Probe, bytes, .. } = &mut output
         && let Ok(Frame::Membership(Message::PingReqReply(mut finding))) = wire::decode(*lane, bytes)
@@ -371,7 +371,7 @@ fn replace_findings(found: ProbeResult, mut output: Output) -> Vec<Output> {
     vec![output]
 }
 
-/// Datagrams with some loss; no host is cut off or stopped, and there are few writes.
+/// A plan over datagrams with some loss and few writes, in which no host is cut off or stopped.
 pub(super) fn without_faults(seed: u64, loss: f64) -> Plan {
     let mut plan = busy(seed);
     plan.network = NetworkPlan { loss, transport: Transport::Datagrams, ..plan.network };
@@ -385,7 +385,7 @@ fn a_premature_down_verdict_is_detected() {
     killed_by("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || ConvictsEarly);
 }
 
-/// Indirect probes always report an ack.
+/// A mutant whose indirect probes always report an ack, so that no member is declared down.
 struct NeverConvicts;
 
 impl Interceptor for NeverConvicts {
@@ -394,7 +394,7 @@ impl Interceptor for NeverConvicts {
     }
 }
 
-/// One crash, with a minute for its detection.
+/// A plan with one crash, and a minute for its detection.
 fn crash(seed: u64) -> Plan {
     let mut plan = without_faults(seed, 0.0);
     plan.steps.push(Step { at_ms: 30_000, action: Action::PowerCut { host: Host(3) } });
@@ -408,7 +408,8 @@ fn an_undetected_crash_is_reported() {
     killed_by("crash-known", &[crash(1), crash(2)], || NeverConvicts);
 }
 
-/// Convicts without verification: every request is answered at once with silence.
+/// A mutant that declares members down without asking other members: each indirect probe request is answered at once
+/// with "silent".
 #[derive(Default)]
 struct ConvictsAlone {
     asked: BTreeMap<Host, Vec<(NodeId, PingReq)>>,
@@ -436,7 +437,7 @@ impl Interceptor for ConvictsAlone {
     }
 }
 
-/// Two hosts that can't reach each other, while all others reach both.
+/// A plan in which two hosts can't reach each other, while all other hosts reach both.
 fn one_broken_link(seed: u64) -> Plan {
     let mut plan = without_faults(seed, 0.0);
     let (one, other) = (Host(1), Host(2));
@@ -453,7 +454,7 @@ fn a_verdict_without_nacks_is_detected() {
     killed_by("false-death", &[one_broken_link(1), one_broken_link(2)], ConvictsAlone::default);
 }
 
-/// Always advertises the default stall time.
+/// A mutant that always advertises the default stall time, however long it was paused.
 struct HidesItsStalls;
 
 impl Interceptor for HidesItsStalls {
@@ -483,7 +484,7 @@ impl Interceptor for HidesItsStalls {
     }
 }
 
-/// One member stalls twice.
+/// A plan in which one member is paused twice.
 fn stalls(seed: u64) -> Plan {
     let mut plan = without_faults(seed, 0.0);
     let host = Host(2);
@@ -501,7 +502,7 @@ fn a_hidden_stall_is_detected() {
     killed_by("false-death", &[stalls(1), stalls(2)], || HidesItsStalls);
 }
 
-/// Never dials a member that is down.
+/// A mutant that never dials a member that it considers down.
 #[derive(Default)]
 struct NeverRedials {
     down: BTreeSet<(Host, NodeId)>,
@@ -523,7 +524,7 @@ impl Interceptor for NeverRedials {
     }
 }
 
-/// Two halves that consider each other dead when the partition ends.
+/// A plan with a partition that lasts until the two halves consider each other down.
 fn partitioned(seed: u64) -> Plan {
     let mut plan = without_faults(seed, 0.0);
     let side = vec![Host(0), Host(1), Host(2)];
@@ -539,7 +540,7 @@ fn missing_redials_are_detected() {
     killed_by("convergence", &[partitioned(1), partitioned(2)], NeverRedials::default);
 }
 
-/// Pads pushed frames beyond the size limit.
+/// A mutant that pads pushed frames beyond the size limit.
 struct TooLong;
 
 impl Interceptor for TooLong {
@@ -557,7 +558,7 @@ fn an_oversized_frame_is_detected() {
     killed_by("bounds", &seeds()[..1], || TooLong);
 }
 
-/// Short logs and a hostile member, which is evicted while it runs. Then a correct member restarts.
+/// Plans with short logs and a hostile member that is evicted while it runs. Then a correct member restarts.
 fn attacked(role: HostileRole, attack: Attack) -> [Plan; 2] {
     [1, 3].map(|seed| {
         let host = Host(1);
@@ -570,7 +571,7 @@ fn attacked(role: HostileRole, attack: Attack) -> [Plan; 2] {
     })
 }
 
-/// Accepts any signature: each received bundle gets a valid one.
+/// A mutant that accepts any signature, simulated by re-signing each received bundle with a valid key.
 struct AcceptsAnySignature;
 
 impl Interceptor for AcceptsAnySignature {
@@ -593,7 +594,7 @@ fn an_accepted_forgery_is_detected() {
     killed_by("authorship", &attacked(HostileRole::Reader, Attack::Forge), || AcceptsAnySignature);
 }
 
-/// Doesn't save the values that a state transfer replaces.
+/// A mutant that doesn't save the values that a state transfer replaces.
 struct SavesNothing;
 
 impl Interceptor for SavesNothing {
@@ -611,7 +612,7 @@ fn an_unsaved_erasure_is_detected() {
     killed_by("erasure", &attacked(HostileRole::Member, Attack::Erase), || SavesNothing);
 }
 
-/// Loses its access list with a restart, and ignores the access changes of peers from then on.
+/// A mutant that loses its access list at a restart, and ignores peers' access changes from then on.
 #[derive(Default)]
 struct ForgetsEvictions(BTreeSet<Host>);
 

@@ -3,7 +3,7 @@
 use crate::run::run;
 use crate::swarm::{Overrides, draw};
 
-/// Seeds that failed once, each with the cause.
+/// Seeds that have failed in the past, each with the cause.
 const REGRESSIONS: [(u64, &str); 15] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
@@ -31,7 +31,7 @@ const REGRESSIONS: [(u64, &str); 15] = [
     ),
 ];
 
-/// Seeds with laptop behaviour that failed once.
+/// Seeds with laptop behaviour that have failed in the past, each with the cause.
 const LAPTOP_REGRESSIONS: [(u64, &str); 7] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),

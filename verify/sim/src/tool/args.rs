@@ -81,7 +81,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// The fixed properties of every drawn plan.
+    /// The plan properties that the flags set, instead of letting the seed draw them.
     pub(crate) fn overrides(&self) -> Overrides {
         Overrides {
             hosts: self.nodes,

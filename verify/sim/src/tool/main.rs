@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Returns whether everything passed.
+/// Runs the seeds, plan or scripts that the flags select. Returns whether all passed.
 fn run_cli(args: &Args) -> Result<bool, String> {
     if !args.script.is_empty() {
         return run_scripts(args);
@@ -94,7 +94,7 @@ fn run_plan(args: &Args, plan: &Plan) -> Result<bool, String> {
     Ok(outcome.failed.is_empty())
 }
 
-/// Handles a failed seed: prints how to repeat it, and reduces it on request.
+/// Prints how to repeat a failed seed, and shrinks its plan if `--shrink` is given.
 fn report_failure(args: &Args, plan: &Plan, outcome: &Outcome) -> Result<(), String> {
     if args.scenario.is_none() {
         report::print_stderr(&format!("replay: {}", args.replay(outcome.seed)));

@@ -18,7 +18,7 @@ const SAMPLES: u32 = 240;
 const WRITES_MAX: usize = 200;
 /// Number of lines per plot.
 const LINES_MAX: usize = 8;
-/// Number of hosts whose marks are plotted.
+/// Maximum number of hosts in the plot of sync health, one row each.
 const ROWS_MAX: usize = 50;
 /// The height of a full bar; a row is 1 high.
 const BAR: f64 = 0.8;
@@ -34,14 +34,14 @@ pub(crate) struct Plots {
     /// The member whose phi is plotted.
     subject: Host,
     phi: BTreeMap<Host, Vec<(f64, f64)>>,
-    /// One in this many writes is followed.
+    /// The plot follows the propagation of one in this many writes.
     one_in: usize,
     writes: usize,
     propagations: BTreeMap<(Key, Value), (Moment, Vec<f64>)>,
     /// Total number of entries written.
     written: u64,
     rows: Vec<Host>,
-    /// Per sample: time in seconds, and the missing entries of each row.
+    /// For each sample: its time in seconds, and the number of entries that each plotted host lacks.
     lacking: Vec<(f64, Vec<Option<u64>>)>,
     hosts: u32,
     healed: Option<f64>,
@@ -148,7 +148,7 @@ impl Plots {
         Ok(drawn)
     }
 
-    /// Phi of one member, as its observers calculate it.
+    /// Plots the phi of one member, as computed by the members that ping it.
     fn draw_phi(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
         let end = self.lacking.last().map_or(1.0, |(at, _)| *at);
         let mut chart = ChartBuilder::on(area)
@@ -166,7 +166,7 @@ impl Plots {
         observers.sort_by_key(|(host, points)| (std::cmp::Reverse(points.len()), **host));
         for (n, (host, points)) in observers.into_iter().take(LINES_MAX).enumerate() {
             let colour = Palette99::pick(n).mix(0.9);
-            // A gap in time is a gap in the line.
+            // Break the line where samples are missing.
             let gap = self.every.as_secs_f64() * 3.0;
             for part in points.chunk_by(|a, b| b.0 - a.0 < gap) {
                 chart.draw_series(LineSeries::new(part.iter().copied(), colour.stroke_width(2)))?;
@@ -185,7 +185,7 @@ impl Plots {
         Ok(())
     }
 
-    /// The share of hosts that have a write, over time.
+    /// Plots the fraction of hosts that have a write, over time.
     fn draw_spread(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
         let all = self.propagations.values().flat_map(|(_, arrived)| arrived).copied();
         let longest = all.clone().fold(10.0, f64::max) * 1.2;
@@ -213,7 +213,7 @@ impl Plots {
         Ok(())
     }
 
-    /// The marks of each host over time, with the heights and colours of `chinwag top`.
+    /// Plots each host's sync health over time, with the bar heights and colours of `chinwag top`.
     fn draw_lacking(&self, area: &Area<'_>) -> Result<(), Box<dyn std::error::Error>> {
         let end = self.lacking.last().map_or(1.0, |(at, _)| *at);
         let rows = self.rows.len() as f64;
@@ -237,7 +237,7 @@ impl Plots {
                 .map(|(at, all)| (*at, all[row].map_or(MemberHealth::DOWN, MemberHealth::behind).kind()))
                 .collect();
             let mut at = 0;
-            // One bar per stretch of equal marks.
+            // Draw one bar for each run of samples with the same health.
             for part in marks.chunk_by(|a, b| a.1 == b.1) {
                 let ((from, kind), next) = (part[0], at + part.len());
                 let until = marks.get(next).map_or(end, |(until, _)| *until);

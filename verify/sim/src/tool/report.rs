@@ -1,4 +1,4 @@
-//! Output of the program.
+//! Formats the results of runs, as text or JSON.
 
 use crate::args::Args;
 use crate::sweep::SeedResult;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Violations shown per seed; the first ones are the most useful.
 const VIOLATIONS_SHOWN_MAX: usize = 5;
-/// Minimum fraction of seeds that must have exercised something, or the run fails.
+/// Minimum fraction of seeds that must have had writes, several hosts and a fault. Below it, the whole sweep fails.
 const MEANINGFUL_SHARE_MIN: f64 = 0.5;
 
 /// Prints the report to stdout. A closed pipe is ignored.
@@ -190,7 +190,7 @@ impl Summary {
         summary
     }
 
-    /// Whether every seed passed, was deterministic, and enough of them exercised something.
+    /// Whether every seed passed and was deterministic, and enough seeds had writes and faults.
     pub(crate) fn passed(&self) -> bool {
         self.failed.is_empty()
             && self.differing.is_empty()

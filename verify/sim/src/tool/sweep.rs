@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 pub(crate) struct SeedResult {
     pub(crate) outcome: Outcome,
     pub(crate) took: Duration,
-    /// Whether a second run gave a different hash.
+    /// Whether a second run of the seed gave a different trace hash; `None` if the seed ran only once.
     pub(crate) differs: Option<bool>,
 }
 

@@ -75,7 +75,7 @@ impl World {
             WaitFor::Online => Wait::Online,
             WaitFor::All => Wait::All,
         };
-        // Every second client gives no timeout, so that its wait ends once the online members can't meet it.
+        // Every second client gives no timeout, so its wait ends as soon as too few members are online to satisfy it.
         let wait_until =
             (wait != Wait::Local && number.is_multiple_of(2)).then(|| self.moment_of(host) + WAIT_TIMEOUT);
         self.feed(host, chinwag_gossip::Input::Write { request: RequestId(number), ops, wait, wait_until });
@@ -124,7 +124,7 @@ impl World {
 
     fn on_acknowledged(&mut self, request: Request, written: &chinwag_gossip::Written) {
         let disks = self.honest().map(|machine| &machine.disk);
-        // A hostile member counts as a holder if it says so.
+        // Count every hostile member as having stored the write, because it may claim so.
         let durable_on =
             disks.filter(|disk| disk.holds_all(&written.token)).count() + self.plan.hostile.len();
         for dot in &written.token {
@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    /// Awaits a token at another node.
+    /// Lets a client wait at another node until that node has applied the write behind `token`.
     fn await_token(&mut self, request: Request, token: Vec<Dot>) {
         let running: Vec<Host> =
             self.hosts().filter(|host| self.machines[host.index()].is_serving()).collect();
@@ -152,7 +152,7 @@ impl World {
         self.feed(host, Input::Await { request: RequestId(number), token, until });
     }
 
-    /// Adds an element to a record.
+    /// Lets a client of `host` add an element to a DHT record.
     pub(crate) fn put(&mut self, host: Host, record: u32) {
         if !self.machines[host.index()].is_running() {
             return self.count("clients_without_a_daemon");
@@ -167,7 +167,7 @@ impl World {
         self.submit_dht_op(host, number, op, REQUEST_TIMEOUT);
     }
 
-    /// Deletes a record.
+    /// Lets a client of `host` delete a DHT record.
     pub(crate) fn delete_record(&mut self, host: Host, record: u32) {
         if !self.machines[host.index()].is_running() {
             return self.count("clients_without_a_daemon");
@@ -185,7 +185,7 @@ impl World {
         );
     }
 
-    /// Makes a reach call from a running host.
+    /// Runs `reach` on a running host, which asks every member to ping its peers.
     pub(crate) fn check_reach(&mut self) {
         let running = self.running();
         if running.is_empty() {
@@ -228,7 +228,7 @@ impl World {
     }
 }
 
-/// Whether a node's clock covers these writes.
+/// Whether the node's causal clock covers all dots of `token`.
 fn holds(node: &Node, token: &[Dot]) -> bool {
     let replica = node.gossip().replica();
     token.iter().all(|dot| replica.clock().covers(*dot))
@@ -306,7 +306,8 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
 /// One in this many writes is a lease, a flag or a field of a larger map.
 const RARE_OP_ONE_IN: u64 = 16;
 
-/// Puts every third key into a map, which must make no difference to the rules of each kind.
+/// Returns the key with this number; every third key is a field of a map. The checkers' rules apply to fields and plain
+/// keys alike.
 fn maybe_field(namespace: &str, number: u32) -> Key {
     let root = key(namespace, number);
     match number % 3 {

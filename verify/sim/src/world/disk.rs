@@ -19,17 +19,17 @@ use std::sync::Arc;
 pub(crate) struct Disk {
     /// The replicated state.
     pub(crate) state: MemoryStore,
-    /// The writes that it contains.
+    /// The writes that the disk contains.
     covers: Clock,
-    /// The writes that it contained before it was damaged.
+    /// The writes that the disk contained before it was damaged.
     covered: Clock,
-    /// The hosts that were ever stored as members, or that all hosts knew when this one joined.
+    /// The hosts that this disk ever stored as members, or that all hosts knew when this disk's host joined.
     pub(crate) known_members: BTreeSet<Host>,
     /// The clock of a running state transfer.
     transfer_clock: Clock,
     /// Keys whose cells are damaged.
     damaged: BTreeSet<Key>,
-    /// The newest generation opened on it.
+    /// The newest generation that a process has started on this disk.
     pub(crate) generation: Option<Generation>,
     /// The members and the access list.
     pub(crate) members: Arc<StoredMembers>,
@@ -39,11 +39,11 @@ pub(crate) struct Disk {
     pub(crate) blobs: BTreeMap<Id, Arc<[u8]>>,
     /// The ages of leases and records.
     pub(crate) ages: chinwag_node::Ages,
-    /// Whether it is full.
+    /// Whether the disk is full.
     pub(crate) full: bool,
-    /// Duration of a commit, if it is slow.
+    /// Duration of a commit in microseconds, if a fault has slowed the disk down.
     pub(crate) slow_us: Option<u64>,
-    /// The state for a roll-back.
+    /// The earlier contents that a roll-back restores.
     snapshot: Option<Box<Disk>>,
 }
 
@@ -66,7 +66,7 @@ impl Disk {
         self.state.checkpoint(checkpoint.clone(), cut);
     }
 
-    /// Whether it contains a write to that key, or its effect.
+    /// Whether the disk contains the write `dot` to `key`, or the effect of that write.
     pub(crate) fn holds(&self, dot: Dot, key: &Key) -> bool {
         self.covers.covers(dot) && !self.damaged.contains(key)
     }
@@ -97,7 +97,7 @@ impl Disk {
         dots.iter().all(|dot| self.covers.covers(*dot))
     }
 
-    /// Whether it contains these writes, or did before it was damaged.
+    /// Whether the disk contains these writes, or did before it was damaged.
     pub(crate) fn has_ever_stored(&self, writes: &Clock) -> bool {
         writes.minus(&self.covers).all(|(replica, mut counters)| {
             counters.all(|counter| self.covered.covers(Dot::new(replica, counter)))
@@ -110,7 +110,7 @@ impl Disk {
         self.snapshot = Some(Box::new(copy));
     }
 
-    /// Damages the disk. Comparing it with its earlier state gives the losses.
+    /// Damages the disk. The caller finds the lost writes by comparing the disk before and after.
     pub(crate) fn damage(&mut self, how: Damage, rng: &mut ChaCha8Rng) {
         let (full, slow_us) = (self.full, self.slow_us);
         let mut covered = std::mem::take(&mut self.covered);

@@ -63,7 +63,7 @@ impl World {
             E::SelfStalled { .. } => self.count("stalls_noticed"),
             E::NameConflict { .. } => self.count("name_conflicts"),
             E::Conflict { .. } => {
-                // The daemon stops in this case and reports the reason.
+                // The real daemon exits on a key conflict, and reports the reason.
                 self.count("key_conflicts");
                 let process = self.machines[host.index()].process;
                 self.queue.put(self.now, super::sim_event::SimEvent::FatalError(host, process));
@@ -174,14 +174,14 @@ impl World {
         });
     }
 
-    /// Measures the sizes that a peer or a client could grow. Only an excess is reported.
+    /// Measures the queues and tables of `host` that a peer or a client could grow, and reports those above their limit.
     pub(crate) fn measure(&mut self, host: Host) {
         let Some(node) = &self.machines[host.index()].node else { return };
         let (gossip, dht) = (node.gossip(), node.dht());
         let usage = dht.store().usage();
-        // Includes the commit in progress.
+        // The count includes the commit in progress.
         let machine = &self.machines[host.index()];
-        // A node considers a dial finished once the peer is connected; ours may still be running then.
+        // A node considers a dial finished once the peer is connected, although the simulated dial may still be running.
         let dials = machine.dials.keys().filter(|peer| !machine.links.contains_key(*peer)).count();
         let sizes = [
             (
@@ -197,7 +197,7 @@ impl World {
             ("DHT_OPERATIONS_MAX", dht.open_requests(), limits::DHT_OPERATIONS_MAX),
             ("RECORDS_MAX", usage.records, limits::RECORDS_MAX),
             ("CONNECTIONS_MAX", machine.links.len(), limits::CONNECTIONS_MAX),
-            // Dials for the failure detector come on top of the planned ones.
+            // The failure detector may dial in addition to the node's planned dials.
             ("INVESTIGATIONS_MAX", dials, limits::INVESTIGATIONS_MAX),
         ];
         self.count("bounds_measured");
@@ -208,7 +208,7 @@ impl World {
         }
     }
 
-    /// Measures the sizes of the whole run at its end.
+    /// At the end of the run, measures the largest frames and send queues against their limits.
     pub(crate) fn measure_traffic(&mut self) {
         let traffic = self.traffic;
         let host = Host(0);

@@ -167,7 +167,8 @@ impl World {
             self.count("unsynced_writes_lost");
         }
         let machine = &mut self.machines[host.index()];
-        // The daemon stores them regularly and at an orderly end, so after a crash they may be outdated.
+        // The daemon stores the ages of leases and records periodically and at a clean shutdown, so after a crash they
+        // may be outdated.
         let is_stored = (synced || !matches!(how, Stop::Killed | Stop::PowerCut)) && !machine.disk.full;
         let ages = machine.node.as_ref().and_then(|node| node.ages(machine.moment(self.now)));
         if let Some(ages) = ages.filter(|_| is_stored) {
@@ -302,7 +303,7 @@ impl World {
         self.observe(Fact::Damaged { host, how: Some(how), lost });
     }
 
-    /// The writes of a disk that no other disk certainly holds.
+    /// Returns the writes on the disk `before` that no other disk is certain to contain.
     pub(crate) fn lost_with(&self, before: &Disk) -> Vec<LostWrite> {
         let is_gone = |entry: &&Arc<Entry>| {
             before.may_hold(entry.dot)
@@ -330,8 +331,8 @@ impl World {
         lost
     }
 
-    /// The deletes that a restored disk has undone. After an absence, the members may have dropped their tombstones, because
-    /// all had been in sync.
+    /// Returns the DHT deletes that a restored disk has undone. After a long time skip the members may have dropped
+    /// these tombstones, because all members had been in sync.
     fn restored_records(&self, host: Host, before: &Disk) -> Vec<LostWrite> {
         if !self.plan.has(|action| matches!(action, Action::Skip { .. })) {
             return Vec::new();
@@ -353,7 +354,7 @@ impl World {
             .collect()
     }
 
-    /// A write, as it is reported when it is lost.
+    /// Converts an entry into the `LostWrite` that reports its loss.
     pub(crate) fn lost(&self, entry: &Entry) -> LostWrite {
         let value = match &entry.effect {
             Effect::Set { value } => Some(value.clone()),
@@ -394,7 +395,7 @@ impl World {
         }
     }
 
-    /// Marks a host as permanently gone: writes that only its disk held are lost.
+    /// Marks a host as permanently gone: writes that only its disk stored are lost.
     pub(crate) fn abandon_host(&mut self, host: Host) {
         self.disks_lost += 1;
         let disk = self.machines[host.index()].disk.clone();

@@ -15,17 +15,18 @@ use std::time::Duration;
 
 /// Interval between checks of the nodes.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
-/// Limits for runs that don't finish by themselves. The limit for agreement must be at least as long as the checkers'
-/// time limits, because some of them treat missing values at the end as lost.
+/// Timeouts for the final stages of a run. The convergence timeout must be at least as long as the checkers' time
+/// limits, because some checkers treat values missing at the end as lost.
 const MESH_TIMEOUT: Duration = Duration::from_secs(240);
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time for which a restarted node counts remembered members among the owners of records, whether they run or not (30 s of
 /// its own clock).
 const RETURN_GRACE_PERIOD: Duration = Duration::from_secs(31);
-/// Longer than every ttl and than a tombstone's usual retention. With the absences of a run it stays below a tombstone's longest retention.
+/// The time skipped before the final reads are repeated: longer than every ttl and than a tombstone's usual retention.
+/// Together with the run's other skips, it stays below a tombstone's longest retention.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// The time for which equal states are watched after that year, in which expired values are deleted.
+/// How long the run continues after the skipped year, so that nodes can delete expired values.
 const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
 /// Number of hosts through which each record is read at the end.
 const READERS: usize = 3;
@@ -37,7 +38,7 @@ pub(crate) enum Stage {
     Faults,
     /// All faults have ended; the nodes connect.
     Mesh,
-    /// All are connected; their states converge.
+    /// All nodes are connected, and their states converge.
     Converge,
     /// Records are being read.
     Read,
@@ -45,7 +46,7 @@ pub(crate) enum Stage {
     Over,
 }
 
-/// State between checks.
+/// The state that `check_progress` keeps between calls.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     since: Duration,
@@ -119,7 +120,7 @@ impl World {
         self.queue.put(self.now + CHECK_EVERY, SimEvent::CheckProgress);
     }
 
-    /// Whether the plan makes values with a ttl, or tombstones. Then all stages are repeated a year later.
+    /// Whether the plan creates values with a ttl, or tombstones. If so, the final stages are repeated a year later.
     fn has_expiries(&self) -> bool {
         self.plan.has(|action| match action {
             Action::Write { ops, .. } => ops.iter().any(|planned| matches!(planned, PlannedOp::Ttl(_))),
@@ -132,10 +133,9 @@ impl World {
         self.progress.since = self.elapsed();
     }
 
-    /// Whether every running host considers exactly the running hosts alive, and has a working connection to each of
-    /// them.
+    /// Whether every running host considers exactly the running hosts alive, and has a working connection to each of these hosts.
     fn is_meshed(&self) -> bool {
-        /// In larger overlays only the views' digests are compared, and no full mesh is required.
+        /// With more hosts than this, only the digests of the views are compared, and no full mesh is required.
         const EXACT_MAX: usize = 64;
         let running = self.running();
         let mut digests = BTreeSet::new();
@@ -166,7 +166,7 @@ impl World {
         true
     }
 
-    /// Reports changed digests. Returns whether all are equal.
+    /// Emits an observation for each host whose digests changed. Returns whether all hosts have equal digests.
     fn report_digests(&mut self) -> bool {
         let mut all = BTreeSet::new();
         for host in self.running() {
@@ -181,7 +181,7 @@ impl World {
         all.len() <= 1
     }
 
-    /// Whether no records are being handed over.
+    /// Whether all nodes have finished handing DHT records over to their owners.
     fn is_handed_over(&self) -> bool {
         self.running().iter().all(|host| {
             self.node(*host)
@@ -189,7 +189,7 @@ impl World {
         })
     }
 
-    /// Whether a node may still wait for a host that doesn't run.
+    /// Whether a node may still count a stopped host among the owners of records, expecting it to return.
     fn may_expect_return(&self) -> bool {
         let all_run = self.machines.iter().all(|machine| machine.is_up());
         let is_in_grace_period = |at: Moment| self.now < at + RETURN_GRACE_PERIOD;
@@ -217,15 +217,15 @@ impl World {
         }
     }
 
-    /// Whether a node's cell of this key has any content, hidden or not. A hostile writer can send a value without its lease in a whole
-    /// cell, so beside one only a lease counts.
+    /// Whether the node stores any content under `key`, even content that reads hide. In a run with a hostile writer
+    /// only a lease counts, because that writer can send a cell with a value but without its lease.
     fn stores(&self, host: Host, key: &Key) -> bool {
         let cells = self.node(host).map(|node| node.gossip().replica().slice_of([key], usize::MAX).0.cells);
         let counts = |part: &Part| matches!(part, Part::Lease { .. }) || !self.plan.has_hostile_writer();
         cells.into_iter().flatten().any(|(_, parts)| parts.iter().any(counts))
     }
 
-    /// Reports the state and beliefs of every node.
+    /// Emits observations of every node's final state and membership view.
     fn report_final_state(&mut self) {
         let running = self.running();
         let keys = std::mem::take(&mut self.keys);

@@ -1,7 +1,7 @@
-//! A member with a changed program and its real key.
+//! Simulates hostile members: members that have a valid key but run a malicious program.
 //!
-//! Its node runs like any other, so that it stays a connected member that holds the state. Its frames are changed on
-//! their way out, and others are added. It signs with its own key only: it can't forge the signature of another member.
+//! A hostile member's node runs like any other, so it stays connected and has the state, but its outgoing frames are
+//! changed and extra frames are added. It signs with its own key only, and can't forge another member's signature.
 
 use super::World;
 use super::machine::{FOUNDER, Machine, keypair, overlay};
@@ -29,10 +29,10 @@ struct Hostile {
     host: Host,
     attacks: Vec<Attack>,
     rng: ChaCha8Rng,
-    /// The writes that it has received, by key, and the newest one of each generation.
+    /// The dots that the hostile member has received, by key. `clock` has the newest dot of each generation.
     dots: BTreeMap<Key, Dots>,
     clock: Clock,
-    /// The number of its last write, and of its last request.
+    /// The counter from which the hostile member numbers its writes and requests.
     last: u64,
 }
 
@@ -56,7 +56,7 @@ impl Interceptor for Hostiles {
         {
             match wire::decode(*lane, bytes) {
                 Ok(Frame::Gossip(message)) => hostile.track_entries(&message),
-                // It ignores evictions, and keeps dialling after its own.
+                // A hostile member ignores evictions, so it keeps dialling after it is evicted.
                 Ok(Frame::Membership(chinwag_membership::Message::AccessChanges(_))) => return None,
                 _ => {}
             }
@@ -90,7 +90,7 @@ impl Hostile {
         self.attacks.contains(&attack)
     }
 
-    /// Changes or drops a frame, and sometimes adds another one to the same peer.
+    /// Changes or drops an outgoing frame, and sometimes adds an attack frame to the same peer.
     fn send(&mut self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Vec<Output> {
         let mut outputs = match wire::decode(lane, &bytes) {
             Ok(Frame::Gossip(message)) => {
@@ -107,7 +107,7 @@ impl Hostile {
         outputs
     }
 
-    /// The message to send instead of its node's; `None` drops it.
+    /// Returns the message to send instead of `message`; `None` drops the message.
     fn change(&mut self, mut message: Message) -> Option<Message> {
         let is_likely = self.rng.random_bool(0.5);
         let overclaims = self.has(Attack::Overclaim) && self.rng.random_bool(0.2);
@@ -132,7 +132,7 @@ impl Hostile {
         Some(message)
     }
 
-    /// Adds writes that it lacks, and some that don't exist yet.
+    /// Extends `clock` with writes that the hostile member lacks, and with some that don't exist yet.
     fn overclaim(&mut self, clock: &mut Clock) {
         clock.merge(&self.clock);
         let replicas: Vec<ReplicaId> = clock.replicas().collect();
@@ -142,7 +142,7 @@ impl Hostile {
         }
     }
 
-    /// Messages that no correct member sends.
+    /// Builds the messages of one attack, which no correct member would send.
     fn attack(&mut self, attack: Attack) -> Vec<Message> {
         self.last += 1;
         let number = self.last as u32;
@@ -168,7 +168,7 @@ impl Hostile {
             Attack::Invent => {
                 let invented = Keypair::from_secret([100 + self.rng.random_range(0..4); 32]);
                 let author = if self.rng.random_bool(0.5) { own } else { invented };
-                // Each run is short, and every clock has every generation forever.
+                // Invent only a few generations: every clock keeps every generation forever.
                 let generation = Generation::new(self.rng.random_range(1..9));
                 let dot = Dot::new(ReplicaId { node: author.id(), generation }, self.last);
                 vec![relay(self.entry(dot).into_iter().map(|entry| signed(&author, entry)).collect())]
@@ -188,7 +188,7 @@ impl Hostile {
         }
     }
 
-    /// A write that removes what it has seen of a key, and what isn't written yet.
+    /// Builds a write to a random key that removes the key's known values, and also future values.
     fn entry(&mut self, dot: Dot) -> Option<Entry> {
         let (key, dots) = self.dots.iter().choose(&mut self.rng)?;
         let (mut key, mut removed) = (key.clone(), dots.clone());
@@ -201,7 +201,7 @@ impl Hostile {
         }
         let text = format!("by {} {}", self.host, self.last);
         let value = Value::new(text.as_bytes()).expect("a value, because it is short");
-        // Another type than the key's would make a conflict, which readers see as such.
+        // Use the key's own CRDT type, because readers would see another type as a conflict.
         let effect = match key.namespace() {
             "reg" => Effect::Set { value },
             "set" => Effect::Add { element: value },
@@ -223,7 +223,7 @@ fn entries(rows: &[Row]) -> impl Iterator<Item = &Arc<Entry>> {
     rows.iter().flat_map(|row| if let Row::Bundle(bundle) = row { bundle.entries() } else { &[] })
 }
 
-/// The role of a host.
+/// The role that `plan` gives to `host`.
 pub(super) fn role(plan: &crate::plan::Plan, host: Host) -> Role {
     let hostile = plan.hostile.iter().find(|hostile| hostile.host == host);
     match hostile.map(|hostile| hostile.role) {
@@ -241,7 +241,7 @@ impl World {
         hosts.map(|host| &self.machines[host.index()])
     }
 
-    /// Adds the writes in these rows, which a disk has written, to the archive.
+    /// Adds the writes in `rows`, which the disk of `host` has just stored, to `World::archive`.
     pub(crate) fn archive_durable(&mut self, host: Host, rows: &[Row]) {
         if self.plan.is_hostile(host) {
             return self.archive_hostile_writes(host, rows);
@@ -258,7 +258,8 @@ impl World {
         }
     }
 
-    /// A hostile write that only hostile members have stored still reaches the others, in a state transfer.
+    /// Archives the writes in a hostile member's `rows`. Even if only hostile members store a write, a state transfer
+    /// can pass it to correct members.
     fn archive_hostile_writes(&mut self, host: Host, rows: &[Row]) {
         for entry in entries(rows) {
             let author = self.host_of(&entry.dot.replica.node);
@@ -274,7 +275,7 @@ impl World {
         let known = self.archive.get(&entry.dot).cloned();
         let author = self.host_of(&entry.dot.replica.node);
         if let Some(author) = author.filter(|author| !self.plan.is_hostile(*author)) {
-            // A correct member's write is durable there first.
+            // A correct member stores its own write first, so an entry that isn't archived yet must be this host's own.
             let is_authentic = known.as_ref().map_or(author == host, |known| known == entry);
             self.observe(Fact::EntryStored { host, is_authentic });
             if known.is_none() && self.removed_in_advance.contains(&entry.dot) {
@@ -283,7 +284,7 @@ impl World {
             }
             return;
         }
-        // Unknown authors are accepted from members that may write themselves.
+        // An entry by an unknown author is accepted from a member that has write access itself.
         let mut hostile = self.plan.hostile.iter().map(|hostile| hostile.host);
         let may_write = match author {
             Some(author) => role(&self.plan, author).may_write(),
@@ -296,7 +297,7 @@ impl World {
         }
     }
 
-    /// Accounts for a hostile write like for one of a client that got no answer.
+    /// Reports a hostile member's write to the checkers as a client request that got no answer.
     fn account_for_hostile_write(&mut self, host: Host, entry: &Arc<Entry>) {
         self.keys.insert(entry.key.clone());
         let key = entry.key.clone();
@@ -317,8 +318,8 @@ impl World {
         self.observe(Fact::Damaged { host, how: None, lost });
     }
 
-    /// Tracks the values that a state transfer is about to remove here, and that are saved first. Their loss is exempt only if a
-    /// hostile member may write.
+    /// Records the values that a state transfer is about to remove on `host`, and that the host saves first. The
+    /// checkers excuse their loss only if a hostile member has write access.
     pub(crate) fn track_replaced(&mut self, host: Host, replaced: &[Replaced]) {
         if self.plan.hostile.is_empty() {
             return;
@@ -339,7 +340,8 @@ impl World {
         }
     }
 
-    /// The values of a correct member that no entry in these rows removes. Empty if a hostile member can't have sent any row.
+    /// Returns the dots of the values on a correct `host` that no entry in `rows` removes, so they must survive the
+    /// commit. Empty if no row can come from a hostile member.
     pub(super) fn values_at_risk(&self, host: Host, rows: &[Row]) -> BTreeSet<Dot> {
         let is_correct = |row: &Row| matches!(row, Row::Bundle(bundle) if self.host_of(&bundle.author()).is_some_and(|it| !self.plan.is_hostile(it)));
         if self.plan.hostile.is_empty() || self.plan.is_hostile(host) || rows.iter().all(is_correct) {
@@ -351,7 +353,7 @@ impl World {
     }
 
     fn dots_in_cells(&self, host: Host) -> BTreeSet<Dot> {
-        // A run has fewer cells than fit one slice.
+        // One slice returns all cells, because a run has so few.
         let slice = self.node(host).map(|node| node.gossip().replica().slice_after(None, usize::MAX));
         let parts = slice.into_iter().flat_map(|slice| slice.cells).flat_map(|(_, parts)| parts);
         parts
@@ -362,7 +364,7 @@ impl World {
             .collect()
     }
 
-    /// Reports which of the values from before a commit are gone.
+    /// Reports the values in `before` that the commit has dropped.
     pub(super) fn report_erased(&mut self, host: Host, before: &BTreeSet<Dot>, saved: Vec<LostWrite>) {
         if before.is_empty() {
             return;

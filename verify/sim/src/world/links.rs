@@ -27,7 +27,7 @@ const QUIC_IDLE: Duration = Duration::from_secs(8);
 const TCP_IDLE: Duration = Duration::from_secs(60);
 
 impl World {
-    /// The hosts at the end `to` of a connection and at the other end, if the process at `to` still uses it.
+    /// Returns the host at end `to` of a connection and its peer; `None` if the process at `to` no longer uses the connection.
     pub(crate) fn ends(&self, id: ConnectionId, to: u8) -> Option<(Host, Host)> {
         let connection = self.network.get(id)?;
         let (host, peer) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
@@ -51,7 +51,7 @@ impl World {
         let Some(peer) = self.host_of(&to) else { return };
         let Some(link) = self.machines[host.index()].links.get(&peer).copied() else { return };
         self.traffic.longest[lane as usize] = self.traffic.longest[lane as usize].max(bytes.len() as u64);
-        // Called while outputs are drained, which also handles what this adds.
+        // `send` runs while the node's outputs are drained, and that loop also handles any outputs caused here.
         if bytes.len() > lane.frame_bytes_max()
             || self.push_frame(link.connection, link.end, lane, slot, bytes).is_err()
         {
@@ -66,7 +66,7 @@ impl World {
         let dial = self.dials;
         let process = self.machines[from.index()].process;
         let Some(to) = self.host_of(&peer) else {
-            // Unknown id: behaves as if its host were gone.
+            // A dial to an unknown node id gets no answer, as if the host were gone.
             return;
         };
         self.machines[from.index()].dials.insert(to, dial);
@@ -197,7 +197,7 @@ impl World {
         self.forget_connection(link.connection);
     }
 
-    /// Notifies the other end of a closed connection. If the link is cut, it times out instead.
+    /// Notifies end `to` that a connection was closed. If the link is cut, that end times out instead.
     pub(crate) fn notify_closed(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
         let Some(connection) = self.network.get(id) else { return };
         let (host, from) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);

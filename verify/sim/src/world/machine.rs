@@ -16,13 +16,13 @@ use std::time::Duration;
 /// The state of a host's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProcessState {
-    /// Not started yet.
+    /// No process has started on the host yet.
     NotStarted,
     /// Running.
     Running,
-    /// Suspended since this reading of its monotonic clock; arriving frames are queued.
+    /// The process has been suspended since this reading of the host's monotonic clock; arriving frames are queued.
     Paused(Moment),
-    /// Ended.
+    /// The process has ended, for this reason.
     Off(Stop),
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Link {
     pub(crate) peer_process: ProcessId,
 }
 
-/// A client's open request, by its number at the node.
+/// A client's request that the node hasn't answered yet.
 #[derive(Debug, Clone)]
 pub(crate) enum OpenRequest {
     Write(Request, WaitFor),
@@ -47,13 +47,13 @@ pub(crate) enum OpenRequest {
     Put(Request),
     Leave(Leaving),
     Read(chinwag_base::Key),
-    /// A reach call, with the number of running hosts.
+    /// A `reach` request, with the number of hosts that ran when it was sent.
     Reach {
         running: usize,
     },
 }
 
-/// One host.
+/// A simulated host: its key, process, disk, clocks and connections.
 pub(crate) struct Machine {
     pub(crate) keypair: Keypair,
     pub(crate) id: NodeId,
@@ -62,27 +62,27 @@ pub(crate) struct Machine {
     pub(crate) address: Address,
     pub(crate) state: ProcessState,
     pub(crate) node: Option<Box<Node>>,
-    /// Between the two steps of a start: returns the replicated state.
+    /// Set while a starting process is still loading its store; the closure returns the recovered replicated state.
     pub(crate) pending_recovery: Option<Box<dyn FnOnce() -> Gossip>>,
     pub(crate) process: ProcessId,
-    /// The hosts that its current process has shown as members.
+    /// The hosts that the current process has ever listed as members.
     pub(crate) shown: BTreeSet<Host>,
-    /// Set once its node has left. The end of the process then erases the key and the disk.
+    /// Set once the node has left the overlay. When the process then ends, the key and the disk are erased.
     pub(crate) left: Option<Leaving>,
-    /// When its current process started, unless it is the first one.
+    /// When the current process started; `None` for the host's first process.
     pub(crate) restarted: Option<Moment>,
     pub(crate) disk: Disk,
-    /// Offset of its wall clock from the true time.
+    /// Offset of the host's wall clock from the true time.
     pub(crate) ahead_ms: i64,
-    /// Skipped time so far.
+    /// Total time that has been skipped while the host slept or was off.
     skipped: Duration,
-    /// Offset of its monotonic clock from the simulator's, so that moments of two hosts aren't comparable.
+    /// Offset of the host's monotonic clock from the simulator's, so that moments of two hosts aren't comparable.
     pub(crate) booted: Duration,
-    /// When its next deadline check is due.
+    /// When the node's timers are next checked.
     pub(crate) tick_at: Option<Moment>,
-    /// Frames that arrived while it was paused.
+    /// Frames that arrived while the process was paused.
     pub(crate) inbox: Vec<SimEvent>,
-    /// Other inputs that arrived while it was paused.
+    /// Inputs other than frames that arrived while the process was paused.
     pub(crate) waiting: Vec<chinwag_node::Input>,
     pub(crate) links: BTreeMap<Host, Link>,
     pub(crate) dials: BTreeMap<Host, u64>,
@@ -100,14 +100,14 @@ pub(crate) fn root() -> Keypair {
 /// The host that founds the overlay and has an admin's grant.
 pub(crate) const FOUNDER: Host = Host(0);
 
-/// The key of a host, for all its processes.
+/// The identity key of a host, the same for all its processes.
 pub(crate) fn keypair(host: Host) -> Keypair {
     let mut secret = [7; 32];
     secret[..4].copy_from_slice(&host.0.to_le_bytes());
     Keypair::from_secret(secret)
 }
 
-/// The simulated overlay.
+/// The id of the simulated overlay.
 pub(crate) fn overlay() -> OverlayId {
     OverlayId::of_root(&root().id())
 }
@@ -172,12 +172,12 @@ impl Machine {
         self.state == ProcessState::Running
     }
 
-    /// Whether its process runs and has read its keys.
+    /// Whether the host's process runs and has loaded its replicated state.
     pub(crate) fn is_serving(&self) -> bool {
         self.is_running() && self.pending_recovery.is_none()
     }
 
-    /// Advances both clocks.
+    /// Advances the host's monotonic clock and wall clock by `time`.
     pub(crate) fn skip(&mut self, time: Duration) {
         self.booted += time;
         self.skipped += time;
@@ -188,12 +188,12 @@ impl Machine {
         matches!(self.state, ProcessState::Running | ProcessState::Paused(_))
     }
 
-    /// The reading of its monotonic clock.
+    /// The reading of the host's monotonic clock at simulator time `now`.
     pub(crate) fn moment(&self, now: Moment) -> Moment {
         now + self.booted
     }
 
-    /// The reading of its wall clock.
+    /// The reading of the host's wall clock at simulator time `now`.
     pub(crate) fn wall(&self, now: Moment) -> WallTime {
         WallTime::from_unix_ms(
             (BEGIN_MS + (now + self.skipped).as_millis()).saturating_add_signed(self.ahead_ms),

@@ -10,16 +10,16 @@ use chinwag_node::{Input, LeaveError, Left};
 use rand::RngExt;
 use std::sync::Arc;
 
-/// A request to leave.
+/// A client's request that a node leave the overlay.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Leaving {
     is_forced: bool,
-    /// Number of disks that were damaged or given up before it.
+    /// Number of disks that were damaged or abandoned before the request.
     disks_lost: u64,
 }
 
 impl World {
-    /// The running hosts through which another one can join.
+    /// The running hosts through which `joiner` can join.
     pub(super) fn inviters(&self, joiner: Host) -> Vec<Host> {
         let has_joined =
             |host: Host| host == FOUNDER || !self.machines[host.index()].disk.members.members.is_empty();
@@ -33,12 +33,12 @@ impl World {
         self.node(host).is_some_and(|node| node.membership().knows_all_members())
     }
 
-    /// Gives a node without known members a seed address: the first host, or another one if that doesn't run.
+    /// Gives a node without known members a seed address: the first host, or another inviter if the first host doesn't run.
     pub(super) fn give_seed_address(&mut self, host: Host) {
         let inviters = self.inviters(host);
         let Some(first) = inviters.first().copied() else { return };
         let seed = if first == FOUNDER { first } else { inviters[self.rng.random_range(0..inviters.len())] };
-        // It has to count the members that every host knows, whichever of them sends the list.
+        // The joining node must count the members that every host knows, whichever host sends it the member list.
         let lists = || self.hosts().map(|it| (it, &self.machines[it.index()].disk.known_members));
         let is_known = |member: &Host| {
             lists().all(|(other, list)| {
@@ -59,8 +59,8 @@ impl World {
             || self.plan.laptops.is_guest(host) && !is_extended
     }
 
-    /// The admin's tasks at healing: makes guests and readers members, evicts retired hosts, and in every second
-    /// run also those that are gone, and invites hosts whose inviter has sent no list of members.
+    /// Does the admin's work at healing: makes guests and readers members, and invites hosts that got no member list
+    /// from their inviter. Evicts retired hosts, and in every second run also the hosts that are permanently gone.
     pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
             let (machine, laptops) = (&self.machines[host.index()], &self.plan.laptops);
@@ -97,7 +97,7 @@ impl World {
                 self.machines[host.index()].left = Some(leaving);
                 self.feed(host, chinwag_membership::Input::Stop);
             }
-            // It may still take effect.
+            // An unconfirmed leave may still take effect.
             Err(LeaveError::Unconfirmed) => self.count("leaves_unconfirmed"),
             Err(_) => {
                 self.count("leaves_refused");
@@ -106,8 +106,8 @@ impl World {
         }
     }
 
-    /// Erases the disk of a host that has left. An unforced leave exempts no loss, unless the member that took over may have
-    /// lied, or lost its disk meanwhile.
+    /// Erases the disk of a host that has left. After an unforced leave no write may be lost, unless the member that
+    /// took over the data may be hostile or may have lost its disk since.
     pub(super) fn erase(&mut self, host: Host, leaving: Leaving) {
         if leaving.is_forced || leaving.disks_lost != self.disks_lost || !self.plan.hostile.is_empty() {
             return self.abandon_host(host);
@@ -116,7 +116,7 @@ impl World {
         self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost: Vec::new() });
     }
 
-    /// The founder evicts a host, if its own process exists.
+    /// Lets the founder evict `host`. Does nothing if the founder has no process.
     pub(super) fn evict(&mut self, host: Host) {
         if self.machines[FOUNDER.index()].is_up() {
             self.removed.insert(host);
@@ -131,18 +131,19 @@ impl World {
         );
     }
 
-    /// The founder gives a host the role of a member, if its own process exists.
+    /// Lets the founder grant `host` the member role. Does nothing if the founder has no process.
     pub(super) fn grant(&mut self, host: Host, for_ms: Option<u64>) {
         self.count("grants_signed");
         let until = for_ms.map(|ms| self.machines[FOUNDER.index()].wall(self.now).plus_ms(ms));
-        // As `chinwag grant` does, it also publishes the first grant if that outlasts the new one, which the member will show.
+        // Like `chinwag grant`, also publish the member's first grant, which may outlast the new temporary grant.
         let first = until.map(|_| self.machines[host.index()].grant.clone());
         let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
         let access_changes = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
         self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(access_changes));
     }
 
-    /// Whether the process on `host` refuses connections with `peer`, because that is removed or its time as a guest is over.
+    /// Whether the process on `host` refuses connections with `peer`, because `peer` was removed or its temporary grant
+    /// has expired.
     pub(super) fn refuses(&self, host: Host, peer: Host) -> bool {
         let (grant, wall) = (&self.machines[peer.index()].grant, self.machines[host.index()].wall(self.now));
         self.node(host).is_some_and(|node| node.membership().access_list().rights(grant, wall).is_err())

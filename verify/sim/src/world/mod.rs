@@ -55,23 +55,23 @@ pub struct World {
     pub(crate) queue: Queue<SimEvent>,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) machines: Vec<Machine>,
-    /// Verified records, shared by all nodes.
+    /// Member records with verified signatures, shared by all nodes.
     pub(crate) pool: chinwag_membership::RecordPool,
-    /// Verified bundles, shared likewise.
+    /// Verifies the signatures of bundles, with a cache shared by all nodes.
     pub(crate) verifier: Verifier,
     index: FxHashMap<NodeId, Host>,
     pub(crate) network: Network,
     pub(crate) retired: VecDeque<(Moment, ConnectionId)>,
     pub(crate) traffic: Traffic,
-    /// Every write that was ever durable on any disk; logs are truncated.
+    /// Every write that was ever durable on any disk. Kept here because the nodes truncate their logs.
     pub(crate) archive: BTreeMap<Dot, Arc<Entry>>,
-    /// Writes that a hostile member has removed before they were made.
+    /// Dots that a hostile member's removal covered before the writes with these dots were made.
     pub(crate) removed_in_advance: BTreeSet<Dot>,
     /// Hosts whose eviction is signed, or that have begun to leave.
     removed: BTreeSet<Host>,
-    /// Number of disks that were damaged or given up.
+    /// Number of disks that were damaged or abandoned.
     disks_lost: u64,
-    /// The values that the latest commit of each host saves.
+    /// For each host, the values of which its latest commit saves a copy before a state transfer replaces them.
     saved: BTreeMap<Host, Vec<LostWrite>>,
     /// The request behind each acknowledged write.
     pub(crate) written: BTreeMap<Dot, Request>,
@@ -80,7 +80,7 @@ pub struct World {
     pub(crate) requests: u64,
     pub(crate) dials: u64,
     processes: ProcessId,
-    /// Inputs caused by outputs, for this or another host.
+    /// Inputs that a node's outputs have caused, waiting to be passed to the host that they are for.
     pending_inputs: VecDeque<(Host, Input)>,
     is_feeding: bool,
     pub(crate) observations: VecDeque<Observation>,
@@ -96,7 +96,7 @@ pub struct World {
 /// Counts of what took place in a run, by name.
 pub type Tally = BTreeMap<&'static str, u64>;
 
-/// Timers of a real process are a little late.
+/// How late a timer fires, in microseconds, as in a real process.
 const LATE_US: std::ops::Range<u64> = 50..1_000;
 /// Interval at which a node receives the wall-clock time.
 const WALL_EVERY: Duration = Duration::from_secs(1);
@@ -237,7 +237,7 @@ impl World {
         self.machines.get(host.index())?.node.as_deref()
     }
 
-    /// The node of a host, if its process runs, isn't paused, and has read its keys.
+    /// The node of a host, if its process runs, isn't paused, and has loaded its replicated state.
     pub(crate) fn serving(&self, host: Host) -> Option<&Node> {
         self.node(host).filter(|_| self.machines[host.index()].is_serving())
     }
@@ -359,7 +359,7 @@ impl World {
                 if self.is_alive(host, process) {
                     self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
-                        // It was being shut down at healing.
+                        // The host's process was still shutting down at healing, so restart it now.
                         self.restart_or_abandon(host);
                         self.run_admin_tasks();
                     }
@@ -380,7 +380,7 @@ impl World {
         }
     }
 
-    /// Whether this process still exists.
+    /// Whether `process` is still the current process of `host` and hasn't ended.
     pub(crate) fn is_alive(&self, host: Host, process: ProcessId) -> bool {
         let machine = &self.machines[host.index()];
         machine.process == process && machine.is_up()
@@ -493,7 +493,7 @@ impl World {
         }
     }
 
-    /// The second step of a start: the process has read its keys.
+    /// Completes the start of a process by giving its node the replicated state loaded from disk.
     fn recover(&mut self, host: Host, process: ProcessId) {
         if !self.is_alive(host, process) {
             return;
@@ -575,7 +575,7 @@ impl World {
         let machine = &mut self.machines[host.index()];
         let Some(deadline) = machine.node.as_ref().and_then(|node| node.next_deadline()) else { return };
         let at = (deadline - machine.booted).max(self.now);
-        // An earlier check stays: it finds nothing due and schedules the next one.
+        // Keep a tick that is already scheduled earlier: it will find no timer due and schedule the next tick.
         if machine.tick_at.is_some_and(|due| due <= at + Duration::from_micros(LATE_US.end)) {
             return;
         }
@@ -584,7 +584,7 @@ impl World {
         self.queue.put(at, SimEvent::Tick(host, machine.process));
     }
 
-    /// The number of a new process.
+    /// Allocates the id for a new process.
     pub(crate) fn next_process_id(&mut self) -> ProcessId {
         self.processes += 1;
         self.processes
@@ -629,7 +629,7 @@ impl World {
             Output::Reply { request, reply } => self.on_reply(host, request, reply, node),
             Output::Event(event) => self.event(host, event, node),
             Output::ShutdownReady => {
-                // Queued frames are still sent.
+                // Delay the exit, so that the queued frames are still sent.
                 let at = self.now + Duration::from_millis(100);
                 self.queue.put(at, SimEvent::Exit(host, process));
             }

@@ -28,7 +28,7 @@ const WINDOW_BYTES: u32 = 256 * 1024;
 const RETRY_MIN: Duration = Duration::from_millis(30);
 /// Maximum retransmission time-out.
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// Packets arriving behind a lost one that trigger a fast retransmit.
+/// Number of packets that must arrive after a lost packet to trigger a fast retransmit.
 const ARRIVALS_BEHIND: u32 = 3;
 /// Maximum delay of the second copy of a datagram.
 const DUPLICATE_LATE: Duration = Duration::from_secs(5);
@@ -38,24 +38,24 @@ const OVERHEAD_BYTES: u64 = 60;
 /// One connection between two hosts.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    /// Its two ends; the first one dialled.
+    /// The hosts at the two ends; the first host dialled.
     pub(crate) hosts: [Host; 2],
-    /// The processes that it connects.
+    /// The processes at the two ends.
     pub(crate) processes: [ProcessId; 2],
-    /// One direction for each end.
+    /// The sending state of each end.
     directions: [Direction; 2],
 }
 
-/// The path from one end to the other.
+/// The state of one direction of a connection.
 #[derive(Debug, Default)]
 struct Direction {
-    /// Arrival time of the last frame of each lane; the next one on the same stream can't arrive earlier.
+    /// Arrival time of the last frame of each lane; the next frame on the same stream can't arrive earlier.
     last: [Moment; 3],
     /// Bytes of each lane in flight or not yet read.
     open: [u32; 3],
-    /// When the link has transmitted its accepted frames.
+    /// When the link will have finished transmitting the frames accepted so far.
     busy_until: Moment,
-    /// Present only while frames wait.
+    /// The frames waiting at the sender; `None` if no frame waits.
     backlog: Option<Box<Backlog>>,
 }
 
@@ -64,17 +64,17 @@ struct Direction {
 struct Backlog {
     queues: LaneQueues,
     stalls: [Option<Stall>; 3],
-    /// Whether an event for the free link is scheduled.
+    /// Whether a `LinkFree` event is already scheduled.
     free_is_due: bool,
 }
 
-/// A stream that waits for a retransmission, and the frames behind it.
+/// A stream that waits for a lost packet to be retransmitted, with the frames queued behind that packet.
 #[derive(Debug, Default)]
 struct Stall {
     attempt: u32,
-    /// When the packet is sent again; may have been moved forward.
+    /// When the lost packet is sent again. A fast retransmit moves this time forward.
     due: Moment,
-    /// Packets behind it that have arrived since the last transmission.
+    /// Number of later packets that have arrived since the lost packet was last sent.
     arrived: u32,
     frames: VecDeque<(Lane, Vec<u8>)>,
 }
@@ -94,7 +94,7 @@ pub(crate) struct Network {
 pub struct Traffic {
     /// Frames sent.
     pub frames: u64,
-    /// Their size in bytes, including packet and encryption overhead.
+    /// Total size of the sent frames in bytes, including packet and encryption overhead.
     pub bytes: u64,
     /// Packets lost.
     pub lost: u64,
@@ -135,10 +135,10 @@ impl Network {
         Some(&mut self.connections.get_mut(id as usize)?.as_mut()?.directions[from as usize])
     }
 
-    /// Whether a stream of this connection still waits for the retransmission of a packet dropped by a cut. It comes up
-    /// to as late as the cut was long, and until then one end isn't heard.
+    /// Whether a stream of this connection still waits to retransmit a packet that a cut dropped. With back-off, the
+    /// wait can last as long as the cut did, and one end is silent meanwhile.
     pub(crate) fn is_stalled(&self, id: ConnectionId) -> bool {
-        /// Packet loss alone causes fewer failed retries in a row.
+        /// More failed retransmissions in a row than this indicate a cut rather than random packet loss.
         const ATTEMPTS: u32 = 5;
         let stalls = |direction: &Direction| {
             let backlog = direction.backlog.as_ref();
@@ -365,7 +365,7 @@ impl World {
         self.pump(id, from);
     }
 
-    /// Notes that the receiver has read a frame, which frees window space.
+    /// Frees space in the receive window after the receiver has read a frame.
     pub(crate) fn on_frame_read(&mut self, id: ConnectionId, from: u8, lane: Lane, len: usize) {
         if stream_of(self.plan.network.transport, lane).is_none() {
             return;
@@ -378,7 +378,7 @@ impl World {
         }
     }
 
-    /// Whether this direction has been cut since `since` at the latest.
+    /// Whether the link from `from` to `to` has been cut since `since` or earlier.
     pub(crate) fn is_silent_since(&self, from: Host, to: Host, since: Moment) -> bool {
         self.network.cuts.get(&(from, to)).is_some_and(|cut| *cut <= since)
     }
@@ -394,7 +394,7 @@ impl World {
         let (min, max) = self.plan.network.latency_us;
         let distance = match self.plan.network.distance_us {
             0 => 0,
-            // Constant for one link within a run.
+            // The extra latency is derived from the link and the seed, so it is constant within a run.
             most => {
                 let link = (u64::from(from.0) << 32 | u64::from(to.0)) ^ self.plan.seed;
                 link.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29).wrapping_mul(0xbf58_476d_1ce4_e5b9)
@@ -415,12 +415,12 @@ impl World {
         });
         if unused {
             self.network.connections[id as usize] = None;
-            // The number isn't reused at once, so that frames in flight can't arrive on another connection.
+            // The connection id isn't reused at once, so that frames in flight can't arrive on another connection.
             self.retired.push_back((self.now, id));
         }
     }
 
-    /// Releases the numbers of connections that ended long ago.
+    /// Frees the ids of connections that ended long ago, for reuse.
     pub(crate) fn reuse_connections(&mut self) {
         const AFTER: Duration = Duration::from_secs(120);
         while self.retired.front().is_some_and(|(at, _)| *at + AFTER <= self.now) {

@@ -8,7 +8,8 @@ use chinwag_crdt::{Clock, Dot};
 use chinwag_node::Node;
 
 impl World {
-    /// The hosts that a node has to count: those that it has learned of, unless their membership may have ended.
+    /// The members that `host` must count in waits and convergence: all hosts that it has learned of, unless their
+    /// membership may have ended.
     fn members_for(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
         let machine = &self.machines[host.index()];
         let known = machine.disk.known_members.union(&machine.shown).copied();
@@ -17,12 +18,12 @@ impl World {
         others.filter(is_certain).chain([host])
     }
 
-    /// Whether a host's disk has ever stored these writes. A hostile member counts if it says so.
+    /// Whether a host's disk has ever stored these writes. Always true for a hostile member, which may claim so.
     fn has_stored(&self, host: Host, writes: &Clock) -> bool {
         self.plan.is_hostile(host) || self.machines[host.index()].disk.has_ever_stored(writes)
     }
 
-    /// A node has answered that a write's wait is met.
+    /// Handles a node's answer that a write's wait succeeded, by reporting which members' disks really have the write.
     pub(super) fn wait_met(&mut self, host: Host, request: Request, wait: WaitFor, token: &[Dot]) {
         let mut writes = Clock::new();
         token.iter().for_each(|dot| _ = writes.insert(*dot));
@@ -32,7 +33,7 @@ impl World {
         self.observe(Fact::WaitMet { request, wait, holders, members, lacking });
     }
 
-    /// A node reports that all members have its state.
+    /// Handles a node's report of convergence, by reporting the members whose disks lack any of the node's writes.
     pub(super) fn converged(&mut self, host: Host, node: &Node) {
         if !self.plan.is_hostile(host) {
             let writes = node.gossip().replica().clock();
@@ -41,7 +42,7 @@ impl World {
         }
     }
 
-    /// Reports the correct peers with which a host can exchange frames, and whose state differs from its own.
+    /// Reports the correct peers with which a host can exchange frames, and whose state differs from the host's state.
     pub(super) fn compare_with_peers(&mut self, host: Host) {
         let digests = |host: Host| {
             let replica = self.serving(host).filter(|_| !self.plan.is_hostile(host))?.gossip().replica();

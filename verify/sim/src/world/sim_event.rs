@@ -21,11 +21,11 @@ pub(crate) enum SimEvent {
     Evict(Host),
     /// Ends all faults.
     Heal,
-    /// Checks the hosts.
+    /// Checks whether the run can enter its next stage.
     CheckProgress,
     /// Starts a process and gives it a seed address.
     Join(Host),
-    /// A process has read its keys.
+    /// A starting process has finished loading its replicated state.
     Recover(Host, ProcessId),
     /// A node's deadline is due.
     Tick(Host, ProcessId),
@@ -35,7 +35,7 @@ pub(crate) enum SimEvent {
     Frame { connection: ConnectionId, to: u8, lane: Lane, bytes: Vec<u8> },
     /// Retransmits a lost packet of a stream.
     Retry { connection: ConnectionId, from: u8, stream: u8 },
-    /// A link has transmitted its accepted frames.
+    /// A link has finished transmitting and can take more frames.
     LinkFree { connection: ConnectionId, from: u8 },
     /// A dial reaches the other host.
     Dialled { from: Host, to: Host, dial: u64, attempt: u8 },
@@ -61,12 +61,12 @@ pub(crate) enum SimEvent {
     Exit(Host, ProcessId),
     /// A process ends because of a fatal error.
     FatalError(Host, ProcessId),
-    /// A process restarts its node above this generation, which its peers remember.
+    /// A process restarts its node with a generation above this one, because its peers remember this generation.
     Outdated(Host, ProcessId, chinwag_base::Generation),
 }
 
 impl SimEvent {
-    /// A number per kind of event.
+    /// A number that identifies the kind of event in the trace hash.
     pub(crate) fn tag(&self) -> u8 {
         match self {
             SimEvent::Step(_) => 0,
