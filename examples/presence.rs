@@ -115,16 +115,16 @@ async fn wait_for_state(client: &Client, name: &str, state: MemberState) -> Outc
 }
 
 /// Waits until exactly `count` services are on offer, and prints them.
-async fn show(client: &Client, by: usize) -> Outcome<()> {
+async fn show(client: &Client, count: usize) -> Outcome<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let offers = present(client).await?;
-        if offers.len() == by {
+        if offers.len() == count {
             println!("{}", offers.join("\n"));
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("{} offer something, not {by}", offers.len()).into());
+            return Err(format!("{} offer something, not {count}", offers.len()).into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -39,7 +39,7 @@ fn outside_accesses<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
 }
 
 #[test]
-fn each_part_of_a_core_owns_its_state() {
+fn core_structs_limit_their_visible_fields_and_keep_their_methods_in_one_file() {
     for Core { file, name, visible_fields_max, has_one_impl_file } in CORES {
         let path = root().join(file);
         let source = std::fs::read_to_string(&path).unwrap();

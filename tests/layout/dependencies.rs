@@ -42,7 +42,7 @@ const PURE_DEPENDENCIES: [&str; 13] = [
 ];
 
 /// The crates without I/O.
-pub(crate) const PURE: [&str; 6] = ["base", "membership", "crdt", "gossip", "dht", "node"];
+pub(crate) const PURE_CRATES: [&str; 6] = ["base", "membership", "crdt", "gossip", "dht", "node"];
 
 const CRATE_PREFIX: &str = "chinwag-";
 
@@ -72,7 +72,7 @@ fn check_manifest(folder: &str, manifest: &toml::Table) -> Vec<String> {
             for (name, value) in table.get(kind).and_then(|t| t.as_table()).into_iter().flatten() {
                 let package = value.get("package").and_then(|p| p.as_str()).unwrap_or(name);
                 let is_ours = package == "chinwag" || package.starts_with(CRATE_PREFIX);
-                let is_pure = PURE.contains(&folder) && kind != "dev-dependencies";
+                let is_pure = PURE_CRATES.contains(&folder) && kind != "dev-dependencies";
                 let is_for_tests = ["chinwag-world", "chinwag-fake"].contains(&package)
                     && kind != "dev-dependencies"
                     && folder != "sim";
@@ -111,7 +111,7 @@ fn exactly_one_package_sets_default_run() {
 fn sources_import_only_allowed_crates() {
     for member in tree::members() {
         for (path, text) in tree::sources(&member.source()) {
-            for (name, line) in Source::read(&text).unwrap().crates_of_ours() {
+            for (name, line) in Source::read(&text).unwrap().workspace_crates_used() {
                 let place = format!("{}:{line}", shown(&path));
                 assert!(may_import(&member.folder, &name), "{place}: {} must not name {name}", member.folder);
             }
@@ -126,7 +126,7 @@ fn every_forbidden_dependency_is_detected() {
             let expected = target == from || to.contains(&target);
             assert_eq!(may_import(from, &format!("chinwag-{target}")), expected, "{from} -> {target}");
             let text = format!("use std::fmt; fn f() {{ g(chinwag_{target}::h) }}");
-            let named = Source::read(&text).unwrap().crates_of_ours();
+            let named = Source::read(&text).unwrap().workspace_crates_used();
             assert_eq!(named, [(format!("chinwag_{target}"), 1)]);
             let manifest = format!("[dev-dependencies]\nchinwag-{target}.workspace = true").parse().unwrap();
             assert_eq!(check_manifest(from, &manifest).is_empty(), expected, "{from} -> {target}");

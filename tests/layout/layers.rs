@@ -45,7 +45,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
 const HTTP_LAYERS: [&str; 2] = ["daemon/src/http/", "cli/src/web/"];
 
 /// The crates that do I/O but must stay portable. They reach OS-specific features only through the `os` crate.
-const PORTABLE: [&str; 3] = ["api", "daemon", "cli"];
+const PORTABLE_CRATES: [&str; 3] = ["api", "daemon", "cli"];
 
 /// Paths that exist on some operating systems only.
 const OS_PATHS: [&str; 10] = [
@@ -109,7 +109,7 @@ fn uses_axum(source: &Source) -> bool {
 }
 
 #[test]
-fn each_layer_imports_only_lower_ones() {
+fn each_layer_imports_only_lower_layers() {
     let mut found = Vec::new();
     for (folder, layers) in LAYERS {
         let src = root().join(folder).join("src");
@@ -141,7 +141,7 @@ fn only_the_http_layers_use_axum() {
 #[test]
 fn only_the_os_crate_depends_on_the_operating_system() {
     let mut found = Vec::new();
-    for folder in PORTABLE {
+    for folder in PORTABLE_CRATES {
         let files = tree::sources(&root().join(folder).join("src"));
         let test_files: Vec<_> = files
             .iter()

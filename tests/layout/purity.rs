@@ -1,7 +1,7 @@
 //! Names forbidden in pure crates: sockets, files, threads, clocks, entropy, hash tables with a random order, and the
 //! terminal. Two runs of one seed must have equal trace hashes.
 
-use crate::dependencies::PURE;
+use crate::dependencies::PURE_CRATES;
 use crate::scan::{Aliases, Source};
 use crate::{fixtures, root, shown, tree};
 
@@ -101,7 +101,7 @@ const RULES: [Rule; 15] = [
 ];
 
 /// The name of the rule against imports that could hide a forbidden name: a glob or a re-export of a parent path.
-const HIDDEN: &str = "hidden";
+const HIDING_IMPORT_RULE: &str = "hidden";
 
 fn is_below(path: &[String], parent: &str) -> bool {
     let mut segments = path.iter();
@@ -131,7 +131,7 @@ fn violations(source: &Source, aliases: &Aliases, whole_file_is_test: bool) -> V
         if (import.is_glob || import.is_public)
             && aliases.resolve(&import.path).iter().any(|p| is_parent_of_forbidden(p))
         {
-            found.push((HIDDEN, import.line));
+            found.push((HIDING_IMPORT_RULE, import.line));
         }
     }
     for usage in &source.usages {
@@ -158,7 +158,7 @@ const PROGRAM: &str = "verify/sim/src/tool/";
 #[test]
 fn pure_crates_use_no_io_clock_or_entropy() {
     let mut failures = Vec::new();
-    for folder in PURE.into_iter().chain(["verify/sim"]) {
+    for folder in PURE_CRATES.into_iter().chain(["verify/sim"]) {
         let mut files = tree::sources(&root().join(folder).join("src"));
         files.retain(|(path, _)| !shown(path).starts_with(PROGRAM));
         assert!(!files.is_empty(), "{folder} has sources");
@@ -178,7 +178,7 @@ fn pure_crates_use_no_io_clock_or_entropy() {
 
 #[test]
 fn each_fixture_violates_exactly_its_rule() {
-    let mut uncovered: Vec<_> = RULES.iter().map(|rule| rule.name).chain([HIDDEN]).collect();
+    let mut uncovered: Vec<_> = RULES.iter().map(|rule| rule.name).chain([HIDING_IMPORT_RULE]).collect();
     let mut clean = 0;
     for (name, finds, text) in fixtures("rs") {
         let source = Source::read(&text).unwrap();

@@ -51,9 +51,10 @@ impl Source {
     pub(crate) fn read(text: &str) -> Result<Self, LexError> {
         let mut tokens = Vec::new();
         flatten(text.parse::<TokenStream>()?, &mut tokens);
-        let test_runs = test_runs(&tokens);
-        let mut source = Source { test_modules: test_modules(&tokens, &test_runs), ..Source::default() };
-        let is_test = |at: usize| test_runs.iter().any(|(from, to)| (*from..*to).contains(&at));
+        let test_token_ranges = test_token_ranges(&tokens);
+        let mut source =
+            Source { test_modules: test_modules(&tokens, &test_token_ranges), ..Source::default() };
+        let is_test = |at: usize| test_token_ranges.iter().any(|(from, to)| (*from..*to).contains(&at));
         let modules = inline_modules(&tokens);
         let mut at = 0;
         while at < tokens.len() {
@@ -105,7 +106,7 @@ impl Source {
     }
 
     /// The workspace crates that the file uses, each with the line of its first use.
-    pub(crate) fn crates_of_ours(&self) -> Vec<(String, usize)> {
+    pub(crate) fn workspace_crates_used(&self) -> Vec<(String, usize)> {
         let mut lines = BTreeMap::new();
         for usage in &self.usages {
             if usage.path[0].starts_with("chinwag_") {
@@ -266,7 +267,7 @@ fn read_path(tokens: &[(Token, usize)], mut at: usize) -> (Vec<String>, usize) {
 }
 
 /// The items under `#[cfg(test)]`, as token ranges.
-fn test_runs(tokens: &[(Token, usize)]) -> Vec<(usize, usize)> {
+fn test_token_ranges(tokens: &[(Token, usize)]) -> Vec<(usize, usize)> {
     let word = |text: &str| Token::Word(text.to_owned());
     let attribute = [
         Token::Mark("#"),
@@ -321,7 +322,7 @@ fn test_modules(tokens: &[(Token, usize)], runs: &[(usize, usize)]) -> Vec<Strin
 }
 
 #[test]
-fn groups_globs_and_renames_are_read() {
+fn grouped_glob_and_renamed_imports_are_parsed() {
     let source =
         Source::read("pub use ::a::{b::{self, c as d}, e::*}; r#use!(x); impl Trait + use<'_> {}").unwrap();
     let read: Vec<_> =
@@ -331,7 +332,7 @@ fn groups_globs_and_renames_are_read() {
 }
 
 #[test]
-fn test_modules_in_other_files_are_known() {
+fn test_modules_in_separate_files_are_recognised_as_test_code() {
     let source =
         Source::read("#[cfg(test)] mod harness; mod other; #[cfg(test)] mod tests { use x; }").unwrap();
     let beside = |path: &str| source.test_modules_beside(Path::new(path));

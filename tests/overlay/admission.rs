@@ -312,7 +312,7 @@ async fn join_with_local_keys_requires_merge_or_leave_keys() {
 
 /// A standalone daemon first binds its port when it joins an overlay, so a port conflict fails the join after admission.
 #[tokio::test]
-async fn join_that_fails_after_admission_loses_no_keys() {
+async fn join_that_fails_after_admission_keeps_the_daemons_local_data() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,6 +1,6 @@
 //! Tests that need root: a container's first process, and `sudo`.
 
-use crate::support::settings::{is_strict, skip};
+use crate::support::settings::{is_root_in_ci, skip};
 use crate::support::{TestEnv, ensure, eventually};
 use chinwag_api::runtime::Runtime;
 use std::io::Write as _;
@@ -50,7 +50,7 @@ fn children(pid: u32) -> Vec<(u32, char)> {
 #[tokio::test]
 async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     if !rustix::process::geteuid().is_root() {
-        return skip("a namespace for processes needs root", is_strict());
+        return skip("a namespace for processes needs root", is_root_in_ci());
     }
     let env = TestEnv::new();
     // Two existing members trigger the new member's hook twice.
@@ -90,7 +90,7 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
 #[tokio::test]
 async fn sudo_reaches_the_calling_users_daemon() {
     if !rustix::process::geteuid().is_root() {
-        return skip("another user's daemon needs root", is_strict());
+        return skip("another user's daemon needs root", is_root_in_ci());
     }
     let env = TestEnv::new();
     let runtime = format!("/tmp/chinwag-{USER}");

@@ -150,7 +150,7 @@ fn anchors(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_transcript_is_run_or_counted_as_skipped() {
+fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
     let mut not_run: BTreeMap<String, usize> = BTreeMap::new();
     let mut commands_run = 0;
     let readme = root().join("README.md");

@@ -18,7 +18,7 @@ async fn stop(daemon: &mut Daemon) {
 }
 
 #[tokio::test]
-async fn a_start_with_the_clock_ahead_deletes_nothing() {
+async fn starting_with_the_wall_clock_ahead_does_not_expire_values_early() {
     let env = TestEnv::new();
     let [mut alpha] = env.overlay(["alpha"]).await;
     env.run("set booking room7 --ttl 1d").await.exits(0);

@@ -77,7 +77,7 @@ async fn flag_overrides_the_config_file() {
 }
 
 #[tokio::test]
-async fn damaged_key_or_credentials_are_reported_and_unchanged() {
+async fn damaged_key_or_credential_files_are_reported_and_left_unchanged() {
     let env = TestEnv::new();
     for (file, text, expected) in [
         ("identity.key", "not hexadecimal", "is not a key"),

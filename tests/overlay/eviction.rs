@@ -202,7 +202,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
 }
 
 #[tokio::test]
-async fn grant_changes_only_what_its_flags_name() {
+async fn grant_keeps_the_role_or_expiry_that_no_flag_sets() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
     let invite = env.run("-n alpha invite --role reader --for 1h --json").await.exits(0).json();

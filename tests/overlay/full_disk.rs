@@ -1,6 +1,6 @@
 //! A disk that is full for a while.
 
-use crate::support::settings::{is_strict, skip};
+use crate::support::settings::{is_root_in_ci, skip};
 use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{Kind, MemberState};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ impl Disk {
             Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
             Err(error) => error.to_string(),
         };
-        skip(&format!("no tmpfs can be mounted: {why}"), is_strict());
+        skip(&format!("no tmpfs can be mounted: {why}"), is_root_in_ci());
         None
     }
 }

@@ -21,7 +21,10 @@ impl Lan {
     pub(crate) fn new(machines: usize) -> Option<Self> {
         let made = Self::build(machines);
         if let Err(why) = &made {
-            settings::skip(&format!("no network can be built of namespaces: {why}"), settings::is_strict());
+            settings::skip(
+                &format!("no network can be built of namespaces: {why}"),
+                settings::is_root_in_ci(),
+            );
         }
         made.ok()
     }
@@ -259,7 +262,7 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
 
 /// The laptop accepts no connections, so it has to find the server's address in the server's record.
 #[tokio::test]
-async fn bridges_do_not_displace_the_address_of_a_server() {
+async fn bridge_interface_addresses_do_not_displace_a_servers_reachable_address() {
     let Some(lan) = Lan::new(2) else { return };
     let (here, there) = (TestEnv::new(), TestEnv::new());
     lan.address(0, "192.168.1.10/24");
@@ -273,7 +276,7 @@ async fn bridges_do_not_displace_the_address_of_a_server() {
     let firewall = "nft add table inet f ; add chain inet f i { type filter hook input priority 0 ; } ; \
                     add rule inet f i iifname eth0 ct state new drop";
     if let Err(why) = lan.machines[1].run(firewall) {
-        return settings::skip(&format!("there is no firewall: {why}"), settings::is_strict());
+        return settings::skip(&format!("there is no firewall: {why}"), settings::is_root_in_ci());
     }
     let [server, mut laptop] = start_pair(&lan, [&here, &there]).await;
     laptop.terminate();

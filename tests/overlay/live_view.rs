@@ -70,7 +70,7 @@ async fn partitioned_lab_marks_the_other_half_down_and_heals() {
 }
 
 #[tokio::test]
-async fn cut_is_refused_outside_a_lab() {
+async fn a_request_to_cut_links_is_refused_outside_a_lab() {
     let env = TestEnv::new();
     let daemon = env.start("ada").await;
     let refused = daemon.client.lab_cut(Vec::new()).await.unwrap_err();
@@ -79,7 +79,7 @@ async fn cut_is_refused_outside_a_lab() {
 }
 
 #[tokio::test]
-async fn history_is_incremental_and_its_minutes_survive_kill_9() {
+async fn health_history_is_served_incrementally_and_completed_minutes_survive_kill_9() {
     let env = TestEnv::new();
     let mut daemon = env.start("ada").await;
     daemon.write(vec![set("greeting", &"é".repeat(100))]).await.unwrap();

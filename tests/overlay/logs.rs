@@ -6,12 +6,12 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 /// Flags that log only errors to standard error, so the events that these tests expect can't come from that log.
-const QUIET: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
+const ERROR_LOG_FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
 
 #[tokio::test]
 async fn logs_shows_past_events_over_a_restart_and_without_a_daemon() {
     let env = TestEnv::new();
-    let [mut ada] = env.overlay_with(["ada"], &QUIET).await;
+    let [mut ada] = env.overlay_with(["ada"], &ERROR_LOG_FLAGS).await;
     ada.write(vec![set("pin", "secret")]).await.unwrap();
     ada.terminate();
     ada.wait_exit().await;
@@ -37,7 +37,7 @@ async fn logs_shows_past_events_over_a_restart_and_without_a_daemon() {
 #[tokio::test]
 async fn logs_follow_shows_debug_events_without_a_restart() {
     let env = TestEnv::new();
-    let [ada] = env.overlay_with(["ada"], &QUIET).await;
+    let [ada] = env.overlay_with(["ada"], &ERROR_LOG_FLAGS).await;
     let mut command = tokio::process::Command::from(env.chinwag());
     command.args(["logs", "-f", "--level", "debug"]).stdout(Stdio::piped()).kill_on_drop(true);
     let mut follower = command.spawn().unwrap();
@@ -55,7 +55,7 @@ async fn logs_follow_shows_debug_events_without_a_restart() {
 #[tokio::test]
 async fn health_change_appears_in_the_event_stream() {
     let env = TestEnv::new();
-    let [ada] = env.overlay_with(["ada"], &QUIET).await;
+    let [ada] = env.overlay_with(["ada"], &ERROR_LOG_FLAGS).await;
     let mut events = ada.client.events().await.unwrap();
     eventually("the data directory is deleted", async || {
         ensure(std::fs::remove_dir_all(&ada.data).is_ok(), || "the daemon has just written a file".into())

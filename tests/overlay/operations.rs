@@ -6,7 +6,7 @@ use crate::support::{TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::{MemberState, TracePath};
 
 #[tokio::test]
-async fn check_compact_trace_and_diff_match_their_transcript() {
+async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
     let env = TestEnv::new();
     let _alpha = env.start("alpha").await;
     assert_transcript(
@@ -130,7 +130,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
 
 /// `check` goes through the daemon if one runs, and reads the store directly otherwise.
 #[tokio::test]
-async fn check_finds_damage_with_and_without_a_daemon() {
+async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     let env = TestEnv::new();
     let mut alpha = env.start("alpha").await;
     for n in 0..50 {
@@ -175,7 +175,7 @@ async fn check_finds_damage_with_and_without_a_daemon() {
 /// `check` must compare disk and memory at the same commit, or they would differ under load.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn check_during_writes_sees_one_consistent_commit() {
+async fn the_check_command_sees_one_consistent_commit_during_writes() {
     let env = TestEnv::new();
     let alpha = env.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
     let (client, checker) = (alpha.client.clone(), alpha.client.clone());

@@ -1,6 +1,6 @@
 //! A daemon is independent of the shell that started it: its open files, directory, environment, session and program.
 
-use crate::support::settings::{is_strict, skip};
+use crate::support::settings::{is_root_in_ci, skip};
 use crate::support::{TestEnv, ensure, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
-const UP: &str = "up -d --listen 127.0.0.1:0 --mdns off";
+const UP_DETACHED_ARGS: &str = "up -d --listen 127.0.0.1:0 --mdns off";
 
 /// Kills the daemon that runs on this data directory when the test ends.
-struct Detached(PathBuf);
+struct DetachedDaemon(PathBuf);
 
-impl Detached {
+impl DetachedDaemon {
     fn pid(&self) -> Option<i32> {
         let lock = self.0.join("lock");
         fs::File::open(&lock).ok()?.try_lock().err()?;
@@ -28,7 +28,7 @@ impl Detached {
     }
 }
 
-impl Drop for Detached {
+impl Drop for DetachedDaemon {
     fn drop(&mut self) {
         if let Some(pid) = self.pid().and_then(Pid::from_raw) {
             let _ = kill_process(pid, Signal::KILL);
@@ -50,10 +50,10 @@ fn contains(file: impl AsRef<Path>, text: &str) -> bool {
 #[tokio::test]
 async fn detached_daemon_inherits_no_lock_cwd_or_notify_socket() {
     let env = TestEnv::new();
-    let daemon = Detached(env.data_dir("ada"));
+    let daemon = DetachedDaemon(env.data_dir("ada"));
     sh(&env, "mkdir stick; touch ada.toml");
     let flags = "--name ada --data ../ada --config=../ada.toml --init home --invite-to ../invite";
-    sh(&env, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP} {flags}"));
+    sh(&env, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP_DETACHED_ARGS} {flags}"));
     sh(&env, "flock --nonblock job.lock true");
     assert_eq!(fs::read_link(daemon.proc("cwd")).unwrap(), daemon.0.canonicalize().unwrap());
     assert!(!contains(daemon.proc("environ"), "NOTIFY_SOCKET"));
@@ -71,8 +71,8 @@ async fn an_invite_does_not_stay_in_the_process_list() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
     let token = alpha.invite().await;
-    let detached = Detached(env.data_dir("beta"));
-    sh(&env, &format!("chinwag {UP} --name beta --data beta --join {token}"));
+    let detached = DetachedDaemon(env.data_dir("beta"));
+    sh(&env, &format!("chinwag {UP_DETACHED_ARGS} --name beta --data beta --join {token}"));
     assert!(!contains(detached.proc("cmdline"), &token));
     env.run("-n beta restart").await.exits(0);
     assert!(!contains(detached.proc("cmdline"), &token));
@@ -86,11 +86,11 @@ async fn an_invite_does_not_stay_in_the_process_list() {
 #[tokio::test]
 async fn restart_runs_the_new_target_of_a_symlink() {
     let env = TestEnv::new();
-    let daemon = Detached(env.data_dir("ada"));
+    let daemon = DetachedDaemon(env.data_dir("ada"));
     sh(&env, "mkdir bin");
     let (link, upgrade) = (env.path().join("bin/chinwag"), env.path().join("upgrade"));
     symlink(CHINWAG, &link).unwrap();
-    sh(&env, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
+    sh(&env, &format!("PATH=$PWD/bin chinwag {UP_DETACHED_ARGS} --name ada --data ada"));
 
     fs::write(&upgrade, format!("#!/bin/sh\nexport UPGRADED=yes\nexec '{CHINWAG}' \"$@\"\n")).unwrap();
     fs::set_permissions(&upgrade, fs::Permissions::from_mode(0o755)).unwrap();
@@ -125,9 +125,9 @@ async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
 
 /// A daemon that outlived a logout has its socket in `/tmp`, while the user's next session has a new runtime directory.
 #[test]
-fn up_finds_the_daemon_of_an_earlier_session() {
+fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
     if !rustix::process::geteuid().is_root() {
-        return skip("a private /run and /tmp need root", is_strict());
+        return skip("a private /run and /tmp need root", is_root_in_ci());
     }
     let script = r#"
         mount -t tmpfs -o mode=755 none /run; mkdir /run/bin /run/user; mount --bind "$0" /run/bin

@@ -48,7 +48,7 @@ async fn leave_hands_over_records_and_erases_the_key() {
 }
 
 #[tokio::test]
-async fn a_leave_with_the_only_copy_is_refused_unless_it_is_forced() {
+async fn a_member_with_the_only_copy_of_data_cannot_leave_unless_forced() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     shut_down(&mut ada).await;
@@ -114,7 +114,7 @@ async fn eviction_of_a_stopped_member_survives_a_lost_store() {
 }
 
 #[tokio::test]
-async fn evict_offline_for_removes_only_offline_members() {
+async fn evict_with_the_offline_for_flag_removes_only_offline_members() {
     let env = TestEnv::new();
     let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     for (name, daemon) in [("bob", &mut bob), ("cleo", &mut cleo)] {
@@ -140,7 +140,7 @@ async fn evict_offline_for_removes_only_offline_members() {
 }
 
 #[tokio::test]
-async fn new_member_counts_stopped_members() {
+async fn a_new_member_counts_members_that_stopped_before_it_joined() {
     let env = TestEnv::new();
     let [ada, mut bob, mut cleo] = env.overlay(["ada", "bob", "cleo"]).await;
     shut_down(&mut bob).await;
@@ -152,7 +152,7 @@ async fn new_member_counts_stopped_members() {
 }
 
 #[tokio::test]
-async fn missing_members_file_fails_waits_and_a_damaged_one_fails_the_start() {
+async fn a_missing_members_file_fails_write_waits_and_a_damaged_file_fails_startup() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
     shut_down(&mut bob).await;

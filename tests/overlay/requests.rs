@@ -420,7 +420,7 @@ async fn metrics_are_valid_openmetrics_and_track_members() {
 }
 
 #[tokio::test]
-async fn page_built_from_several_queries_has_each_key_once() {
+async fn a_page_of_keys_built_from_several_queries_lists_each_key_once() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;
     let elements: Vec<String> = (0..QUERY_STEP_VALUES_MAX / 2).map(|n| n.to_string()).collect();

@@ -639,7 +639,7 @@ async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
 }
 
 #[tokio::test]
-async fn pages_of_keys_are_full_however_few_keys_match() {
+async fn key_listing_fills_each_page_even_if_few_keys_match() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;
     let all: Vec<String> = (0..1_024).map(|n| format!("k{n:04}")).collect();
@@ -678,7 +678,7 @@ async fn watch_exits_when_its_stdout_closes() {
 }
 
 #[tokio::test]
-async fn a_watch_removes_an_ephemeral_value_while_its_writer_is_down() {
+async fn a_watch_reports_an_ephemeral_value_as_removed_while_its_writer_is_down() {
     use chinwag_api::{AppliedOp, WatchItem};
     let env = TestEnv::new();
     // With a third member, beta is declared down within moments instead of half a minute.

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn only_run_specific_values_may_differ() {
+    fn output_may_differ_from_the_page_only_in_times_ports_and_ids() {
         for (expected, actual) in [
             ("joined alpha in 38 ms", "joined alpha in 1.2 s"),
             ("up 4m12s", "up 0.3 ms"),

@@ -35,7 +35,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A watcher prints nothing when it is ready, so the runner waits this long before the next block.
 const WATCHER_STARTUP: Duration = Duration::from_secs(2);
 /// The warning that `invite` prints because the daemons listen on loopback.
-const LOOPBACK_NOTE: &str = "This daemon listens on loopback only, so only this machine can join by it.";
+const LOOPBACK_WARNING: &str = "This daemon listens on loopback only, so only this machine can join by it.";
 /// Patterns of secrets in a command line: an invite, and a write token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     [r"\bcw2[a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())
@@ -220,7 +220,7 @@ impl Runner {
         let shown_home = format!("/home/{}", machine.user());
         let output: Vec<String> = output
             .into_iter()
-            .filter(|line| line.as_str() != LOOPBACK_NOTE)
+            .filter(|line| line.as_str() != LOOPBACK_WARNING)
             .map(|line| line.replace(&runtime, "/run/user/1000").replace(&home, &shown_home))
             .collect();
         for (secret, pattern) in self.secrets.iter_mut().zip(SECRETS.iter()) {

@@ -90,7 +90,7 @@ async fn exchange_writes(one: &Daemon, other: &Daemon, history: &mut History) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn one_way_cut_causes_no_down_verdict() {
+async fn no_member_is_declared_down_during_a_one_way_cut() {
     let Some(net) = Net::new(2) else { return };
     net.change_all(|link| link.delay = DELAY);
     let (env, recorder) = (TestEnv::new(), Recorder::default());
@@ -164,7 +164,7 @@ async fn partition_loses_no_write_of_either_side() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn delay_spikes_cause_no_down_verdict() {
+async fn no_member_is_declared_down_during_delay_spikes() {
     let Some(net) = Net::new(4) else { return };
     net.change_all(|link| link.delay = DELAY);
     let (env, recorder) = (TestEnv::new(), Recorder::default());

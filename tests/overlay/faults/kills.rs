@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 const ROUNDS_BETWEEN_CHECKS: usize = 20;
 const WRITERS_EACH: usize = 2;
 /// Maximum delay between spawning a daemon and killing it during startup.
-const START_MAX: Duration = Duration::from_millis(60);
+const STARTUP_KILL_DELAY_MAX: Duration = Duration::from_millis(60);
 
 /// The times of one daemon's faults in one round.
 struct KillPlan {
@@ -29,7 +29,7 @@ struct KillPlan {
 
 impl KillPlan {
     fn random(rng: &mut Rng) -> Self {
-        let start = Duration::from_micros(rng.below(START_MAX.as_micros() as u64));
+        let start = Duration::from_micros(rng.below(STARTUP_KILL_DELAY_MAX.as_micros() as u64));
         KillPlan { uptime: Uptime::random(rng), start: (rng.below(2) == 0).then_some(start) }
     }
 

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn false_down_verdict_is_detected() {
+    fn declaring_a_running_member_down_is_detected() {
         assert_eq!(
             failed_checkers(&[&member(3_000, "alive", 1), &member(50_000, "down", 1)]),
             ["false-death"]
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_is_removed_if_a_kill_may_have_lost_its_log_entry() {
+    fn an_acknowledgement_is_ignored_if_a_kill_may_have_lost_its_log_entry() {
         let host = Host(0);
         let asked = |n, at| {
             TimedFact::before_logs(at, Fact::WriteRequested { request: Request(n), host, ops: [].into() })

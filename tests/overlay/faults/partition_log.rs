@@ -51,7 +51,7 @@ fn seconds(text: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_default_log_alone_shows_a_partition_and_its_repair() {
+async fn every_members_default_log_shows_a_partition_and_its_repair() {
     let Some(net) = Net::new(8) else { return };
     let (env, recorder) = (TestEnv::new(), Recorder::default());
     env.init(NAMES[0], "home").await;

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_is_one_way() {
+    fn a_link_cut_drops_packets_in_one_direction_only() {
         let mut topology = Topology::new(3, 1);
         topology.link_state(0, 1).link.cut = true;
         let now = Instant::now();

@@ -13,7 +13,7 @@ const FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "
 /// Number of keys that exist at any time.
 const KEYS: usize = 64;
 /// Maximum allowed growth of a daemon's memory or store between two periods of samples, in percent of the initial size.
-const GROWTH_MAX: u64 = 5;
+const GROWTH_PERCENT_MAX: u64 = 5;
 const SAMPLES: usize = 80;
 
 fn duration() -> Duration {
@@ -22,17 +22,17 @@ fn duration() -> Duration {
 
 /// One sample of a daemon's resource use: resident memory and the size of the store's file, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Size {
+struct ResourceSample {
     memory: u64,
     disk: u64,
 }
 
-fn size(daemon: &Daemon) -> Size {
+fn size(daemon: &Daemon) -> ResourceSample {
     let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     let kib: u64 = line.trim().trim_end_matches("kB").trim().parse().unwrap();
     let disk = std::fs::metadata(daemon.data.join("store.redb")).unwrap().len();
-    Size { memory: kib * 1024, disk }
+    ResourceSample { memory: kib * 1024, disk }
 }
 
 /// Creates new keys and deletes them. Returns the total number of keys created so far.
@@ -49,26 +49,29 @@ async fn churn(client: &Client, from: usize) -> usize {
 
 /// Samples of a daemon's resource use, oldest first.
 #[derive(Default)]
-struct SizeSeries(Vec<Size>);
+struct ResourceSamples(Vec<ResourceSample>);
 
-impl SizeSeries {
+impl ResourceSamples {
     /// Fails if peak memory or disk use grew too much from the third to the last quarter of the latest samples. The
     /// allowed growth is relative to the very first samples, so that a leak doesn't raise its own limit.
     fn check_flat(&self, name: &str) -> Result<(), String> {
         let samples = &self.0[self.0.len().saturating_sub(SAMPLES)..];
         let quarter = samples.len() / 4;
         let begin = &self.0[..self.0.len().min(SAMPLES)];
-        let highest = |samples: &[Size], of: fn(&Size) -> u64| samples.iter().map(of).max().unwrap();
-        for (what, of) in
-            [("memory", (|size: &Size| size.memory) as fn(&Size) -> u64), ("disk", |size| size.disk)]
-        {
+        let highest = |samples: &[ResourceSample], of: fn(&ResourceSample) -> u64| {
+            samples.iter().map(of).max().unwrap()
+        };
+        for (what, of) in [
+            ("memory", (|size: &ResourceSample| size.memory) as fn(&ResourceSample) -> u64),
+            ("disk", |size| size.disk),
+        ] {
             let first = highest(&samples[..quarter], of);
             let middle = highest(&samples[2 * quarter..3 * quarter], of);
             let last = highest(&samples[3 * quarter..], of);
             let at_first = highest(&begin[2 * begin.len() / 4..3 * begin.len() / 4], of);
             let kib = |bytes: u64| bytes / 1024;
             eprintln!("{name}: {what} {} KiB, then {}, then {}", kib(first), kib(middle), kib(last));
-            if last.saturating_sub(middle) * 100 > at_first * GROWTH_MAX {
+            if last.saturating_sub(middle) * 100 > at_first * GROWTH_PERCENT_MAX {
                 return Err(format!("{name}: its {what} grows: {middle} bytes, then {last}"));
             }
         }
@@ -78,13 +81,16 @@ impl SizeSeries {
 
 /// A soak test: daemons that constantly create and delete keys, with samples of their resource use.
 struct Soak<'a> {
-    daemons: Vec<(&'a Daemon, SizeSeries)>,
+    daemons: Vec<(&'a Daemon, ResourceSamples)>,
     keys: usize,
 }
 
 impl<'a> Soak<'a> {
     fn new(daemons: impl IntoIterator<Item = &'a Daemon>, keys: usize) -> Self {
-        Soak { daemons: daemons.into_iter().map(|daemon| (daemon, SizeSeries::default())).collect(), keys }
+        Soak {
+            daemons: daemons.into_iter().map(|daemon| (daemon, ResourceSamples::default())).collect(),
+            keys,
+        }
     }
 
     /// Takes this many samples. The daemons create and delete keys in turn.
@@ -160,15 +166,19 @@ async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {
 #[test]
 fn growth_above_the_limit_is_detected() {
     let series = |growth: u64| {
-        SizeSeries(
-            (0..80).map(|n| Size { memory: 1_000, disk: 1_000 + if n < 60 { 0 } else { growth } }).collect(),
+        ResourceSamples(
+            (0..80)
+                .map(|n| ResourceSample { memory: 1_000, disk: 1_000 + if n < 60 { 0 } else { growth } })
+                .collect(),
         )
     };
     assert!(series(50).check_flat("a test").is_ok());
     assert!(series(51).check_flat("a test").unwrap_err().contains("disk grows"));
     // A leak also grows in each later period: by 6 % of the initial size per quarter.
     let leak = |periods: u64| {
-        SizeSeries((0..80 * periods).map(|n| Size { memory: 1_000 + 3 * n, disk: 1_000 }).collect())
+        ResourceSamples(
+            (0..80 * periods).map(|n| ResourceSample { memory: 1_000 + 3 * n, disk: 1_000 }).collect(),
+        )
     };
     assert!((1..=3).all(|periods| leak(periods).check_flat("a test").is_err()));
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 /// machine may complete no write in a short time.
 const UPTIME_WRITES_MAX: u64 = 100;
 /// Maximum extra delay before the kill, so that kills hit all stages of a start and of a write.
-const TAIL_MAX: Duration = Duration::from_millis(20);
+const KILL_JITTER_MAX: Duration = Duration::from_millis(20);
 
 /// The time that a daemon runs under load before it is killed.
 pub(crate) struct Uptime {
@@ -25,7 +25,7 @@ pub(crate) struct Uptime {
 
 impl Uptime {
     pub(crate) fn random(rng: &mut Rng) -> Self {
-        let tail = Duration::from_micros(rng.below(TAIL_MAX.as_micros() as u64));
+        let tail = Duration::from_micros(rng.below(KILL_JITTER_MAX.as_micros() as u64));
         Uptime { writes: rng.below(UPTIME_WRITES_MAX) as usize, tail }
     }
 }

@@ -7,7 +7,7 @@ use crate::faults::net::attach_tun;
 use crate::faults::router::Router;
 use crate::support::machine::MachineLock;
 use crate::support::namespace::Namespace;
-use crate::support::settings::{is_strict, skip};
+use crate::support::settings::{is_root_in_ci, skip};
 use crate::support::{CmdOutput, Daemon, TestEnv};
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut};
@@ -53,7 +53,7 @@ pub(super) struct Host {
 impl Internet {
     /// Builds a network with these sites. Returns `None` and prints the reason if root, `/dev/net/tun` or nftables is missing.
     pub(super) fn new(sites: &[Site]) -> Option<Self> {
-        Self::build(sites).inspect_err(|why| skip(why, is_strict())).ok()
+        Self::build(sites).inspect_err(|why| skip(why, is_root_in_ci())).ok()
     }
 
     fn build(kinds: &[Site]) -> Result<Self, String> {

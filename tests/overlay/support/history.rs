@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn unwritten_key_is_flagged() {
+    fn a_key_that_no_client_wrote_is_flagged() {
         assert_eq!(History::default().violations(&state(&[("x", register("1"))])).len(), 1);
     }
 }

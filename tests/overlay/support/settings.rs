@@ -13,7 +13,7 @@ pub(crate) fn is_ci() -> bool {
 }
 
 /// Whether tests that need root must run: in CI, as root.
-pub(crate) fn is_strict() -> bool {
+pub(crate) fn is_root_in_ci() -> bool {
     is_ci() && rustix::process::geteuid().is_root()
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
     let folders = folders.chain(["/usr/lib".into(), "/usr/local/lib".into()]);
     let library = folders.map(|folder| folder.join("faketime/libfaketime.so.1")).find(|path| path.exists());
     if library.is_none() {
-        skip("libfaketime is not installed (Debian's package faketime)", is_strict());
+        skip("libfaketime is not installed (Debian's package faketime)", is_root_in_ci());
     }
     library
 }
@@ -43,7 +43,7 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
 /// Whether this machine has IPv6 on loopback. If not, reports the test as skipped.
 pub(crate) fn has_ipv6() -> bool {
     let bound = std::net::UdpSocket::bind("[::1]:0");
-    bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_strict())).is_ok()
+    bound.inspect_err(|error| skip(&format!("no socket can bind to ::1: {error}"), is_root_in_ci())).is_ok()
 }
 
 fn env_equals(variable: &str, value: &str) -> bool {

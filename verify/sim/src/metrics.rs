@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_taken_from_the_values() {
+    fn percentiles_are_actual_samples_and_not_interpolated() {
         assert_eq!(Percentiles::of(&[]), None);
         assert_eq!(Percentiles::of(&[7]), Some(Percentiles { count: 1, median: 7, p99: 7, max: 7 }));
         let values: Vec<u64> = (1..=200).rev().collect();

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn showing_the_maximal_writes_passes() {
+    fn a_final_read_of_exactly_the_unreplaced_writes_passes() {
         assert_eq!(violations(three(), &["b", "c"]), NONE);
         let mut checker = Acknowledged::default();
         let history =
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_origin_decides_which_values_a_write_replaced() {
+    fn only_the_writing_nodes_event_decides_which_values_a_write_replaced() {
         let elsewhere = vec![applied(0, "reg/a", set_change("c", &["b"]), false)];
         assert_eq!(violations([three(), elsewhere].concat(), &["c"]).len(), 1);
     }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_delete_explains_missing_values() {
+    fn values_may_be_missing_after_an_unanswered_delete() {
         let open = || [three(), vec![asked(4, 0, [delete("reg/a")]), stopped(0), started(0)]].concat();
         assert_eq!(violations(open(), &[]), NONE);
         assert_eq!(violations(open(), &["a", "b", "c"]).len(), 1);

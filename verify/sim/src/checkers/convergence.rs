@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_write_restarts_the_time_limit() {
+    fn a_write_after_healing_restarts_the_convergence_deadline() {
         let what = chinwag_crdt::ChangeKind::Enabled;
         let key = "flag/a".parse().unwrap();
         let written = (2400, Fact::Applied { host: Host(2), key, what, local: true });
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_host_need_not_be_equal() {
+    fn a_stopped_host_need_not_converge() {
         let history = then([(1800, digests(2, "y", "c")), (1900, stopped(2)), (9000, Fact::Ended)]);
         let (checker, violations) = check(history);
         assert!(violations.is_empty(), "{violations:?}");

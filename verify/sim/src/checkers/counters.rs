@@ -19,7 +19,7 @@ use chinwag_crdt::{ChangeKind, Op, Read};
 use std::collections::BTreeMap;
 
 /// With up to this many uncertain increments, the checker tries every subset: at most a million sums.
-const EXACT_MAX: usize = 20;
+const SUBSET_SUM_INCREMENTS_MAX: usize = 20;
 
 /// Compares each counter's value with the increments that clients requested.
 #[derive(Debug)]
@@ -163,7 +163,7 @@ impl Expected {
         if extra == 0 {
             return true;
         }
-        if self.maybe.len() > EXACT_MAX {
+        if self.maybe.len() > SUBSET_SUM_INCREMENTS_MAX {
             let sum = |sign: i128| self.maybe.iter().filter(|by| **by * sign > 0).sum::<i128>();
             return (sum(-1)..=sum(1)).contains(&extra);
         }
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_total_may_include_any_unanswered_increments() {
+    fn a_counter_may_include_any_subset_of_the_unanswered_increments() {
         for total in [7, 17, 108, 118] {
             assert_eq!(violations(vec![], Some(Read::Counter(total))).len(), 0, "{total}");
         }
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_above_all_requests_is_reported_at_once() {
+    fn a_counter_above_the_sum_of_all_requested_increments_is_reported_at_once() {
         let more = |total| vec![applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
         assert_eq!(violations(more(118), Some(Read::Counter(7))).len(), 0);
         assert_eq!(violations(more(119), Some(Read::Counter(7))).len(), 1);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn many_unanswered_increments_are_checked_by_range() {
+    fn with_many_unanswered_increments_only_the_counters_range_is_checked() {
         let many = |total| {
             let all = (10..40).map(|n| asked(n, 0, [increment("count/a", 1)])).collect();
             violations(all, Some(Read::Counter(total)))

@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_must_count_offline_members() {
+    fn a_write_wait_that_succeeds_without_counting_offline_members_is_a_violation() {
         assert!(!is_violation(met(WaitFor::All, 3, 3)) && is_violation(met(WaitFor::All, 2, 3)));
         assert!(!is_violation(met(WaitFor::Majority, 2, 3)) && is_violation(met(WaitFor::Majority, 2, 4)));
         assert!(!is_violation(met(WaitFor::Online, 1, 3)));
     }
 
     #[test]
-    fn convergence_needs_every_member() {
+    fn reporting_convergence_while_a_member_lacks_writes_is_a_violation() {
         assert!(!is_violation(Fact::Converged { host: Host(0), lacking: Vec::new() }));
         assert!(is_violation(Fact::Converged { host: Host(0), lacking: vec![Host(2)] }));
     }

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_detected_by_all_observers_in_time_passes() {
+    fn a_crash_detected_by_all_members_in_time_passes() {
         let suspect = member_changed(0, 2, State::Suspect);
         let (checker, violations) = check(crash_and([(5300, suspect), (5500, down(0)), (6000, down(1))]));
         assert!(violations.is_empty(), "{violations:?}");
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observer_that_already_had_it_down_need_not_report_it_again() {
+    fn a_member_that_already_considered_the_host_down_need_not_detect_its_crash() {
         assert_eq!(violations([(4000, down(0)), (5500, down(1))]), 0);
         let suspect = (4500, member_changed(0, 2, State::Suspect));
         assert_eq!(
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_or_restarted_observer_is_exempt() {
+    fn a_paused_or_restarted_member_need_not_detect_a_crash() {
         assert_eq!(violations([(5500, down(0)), (5900, paused(1)), (5901, resumed(1))]), 0);
         assert_eq!(violations([(5500, down(0)), (4000, paused(1)), (5100, resumed(1))]), 0);
         assert_eq!(violations([(5500, down(0)), (5900, stopped(1)), (5901, started(1))]), 0);
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recent_cut_exempts_all_observers() {
+    fn a_crash_need_not_be_detected_after_a_recent_link_cut() {
         assert_eq!(violations([(4000, cut(0, 1)), (4500, restored(0, 1))]), 0);
         assert_eq!(violations([(4000, cut(0, 1)), (4499, restored(0, 1))]), 1);
         assert_eq!(violations([(6000, cut(0, 1))]), 0);

@@ -43,7 +43,7 @@ mod tests {
     use crate::checkers::history::*;
 
     #[test]
-    fn an_erased_value_must_be_saved_under_its_key() {
+    fn dropping_a_value_without_saving_a_copy_under_its_key_is_a_violation() {
         for (key, value, violations) in [("a", "1", 0), ("a", "2", 1), ("b", "1", 1)] {
             let (erased, saved) = (vec![lost("a", "1", Some(7))], vec![lost(key, value, None)]);
             let history = [Fact::Erased { host: Host(0), erased, saved }];

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_to_one_host_exempts_no_verdict() {
+    fn a_single_link_cut_does_not_excuse_a_confirmed_false_death() {
         for cut in [(2_000, cut(1, 2)), (2_000, cut(0, 1)), (2_000, cut(2, 3))] {
             assert!(!exempted(&[cut], 9_000, false));
         }
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn two_cuts_exempt_a_verdict_for_the_grace_period() {
+    fn a_false_death_is_allowed_during_the_grace_period_after_two_link_cuts() {
         let cuts = [(2_000, cut(1, 2)), (2_000, cut(3, 1)), (3_000, restored(1, 2)), (4_000, restored(3, 1))];
         assert!(exempted(&cuts, 4_500, false));
         assert!(!exempted(&cuts, 4_501, false));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recently_paused_host_may_be_accused_while_cuts_delay_updates() {
+    fn a_recently_paused_host_may_be_declared_down_while_link_cuts_delay_updates() {
         let before = [(1_800, paused(1)), (1_900, resumed(1)), (2_000, cut(2, 3))];
         assert!(exempted(&before, 9_000, false));
         let long_before = [(1_400, paused(1)), (1_499, resumed(1)), (2_000, cut(2, 3))];
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_advertised_stall_is_tolerated() {
+    fn a_pause_within_the_advertised_stall_time_does_not_excuse_a_false_death() {
         let stalls = |second: u64| {
             vec![(1_000, paused(1)), (4_000, resumed(1)), (10_000, paused(1)), (10_000 + second, resumed(1))]
         };

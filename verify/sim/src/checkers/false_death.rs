@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn true_deaths_are_accepted_and_suspicions_counted() {
+    fn declaring_a_stopped_host_down_passes_and_false_suspicions_are_only_counted() {
         let suspect = member_changed(0, 1, State::Suspect);
         let history = vec![(600, suspect.clone()), (700, stopped(1)), (2000, suspect), (3000, down())];
         let (checker, violations) = check(history);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_to_two_hosts_exempt_a_false_death_for_the_grace_period() {
+    fn a_host_cut_off_from_two_peers_may_be_declared_down_during_the_grace_period() {
         let cuts = |ms| {
             let history =
                 vec![(600, cut(1, 2)), (600, cut(0, 1)), (9000, restored(1, 2)), (9000, restored(0, 1))];
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_or_restart_exempts_a_false_death_for_the_grace_period() {
+    fn a_false_death_is_allowed_during_the_grace_period_after_a_pause_or_restart() {
         for host in [0, 1] {
             assert_eq!(violations(vec![(600, paused(host)), (9000, down())]), 0);
             let resumed = |ms| vec![(600, paused(host)), (9000, resumed(host)), (ms, down())];

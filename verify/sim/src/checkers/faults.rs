@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_counts_until_its_grace_period_ends() {
+    fn a_fault_is_considered_recent_until_its_grace_period_ends() {
         let mut faults = Faults::default();
         let mut feed = |ms, fact| faults.observe(&at(ms, fact));
         feed(0, started(0));

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn increasing_versions_pass() {
+    fn increasing_generations_and_incarnations_pass() {
         let history = [
             belief(State::Alive, 1, 0),
             at_incarnation(State::Suspect, 0, false),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lower_state_at_the_same_incarnation_is_a_violation() {
+    fn returning_to_a_healthier_state_at_the_same_incarnation_is_a_violation() {
         assert_eq!(violations([belief(State::Suspect, 1, 0), belief(State::Alive, 1, 0)]), 1);
         assert_eq!(violations([belief(State::Down, 1, 0), belief(State::Suspect, 1, 0)]), 1);
         assert_eq!(
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unverified_down_may_be_withdrawn() {
+    fn a_member_considered_down_by_silence_alone_may_return_at_the_same_incarnation() {
         let silent = || [belief(State::Alive, 1, 0), at_incarnation(State::Down, 0, true)].into_iter();
         let alive = || belief(State::Alive, 1, 0);
         assert_eq!(violations(silent().chain([alive()])), 0);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_observer_may_have_older_beliefs() {
+    fn a_restarted_host_may_report_older_incarnations_of_its_peers() {
         assert_eq!(violations([belief(State::Alive, 2, 0), started(0), belief(State::Alive, 1, 0)]), 0);
         assert_eq!(violations([belief(State::Alive, 2, 0), started(1), belief(State::Alive, 1, 0)]), 1);
     }

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_without_progress_needs_a_report() {
+    fn an_unreported_stuck_sync_between_connected_hosts_is_a_violation() {
         let (host, peer) = HOSTS;
         assert_eq!(violations(|_| 0, Fact::Healed), 1);
         assert_eq!(violations(|_| 0, Fact::DifferenceReported { host, peer }), 0);

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_element_may_be_missing() {
+    fn an_element_lost_with_a_damaged_disk_may_be_missing() {
         let then = |lost| violations([damaged(0, [lost]), Fact::Healed, read(0, Some(&[]))]).len();
         assert_eq!(then(lost("rec", "a", None)), 0);
         assert_eq!(then(lost("rec", "a", Some(1))), 0);

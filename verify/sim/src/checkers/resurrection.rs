@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_removal_may_be_undone() {
+    fn a_value_may_reappear_if_its_removal_was_lost_with_a_disk() {
         let end = |k: &'static str, read| [shown(1, k, read), Fact::Ended].to_vec();
         let lost = |k, request| vec![damaged(0, [lost_request(k, request)])];
         let history = [lost("set/a", 2), end("set/a", elements(&["x"]))].concat();

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_or_lost_element_may_be_missing_but_not_one_whose_remove_was_refused() {
+    fn an_element_may_be_missing_after_a_removal_or_disk_loss_but_not_after_a_refused_removal() {
         let lost = vec![damaged(0, [lost("set/a", "acked", None)])];
         assert_eq!(violations(lost, elements(&["other"])).len(), 0);
         assert_eq!(violations(vec![refused(5)], elements(&["acked", "other"])).len(), 1);

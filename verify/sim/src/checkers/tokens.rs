@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn reported_holders_have_the_write() {
+    fn an_acknowledgement_backed_by_enough_disks_passes() {
         assert_eq!(violations([ask(), answered(1, 3, 3, true)]), 0);
         assert_eq!(violations([ask(), answered(1, 3, 5, true)]), 0);
         assert_eq!(
@@ -97,21 +97,21 @@ mod tests {
     }
 
     #[test]
-    fn reporting_more_holders_than_disks_is_a_violation() {
+    fn reporting_more_copies_of_a_write_than_the_disks_contain_is_a_violation() {
         assert_eq!(violations([ask(), answered(1, 3, 2, true)]), 1);
         assert_eq!(violations([ask(), answered(1, 0, 0, true)]), 1);
         assert_eq!(violations([ask(), answered(1, 3, 0, false)]), 1);
     }
 
     #[test]
-    fn a_disk_damaged_during_the_wait_counts_as_a_holder() {
+    fn a_disk_damaged_during_a_write_wait_counts_as_having_stored_the_write() {
         assert_eq!(violations([ask(), damaged(1, []), answered(1, 3, 2, true)]), 0);
         assert_eq!(violations([ask(), damaged(1, []), answered(1, 3, 1, true)]), 1);
         assert_eq!(violations([damaged(1, []), ask(), answered(1, 3, 2, true)]), 1, "before it was asked");
     }
 
     #[test]
-    fn reporting_an_invisible_write_as_visible_is_a_violation() {
+    fn confirming_a_token_before_its_write_is_applied_is_a_violation() {
         let awaited = |is_reported, holds| Fact::TokenAwaited {
             host: Host(1),
             request: Request(1),

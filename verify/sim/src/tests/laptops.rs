@@ -1,6 +1,6 @@
 //! Laptop behaviour: a year of absence, and a mutant for each rule that only such runs can break.
 
-use super::mutants::{killed_by, without_faults};
+use super::mutants::{assert_mutant_detected, without_faults};
 use crate::interceptor::Interceptor;
 use crate::observation::{Answer, Fact, Host};
 use crate::plan::{Action, Plan, PlannedOp, Step, WaitFor};
@@ -62,7 +62,7 @@ fn play(plan: Plan, from_ms: u64) -> (Outcome, Vec<Fact>, [usize; 2]) {
     (outcome, facts, members)
 }
 
-fn met_waits(facts: &[Fact]) -> Vec<bool> {
+fn wait_outcomes(facts: &[Fact]) -> Vec<bool> {
     let met = |fact: &Fact| match fact {
         Fact::WriteAnswered { answer: Answer::Written { met, .. }, .. } => Some(*met),
         _ => None,
@@ -72,13 +72,13 @@ fn met_waits(facts: &[Fact]) -> Vec<bool> {
 
 #[test]
 #[ignore = "slow"]
-fn two_of_three_return_after_a_year_and_converge() {
+fn two_of_three_members_return_after_a_year_offline_and_converge() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Start { host, damage: None })));
     steps.push((YEAR_IS_OVER_MS + 5_000, write(CLEO, PlannedOp::Add(0), WaitFor::All)));
     let (outcome, facts, members) = play(three(steps), 8_000);
     assert_eq!(members, [3, 3]);
-    assert_eq!(met_waits(&facts), [false, false, true]);
+    assert_eq!(wait_outcomes(&facts), [false, false, true]);
     assert!(outcome.checked["deleted records compared"] > 0);
     assert!(!outcome.exercised.contains_key("transfers"), "the log was kept for them");
     for host in [ADA, BOB, CLEO] {
@@ -88,21 +88,21 @@ fn two_of_three_return_after_a_year_and_converge() {
 
 #[test]
 #[ignore = "slow"]
-fn two_of_three_are_evicted_after_a_year() {
+fn two_of_three_members_are_evicted_after_a_year_offline() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Evict { host })));
     steps.push((YEAR_IS_OVER_MS + 1_000, Action::Start { host: BOB, damage: None }));
     steps.push((YEAR_IS_OVER_MS + 5_000, write(ADA, PlannedOp::Add(0), WaitFor::All)));
     let (outcome, facts, members) = play(three(steps), 8_000);
     assert_eq!(members, [3, 1]);
-    assert_eq!(met_waits(&facts), [false, false, true]);
+    assert_eq!(wait_outcomes(&facts), [false, false, true]);
     assert!(outcome.exercised["evicted_refused"] > 0, "Bob is refused");
 }
 
 /// A mutant whose write waits count only the members that are online.
-struct WaitsForOnline;
+struct WaitsOnlyForOnlineMembers;
 
-impl Interceptor for WaitsForOnline {
+impl Interceptor for WaitsOnlyForOnlineMembers {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Gossip(chinwag_gossip::Input::Write { wait, .. }) = &mut input {
             *wait = Wait::Online;
@@ -119,15 +119,15 @@ fn alone(wait: WaitFor) -> [Plan; 1] {
 
 #[test]
 #[ignore = "slow"]
-fn a_wait_that_ignores_stopped_members_is_detected() {
-    killed_by("counts", &alone(WaitFor::Majority), || WaitsForOnline);
-    killed_by("counts", &alone(WaitFor::All), || WaitsForOnline);
+fn a_write_wait_that_ignores_stopped_members_is_detected() {
+    assert_mutant_detected("counts", &alone(WaitFor::Majority), || WaitsOnlyForOnlineMembers);
+    assert_mutant_detected("counts", &alone(WaitFor::All), || WaitsOnlyForOnlineMembers);
 }
 
 /// A mutant that reports convergence as soon as the online members agree.
-struct ConvergesOnline;
+struct ConvergesWithoutOfflineMembers;
 
-impl Interceptor for ConvergesOnline {
+impl Interceptor for ConvergesWithoutOfflineMembers {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         let Output::Event(Event::Gossip(Gossip::Partial { digest, members, .. })) = output else {
             return vec![output];
@@ -137,14 +137,14 @@ impl Interceptor for ConvergesOnline {
 }
 
 #[test]
-fn convergence_without_the_stopped_members_is_detected() {
-    killed_by("counts", &alone(WaitFor::Local), || ConvergesOnline);
+fn a_convergence_report_that_ignores_stopped_members_is_detected() {
+    assert_mutant_detected("counts", &alone(WaitFor::Local), || ConvergesWithoutOfflineMembers);
 }
 
 /// A mutant that replaces every ttl with this many milliseconds.
-struct OtherTtl(u64);
+struct ReplacesTtl(u64);
 
-impl Interceptor for OtherTtl {
+impl Interceptor for ReplacesTtl {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Gossip(chinwag_gossip::Input::Write { ops, .. }) = &mut input
             && let [Op::Leased { term, .. }] = &mut ops[..]
@@ -165,8 +165,8 @@ fn an_early_or_missing_expiry_is_detected() {
         (17_000, Action::Clock { host: BOB, by_ms: -by_ms }),
     ])];
     // The value expires early, as it would if a wall clock that jumped ahead decided.
-    killed_by("ttl", &plans, || OtherTtl(2_000));
-    killed_by("ttl", &plans, || OtherTtl(TTL_MS_MAX));
+    assert_mutant_detected("ttl", &plans, || ReplacesTtl(2_000));
+    assert_mutant_detected("ttl", &plans, || ReplacesTtl(TTL_MS_MAX));
 }
 
 /// A mutant that drops its DHT tombstones at a restart.
@@ -188,13 +188,13 @@ fn a_deleted_record_that_returns_is_detected() {
         (9_000, Action::Stop { host: BOB }),
         (10_000, Action::Skip { ms: 60 * DAY_MS }),
     ]);
-    killed_by("records", &[plan], || DropsTombstones);
+    assert_mutant_detected("records", &[plan], || DropsTombstones);
 }
 
 /// A mutant that never reports that sync with a peer is stuck.
-struct HidesDifferences;
+struct HidesStuckSync;
 
-impl Interceptor for HidesDifferences {
+impl Interceptor for HidesStuckSync {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         let is_report = matches!(output, Output::Event(Event::Gossip(Gossip::Stuck { .. })));
         if is_report { Vec::new() } else { vec![output] }
@@ -203,11 +203,11 @@ impl Interceptor for HidesDifferences {
 
 #[test]
 #[ignore = "slow"]
-fn an_unreported_difference_is_detected() {
+fn a_node_that_never_reports_a_stuck_sync_is_detected() {
     let plan = three([
         (5_000, Action::FullDisk { host: CLEO }),
         (6_000, write(ADA, PlannedOp::Add(0), WaitFor::Local)),
         (80_000, Action::GoodDisk { host: CLEO }),
     ]);
-    killed_by("lasting-difference", &[plan], || HidesDifferences);
+    assert_mutant_detected("lasting-difference", &[plan], || HidesStuckSync);
 }

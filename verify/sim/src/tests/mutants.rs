@@ -72,7 +72,11 @@ fn with(seed: u64, more: &[(u64, Action)]) -> Plan {
 
 /// Runs the plans with the mutant until `checker` reports a violation. The same plan must pass without the mutant.
 #[track_caller]
-pub(super) fn killed_by<S: Interceptor + 'static>(checker: &str, plans: &[Plan], mutant: impl Fn() -> S) {
+pub(super) fn assert_mutant_detected<S: Interceptor + 'static>(
+    checker: &str,
+    plans: &[Plan],
+    mutant: impl Fn() -> S,
+) {
     let mut caught = BTreeSet::new();
     for plan in plans {
         let unmodified = run(plan);
@@ -98,7 +102,7 @@ fn seeds() -> Vec<Plan> {
 }
 
 /// Changes the message in a gossip frame.
-fn in_gossip(lane: Lane, bytes: &mut Vec<u8>, change: impl FnOnce(&mut Gossip)) {
+fn edit_gossip_frame(lane: Lane, bytes: &mut Vec<u8>, change: impl FnOnce(&mut Gossip)) {
     if let Ok(Frame::Gossip(mut message)) = wire::decode(lane, bytes) {
         change(&mut message);
         *bytes = wire::encode(&Frame::Gossip(message));
@@ -143,9 +147,9 @@ fn blackout() -> Vec<Plan> {
 #[test]
 #[ignore = "slow"]
 fn a_skipped_fsync_of_the_log_is_detected() {
-    killed_by("acknowledged", &blackout(), || DiskLies);
-    killed_by("set-full", &blackout(), || DiskLies);
-    killed_by("counters", &blackout(), || DiskLies);
+    assert_mutant_detected("acknowledged", &blackout(), || DiskLies);
+    assert_mutant_detected("set-full", &blackout(), || DiskLies);
+    assert_mutant_detected("counters", &blackout(), || DiskLies);
 }
 
 /// A mutant that reports an fsync of DHT records as done without writing.
@@ -163,7 +167,7 @@ impl Interceptor for RecordDiskLies {
 #[test]
 #[ignore = "slow"]
 fn a_skipped_fsync_of_dht_records_is_detected() {
-    killed_by("records", &blackout(), || RecordDiskLies);
+    assert_mutant_detected("records", &blackout(), || RecordDiskLies);
 }
 
 /// A mutant that acknowledges entries on arrival instead of after the commit.
@@ -185,7 +189,7 @@ impl Interceptor for AcksOnArrival {
 
     fn output(&mut self, host: Host, mut output: Output) -> Vec<Output> {
         if let Output::Send { lane: lane @ Lane::Gossip, bytes, .. } = &mut output {
-            in_gossip(*lane, bytes, |message| {
+            edit_gossip_frame(*lane, bytes, |message| {
                 if let Gossip::Ack { clock } = message {
                     let replicas: BTreeSet<_> = clock.replicas().collect();
                     let arrived = self.arrived.get(&host).into_iter().flatten();
@@ -207,13 +211,13 @@ fn a_premature_acknowledgement_is_detected() {
     let mut more: Vec<(u64, Action)> = (0..200).map(|n| (10_000 + 5 * n, write())).collect();
     more.extend((0..5).map(|n| (9_900, Action::SlowDisk { host: Host(n), fsync_ms: 300 })));
     more.extend((0..5).map(|n| (12_000, Action::GoodDisk { host: Host(n) })));
-    killed_by("tokens", &[with(1, &more), with(2, &more)], AcksOnArrival::default);
+    assert_mutant_detected("tokens", &[with(1, &more), with(2, &more)], AcksOnArrival::default);
 }
 
 /// A mutant that tells every client waiting with a token that the write has been applied.
-struct AllIsVisible;
+struct ConfirmsEveryToken;
 
-impl Interceptor for AllIsVisible {
+impl Interceptor for ConfirmsEveryToken {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
             Output::Reply { request, reply: Reply::Visible(Some(false)) } => {
@@ -226,10 +230,10 @@ impl Interceptor for AllIsVisible {
 
 #[test]
 #[ignore = "slow"]
-fn a_false_visibility_answer_is_detected() {
+fn a_node_that_confirms_a_token_before_applying_its_write_is_detected() {
     let side = vec![Host(0), Host(1), Host(2)];
     let partitioned = [(9_000, Action::Partition { side }), (24_000, Action::RestoreAll)];
-    killed_by("tokens", &[with(1, &partitioned), with(2, &partitioned)], || AllIsVisible);
+    assert_mutant_detected("tokens", &[with(1, &partitioned), with(2, &partitioned)], || ConfirmsEveryToken);
 }
 
 /// A mutant that ignores the removals in peers' writes. It also never serves a state transfer, which would repair the damage.
@@ -239,7 +243,7 @@ impl Interceptor for IgnoresRemovals {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         let mut is_session = false;
         if let Input::Frame { lane, bytes, .. } = &mut input {
-            in_gossip(*lane, bytes, |message| {
+            edit_gossip_frame(*lane, bytes, |message| {
                 is_session = matches!(message, Gossip::Open { .. });
                 for bundle in bundles_of(message).into_iter().flatten() {
                     let without =
@@ -258,8 +262,8 @@ impl Interceptor for IgnoresRemovals {
 
 #[test]
 #[ignore = "slow"]
-fn ignored_removals_are_detected() {
-    killed_by("resurrection", &seeds(), || IgnoresRemovals);
+fn a_node_that_ignores_its_peers_removals_is_detected() {
+    assert_mutant_detected("resurrection", &seeds(), || IgnoresRemovals);
 }
 
 /// A mutant that never starts an anti-entropy exchange.
@@ -279,7 +283,7 @@ impl Interceptor for NoAntiEntropy {
 #[test]
 #[ignore = "slow"]
 fn without_anti_entropy_replicas_stay_different() {
-    killed_by("convergence", &seeds(), || NoAntiEntropy);
+    assert_mutant_detected("convergence", &seeds(), || NoAntiEntropy);
 }
 
 /// A mutant that applies each increment twice, like a retry with a new dot.
@@ -301,16 +305,16 @@ impl Interceptor for CountsTwice {
 #[test]
 #[ignore = "slow"]
 fn a_duplicate_increment_is_detected() {
-    killed_by("counters", &seeds(), || CountsTwice);
+    assert_mutant_detected("counters", &seeds(), || CountsTwice);
 }
 
 /// A mutant that reuses dots: every process starts with the host's first generation, on a disk that lost its last rows.
 #[derive(Default)]
-struct OneGeneration {
+struct ReusesGeneration {
     first: BTreeMap<Host, Generation>,
 }
 
-impl Interceptor for OneGeneration {
+impl Interceptor for ReusesGeneration {
     fn start(&mut self, host: Host, _: &mut Config, generation: &mut Generation, recovered: &mut Recovered) {
         *generation = *self.first.entry(host).or_insert(*generation);
         let half = recovered.state.rows.len() / 2;
@@ -321,16 +325,16 @@ impl Interceptor for OneGeneration {
 #[test]
 #[ignore = "slow"]
 fn a_reused_dot_is_detected() {
-    killed_by("set-full", &seeds(), OneGeneration::default);
+    assert_mutant_detected("set-full", &seeds(), ReusesGeneration::default);
 }
 
 /// A mutant that follows each `Alive` event with the previous one for the same member, which has an older incarnation.
 #[derive(Default)]
-struct ReportsLate {
+struct ReportsOldIncarnation {
     last: BTreeMap<(Host, chinwag_base::NodeId), Event>,
 }
 
-impl Interceptor for ReportsLate {
+impl Interceptor for ReportsOldIncarnation {
     fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
         if let Output::Event(Event::Membership(event @ Membership::Alive { id, .. })) = &output {
             let event = Event::Membership(event.clone());
@@ -344,24 +348,24 @@ impl Interceptor for ReportsLate {
 #[test]
 #[ignore = "slow"]
 fn a_decreasing_incarnation_is_detected() {
-    killed_by("incarnations", &seeds(), ReportsLate::default);
+    assert_mutant_detected("incarnations", &seeds(), ReportsOldIncarnation::default);
 }
 
 /// A mutant whose indirect probes always report a refused connection, and whose threshold for declaring a member down is low.
-struct ConvictsEarly;
+struct DeclaresDownEarly;
 
-impl Interceptor for ConvictsEarly {
+impl Interceptor for DeclaresDownEarly {
     fn start(&mut self, _: Host, config: &mut Config, _: &mut Generation, _: &mut Recovered) {
         (config.membership.phi_suspect, config.membership.phi_down) = (0.2, 0.5);
     }
 
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
-        replace_findings(ProbeResult::Refused, output)
+        replace_probe_results(ProbeResult::Refused, output)
     }
 }
 
 /// Replaces the result of an indirect probe in an outgoing frame with `found`.
-fn replace_findings(found: ProbeResult, mut output: Output) -> Vec<Output> {
+fn replace_probe_results(found: ProbeResult, mut output: Output) -> Vec<Output> {
     if let Output::Send { lane: lane @ Lane::Probe, bytes, .. } = &mut output
         && let Ok(Frame::Membership(Message::PingReqReply(mut finding))) = wire::decode(*lane, bytes)
     {
@@ -381,16 +385,18 @@ pub(super) fn without_faults(seed: u64, loss: f64) -> Plan {
 
 #[test]
 #[ignore = "slow"]
-fn a_premature_down_verdict_is_detected() {
-    killed_by("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || ConvictsEarly);
+fn a_node_that_declares_members_down_too_early_is_detected() {
+    assert_mutant_detected("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || {
+        DeclaresDownEarly
+    });
 }
 
 /// A mutant whose indirect probes always report an ack, so that no member is declared down.
-struct NeverConvicts;
+struct NeverDeclaresDown;
 
-impl Interceptor for NeverConvicts {
+impl Interceptor for NeverDeclaresDown {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
-        replace_findings(ProbeResult::Alive, output)
+        replace_probe_results(ProbeResult::Alive, output)
     }
 }
 
@@ -404,18 +410,18 @@ fn crash(seed: u64) -> Plan {
 
 #[test]
 #[ignore = "slow"]
-fn an_undetected_crash_is_reported() {
-    killed_by("crash-known", &[crash(1), crash(2)], || NeverConvicts);
+fn a_node_that_never_declares_a_crashed_member_down_is_detected() {
+    assert_mutant_detected("crash-known", &[crash(1), crash(2)], || NeverDeclaresDown);
 }
 
 /// A mutant that declares members down without asking other members: each indirect probe request is answered at once
 /// with "silent".
 #[derive(Default)]
-struct ConvictsAlone {
+struct SkipsIndirectProbes {
     asked: BTreeMap<Host, Vec<(NodeId, PingReq)>>,
 }
 
-impl Interceptor for ConvictsAlone {
+impl Interceptor for SkipsIndirectProbes {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Input::Frame { from, lane: lane @ Lane::Probe, bytes } = &input
             && let Ok(Frame::Membership(Message::PingReq(verify))) = wire::decode(*lane, bytes)
@@ -450,8 +456,12 @@ fn one_broken_link(seed: u64) -> Plan {
 
 #[test]
 #[ignore = "slow"]
-fn a_verdict_without_nacks_is_detected() {
-    killed_by("false-death", &[one_broken_link(1), one_broken_link(2)], ConvictsAlone::default);
+fn a_node_that_declares_a_member_down_without_indirect_probes_is_detected() {
+    assert_mutant_detected(
+        "false-death",
+        &[one_broken_link(1), one_broken_link(2)],
+        SkipsIndirectProbes::default,
+    );
 }
 
 /// A mutant that always advertises the default stall time, however long it was paused.
@@ -498,8 +508,8 @@ fn stalls(seed: u64) -> Plan {
 
 #[test]
 #[ignore = "slow"]
-fn a_hidden_stall_is_detected() {
-    killed_by("false-death", &[stalls(1), stalls(2)], || HidesItsStalls);
+fn a_node_that_does_not_advertise_its_stalls_is_detected() {
+    assert_mutant_detected("false-death", &[stalls(1), stalls(2)], || HidesItsStalls);
 }
 
 /// A mutant that never dials a member that it considers down.
@@ -536,14 +546,14 @@ fn partitioned(seed: u64) -> Plan {
 
 #[test]
 #[ignore = "slow"]
-fn missing_redials_are_detected() {
-    killed_by("convergence", &[partitioned(1), partitioned(2)], NeverRedials::default);
+fn a_node_that_never_redials_down_members_is_detected() {
+    assert_mutant_detected("convergence", &[partitioned(1), partitioned(2)], NeverRedials::default);
 }
 
 /// A mutant that pads pushed frames beyond the size limit.
-struct TooLong;
+struct SendsOversizedFrames;
 
-impl Interceptor for TooLong {
+impl Interceptor for SendsOversizedFrames {
     fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
         if let Output::Send { lane: Lane::Gossip, bytes, .. } = &mut output {
             bytes.resize(Lane::Gossip.frame_bytes_max() + 1, 0);
@@ -555,7 +565,7 @@ impl Interceptor for TooLong {
 #[test]
 #[ignore = "slow"]
 fn an_oversized_frame_is_detected() {
-    killed_by("bounds", &seeds()[..1], || TooLong);
+    assert_mutant_detected("bounds", &seeds()[..1], || SendsOversizedFrames);
 }
 
 /// Plans with short logs and a hostile member that is evicted while it runs. Then a correct member restarts.
@@ -577,7 +587,7 @@ struct AcceptsAnySignature;
 impl Interceptor for AcceptsAnySignature {
     fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
         if let Input::Frame { lane, bytes, .. } = &mut input {
-            in_gossip(*lane, bytes, |message| {
+            edit_gossip_frame(*lane, bytes, |message| {
                 for bundle in bundles_of(message).into_iter().flatten() {
                     let author = (0..6).map(|n| keypair(Host(n))).find(|key| key.id() == bundle.author());
                     *bundle = Signer::new(author.unwrap(), overlay()).sign(bundle.entries()).remove(0);
@@ -590,14 +600,16 @@ impl Interceptor for AcceptsAnySignature {
 
 #[test]
 #[ignore = "slow"]
-fn an_accepted_forgery_is_detected() {
-    killed_by("authorship", &attacked(HostileRole::Reader, Attack::Forge), || AcceptsAnySignature);
+fn a_node_that_accepts_forged_entries_is_detected() {
+    assert_mutant_detected("authorship", &attacked(HostileRole::Reader, Attack::Forge), || {
+        AcceptsAnySignature
+    });
 }
 
 /// A mutant that doesn't save the values that a state transfer replaces.
-struct SavesNothing;
+struct DiscardsReplacedValues;
 
-impl Interceptor for SavesNothing {
+impl Interceptor for DiscardsReplacedValues {
     fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
         if let Output::Persist { replaced, .. } = &mut output {
             replaced.clear();
@@ -608,8 +620,10 @@ impl Interceptor for SavesNothing {
 
 #[test]
 #[ignore = "slow"]
-fn an_unsaved_erasure_is_detected() {
-    killed_by("erasure", &attacked(HostileRole::Member, Attack::Erase), || SavesNothing);
+fn a_state_transfer_that_drops_values_without_saving_them_is_detected() {
+    assert_mutant_detected("erasure", &attacked(HostileRole::Member, Attack::Erase), || {
+        DiscardsReplacedValues
+    });
 }
 
 /// A mutant that loses its access list at a restart, and ignores peers' access changes from then on.
@@ -633,6 +647,10 @@ impl Interceptor for ForgetsEvictions {
 
 #[test]
 #[ignore = "slow"]
-fn a_forgotten_eviction_is_detected() {
-    killed_by("eviction", &attacked(HostileRole::Member, Attack::Write), ForgetsEvictions::default);
+fn a_node_that_forgets_an_eviction_after_a_restart_is_detected() {
+    assert_mutant_detected(
+        "eviction",
+        &attacked(HostileRole::Member, Attack::Write),
+        ForgetsEvictions::default,
+    );
 }

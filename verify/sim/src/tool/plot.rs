@@ -21,7 +21,7 @@ const LINES_MAX: usize = 8;
 /// Maximum number of hosts in the plot of sync health, one row each.
 const ROWS_MAX: usize = 50;
 /// The height of a full bar; a row is 1 high.
-const BAR: f64 = 0.8;
+const BAR_HEIGHT: f64 = 0.8;
 /// Larger values of phi are clipped.
 const PHI_MAX: f64 = 10.0;
 
@@ -242,7 +242,7 @@ impl Plots {
                 let ((from, kind), next) = (part[0], at + part.len());
                 let until = marks.get(next).map_or(end, |(until, _)| *until);
                 let (height, fill) = bar(kind);
-                let (bottom, top) = (row as f64, row as f64 + BAR * height);
+                let (bottom, top) = (row as f64, row as f64 + BAR_HEIGHT * height);
                 chart.draw_series([Rectangle::new([(from, bottom), (until, top)], fill.filled())])?;
                 if kind == HealthKind::InSync {
                     chart.draw_series([PathElement::new([(from, top), (until, top)], IN_SYNC_EDGE)])?;

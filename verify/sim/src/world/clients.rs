@@ -251,11 +251,11 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
     Some(match planned {
         PlannedOp::Set(k) if draw.is_multiple_of(RARE_OP_ONE_IN) => {
             let term = if draw & 1 << 20 == 0 { Term::Ms(500 + draw % 4_000) } else { Term::Ephemeral };
-            let op = Op::Set { key: maybe_field("lent", k), value: value(name) };
+            let op = Op::Set { key: key_or_map_field("lent", k), value: value(name) };
             Op::Leased { term, op: Box::new(op) }
         }
         PlannedOp::Set(k) if draw % RARE_OP_ONE_IN == 1 => {
-            let key = maybe_field("flag", k);
+            let key = key_or_map_field("flag", k);
             match replica.get(&key) {
                 Some(_) => Op::Disable { key },
                 None => Op::Enable { key },
@@ -272,31 +272,31 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
                 }
             }
         }
-        PlannedOp::Set(k) => Op::Set { key: maybe_field("reg", k), value: value(name) },
+        PlannedOp::Set(k) => Op::Set { key: key_or_map_field("reg", k), value: value(name) },
         PlannedOp::Ttl(ms) => {
             let key = format!("{}/{name}", ttl::NAMESPACE).parse().expect("a key, because it is short");
             Op::Leased { term: Term::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }
         }
         PlannedOp::Delete(k) => {
-            let key = maybe_field("reg", k);
+            let key = key_or_map_field("reg", k);
             replica.get(&key)?;
             Op::Delete { key, kind: Some(Kind::Register) }
         }
-        PlannedOp::Add(k) => Op::Add { key: maybe_field("set", k), element: value(name) },
+        PlannedOp::Add(k) => Op::Add { key: key_or_map_field("set", k), element: value(name) },
         PlannedOp::Remove(k) => {
-            let key = maybe_field("set", k);
+            let key = key_or_map_field("set", k);
             let Some(Read::Set(elements)) = replica.get(&key) else { return None };
             let element = elements.get(draw as usize % elements.len().max(1))?.clone();
             Op::Remove { key, element }
         }
         PlannedOp::Increment(k) => {
-            Op::Increment { key: maybe_field("count", k), by: 1 + (draw % 1_000) as i64 }
+            Op::Increment { key: key_or_map_field("count", k), by: 1 + (draw % 1_000) as i64 }
         }
         PlannedOp::Tally(k) => {
-            Op::Increment { key: maybe_field("tally", k), by: (draw % 2_001) as i64 - 1_000 }
+            Op::Increment { key: key_or_map_field("tally", k), by: (draw % 2_001) as i64 - 1_000 }
         }
         PlannedOp::ResetTally(k) => {
-            let key = maybe_field("tally", k);
+            let key = key_or_map_field("tally", k);
             replica.get(&key)?;
             Op::Delete { key, kind: Some(Kind::Counter) }
         }
@@ -308,7 +308,7 @@ const RARE_OP_ONE_IN: u64 = 16;
 
 /// Returns the key with this number; every third key is a field of a map. The checkers' rules apply to fields and plain
 /// keys alike.
-fn maybe_field(namespace: &str, number: u32) -> Key {
+fn key_or_map_field(namespace: &str, number: u32) -> Key {
     let root = key(namespace, number);
     match number % 3 {
         2 => root.field("f").expect("a field, because it is a letter"),

@@ -295,7 +295,7 @@ impl World {
         self.disks_lost += 1;
         let before = self.machines[host.index()].disk.clone();
         self.machines[host.index()].disk.damage(how, &mut self.rng);
-        let mut lost = self.lost_with(&before);
+        let mut lost = self.writes_only_on_disk(&before);
         lost.extend(self.restored_records(host, &before));
         if !lost.is_empty() {
             self.count("sole_copies_lost");
@@ -304,7 +304,7 @@ impl World {
     }
 
     /// Returns the writes on the disk `before` that no other disk is certain to contain.
-    pub(crate) fn lost_with(&self, before: &Disk) -> Vec<LostWrite> {
+    pub(crate) fn writes_only_on_disk(&self, before: &Disk) -> Vec<LostWrite> {
         let is_gone = |entry: &&Arc<Entry>| {
             before.may_hold(entry.dot)
                 && !self.honest().any(|machine| machine.disk.holds(entry.dot, &entry.key))
@@ -400,7 +400,7 @@ impl World {
         self.disks_lost += 1;
         let disk = self.machines[host.index()].disk.clone();
         self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
-        let lost = self.lost_with(&disk);
+        let lost = self.writes_only_on_disk(&disk);
         if !lost.is_empty() {
             self.count("sole_copies_lost");
         }

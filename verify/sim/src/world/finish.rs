@@ -29,7 +29,7 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// How long the run continues after the skipped year, so that nodes can delete expired values.
 const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
 /// Number of hosts through which each record is read at the end.
-const READERS: usize = 3;
+const FINAL_READ_HOSTS: usize = 3;
 
 /// The stages of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -136,7 +136,7 @@ impl World {
     /// Whether every running host considers exactly the running hosts alive, and has a working connection to each of these hosts.
     fn is_meshed(&self) -> bool {
         /// With more hosts than this, only the digests of the views are compared, and no full mesh is required.
-        const EXACT_MAX: usize = 64;
+        const FULL_MESH_HOSTS_MAX: usize = 64;
         let running = self.running();
         let mut digests = BTreeSet::new();
         for host in &running {
@@ -146,7 +146,7 @@ impl World {
             if node.membership().alive_peers().count() + 1 != running.len() || digests.len() > 1 {
                 return false;
             }
-            if running.len() <= EXACT_MAX {
+            if running.len() <= FULL_MESH_HOSTS_MAX {
                 let local = self.moment_of(*host);
                 let knows = |other: &Host| {
                     let is_alive = node
@@ -210,7 +210,7 @@ impl World {
         let running = self.running();
         for record in records {
             let first = if running.is_empty() { 0 } else { self.rng.random_range(0..running.len()) };
-            for n in 0..READERS.min(running.len()) {
+            for n in 0..FINAL_READ_HOSTS.min(running.len()) {
                 let host = running[(first + n) % running.len()];
                 self.read_record(host, super::clients::key("rec", record));
             }

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The hostile members of a run.
-pub(super) struct Hostiles(Vec<Hostile>);
+pub(super) struct HostileMembers(Vec<Hostile>);
 
 struct Hostile {
     host: Host,
@@ -36,7 +36,7 @@ struct Hostile {
     last: u64,
 }
 
-impl Hostiles {
+impl HostileMembers {
     pub(super) fn interceptor(plans: &[Plan], seed: u64) -> Option<Box<dyn Interceptor>> {
         let hostile = |plan: &Plan| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -45,11 +45,11 @@ impl Hostiles {
             Hostile { host: plan.host, attacks: plan.attacks.clone(), rng, dots, clock, last: 0 }
         };
         let hostiles: Vec<Hostile> = plans.iter().map(hostile).collect();
-        (!hostiles.is_empty()).then(|| Box::new(Hostiles(hostiles)) as Box<dyn Interceptor>)
+        (!hostiles.is_empty()).then(|| Box::new(HostileMembers(hostiles)) as Box<dyn Interceptor>)
     }
 }
 
-impl Interceptor for Hostiles {
+impl Interceptor for HostileMembers {
     fn input(&mut self, host: Host, input: Input) -> Option<Input> {
         if let Some(hostile) = self.0.iter_mut().find(|hostile| hostile.host == host)
             && let Input::Frame { lane, bytes, .. } = &input
@@ -382,7 +382,7 @@ mod tests {
     use crate::swarm::{Overrides, draw};
 
     #[test]
-    fn a_hostile_write_that_only_a_hostile_member_has_stored_counts_as_requested() {
+    fn a_write_stored_only_by_a_hostile_member_is_reported_to_the_checkers() {
         let mut plan = draw(1, &Overrides { hosts: Some(4), quiet: true, ..Overrides::default() });
         let hostile = |n| Plan { host: Host(n), role: HostileRole::Member, attacks: Vec::new() };
         plan.hostile = vec![hostile(1), hostile(2)];

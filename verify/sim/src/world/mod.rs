@@ -97,7 +97,7 @@ pub struct World {
 pub type Tally = BTreeMap<&'static str, u64>;
 
 /// How late a timer fires, in microseconds, as in a real process.
-const LATE_US: std::ops::Range<u64> = 50..1_000;
+const TIMER_DELAY_US: std::ops::Range<u64> = 50..1_000;
 /// Interval at which a node receives the wall-clock time.
 const WALL_EVERY: Duration = Duration::from_secs(1);
 
@@ -138,7 +138,7 @@ impl World {
             tally: Tally::new(),
             stage: Stage::Faults,
             progress: finish::Progress::default(),
-            interceptor: hostile::Hostiles::interceptor(&plan.hostile, plan.seed),
+            interceptor: hostile::HostileMembers::interceptor(&plan.hostile, plan.seed),
             tracer: None,
             plan,
         };
@@ -576,10 +576,10 @@ impl World {
         let Some(deadline) = machine.node.as_ref().and_then(|node| node.next_deadline()) else { return };
         let at = (deadline - machine.booted).max(self.now);
         // Keep a tick that is already scheduled earlier: it will find no timer due and schedule the next tick.
-        if machine.tick_at.is_some_and(|due| due <= at + Duration::from_micros(LATE_US.end)) {
+        if machine.tick_at.is_some_and(|due| due <= at + Duration::from_micros(TIMER_DELAY_US.end)) {
             return;
         }
-        let at = at + Duration::from_micros(self.rng.random_range(LATE_US));
+        let at = at + Duration::from_micros(self.rng.random_range(TIMER_DELAY_US));
         machine.tick_at = Some(at);
         self.queue.put(at, SimEvent::Tick(host, machine.process));
     }

@@ -29,9 +29,9 @@ const RETRY_MIN: Duration = Duration::from_millis(30);
 /// Maximum retransmission time-out.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Number of packets that must arrive after a lost packet to trigger a fast retransmit.
-const ARRIVALS_BEHIND: u32 = 3;
+const FAST_RETRANSMIT_THRESHOLD: u32 = 3;
 /// Maximum delay of the second copy of a datagram.
-const DUPLICATE_LATE: Duration = Duration::from_secs(5);
+const DUPLICATE_DELAY_MAX: Duration = Duration::from_secs(5);
 /// Overhead of a frame: packet header, encryption, length.
 const OVERHEAD_BYTES: u64 = 60;
 
@@ -139,10 +139,12 @@ impl Network {
     /// wait can last as long as the cut did, and one end is silent meanwhile.
     pub(crate) fn is_stalled(&self, id: ConnectionId) -> bool {
         /// More failed retransmissions in a row than this indicate a cut rather than random packet loss.
-        const ATTEMPTS: u32 = 5;
+        const RETRIES_WITHOUT_CUT_MAX: u32 = 5;
         let stalls = |direction: &Direction| {
             let backlog = direction.backlog.as_ref();
-            backlog.is_some_and(|t| t.stalls.iter().flatten().any(|stall| stall.attempt >= ATTEMPTS))
+            backlog.is_some_and(|t| {
+                t.stalls.iter().flatten().any(|stall| stall.attempt >= RETRIES_WITHOUT_CUT_MAX)
+            })
         };
         self.get(id).is_some_and(|connection| connection.directions.iter().any(stalls))
     }
@@ -286,7 +288,7 @@ impl World {
         if let Some(stall) = direction.backlog.as_mut().and_then(|t| t.stalls[stream as usize].as_mut()) {
             stall.frames.push_back((lane, bytes));
             stall.arrived += u32::from(!is_cut && !is_lost);
-            if stall.arrived == ARRIVALS_BEHIND && !self.network.is_cut(receiver, sender) {
+            if stall.arrived == FAST_RETRANSMIT_THRESHOLD && !self.network.is_cut(receiver, sender) {
                 self.schedule_retry(id, from, stream, 0);
             }
         } else if is_cut || is_lost {
@@ -309,7 +311,8 @@ impl World {
         }
         if doubles > 0.0 && self.rng.random_bool(doubles) {
             self.traffic.doubled += 1;
-            let late = Duration::from_micros(self.rng.random_range(0..DUPLICATE_LATE.as_micros() as u64));
+            let late =
+                Duration::from_micros(self.rng.random_range(0..DUPLICATE_DELAY_MAX.as_micros() as u64));
             let copy = SimEvent::Frame { connection: id, to: 1 - from, lane, bytes: bytes.clone() };
             self.queue.put(at + late, copy);
         }
@@ -422,8 +425,8 @@ impl World {
 
     /// Frees the ids of connections that ended long ago, for reuse.
     pub(crate) fn reuse_connections(&mut self) {
-        const AFTER: Duration = Duration::from_secs(120);
-        while self.retired.front().is_some_and(|(at, _)| *at + AFTER <= self.now) {
+        const ID_REUSE_DELAY: Duration = Duration::from_secs(120);
+        while self.retired.front().is_some_and(|(at, _)| *at + ID_REUSE_DELAY <= self.now) {
             if let Some((_, id)) = self.retired.pop_front() {
                 self.network.vacant.push(id);
             }

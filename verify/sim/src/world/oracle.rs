@@ -10,7 +10,7 @@ use chinwag_node::Node;
 impl World {
     /// The members that `host` must count in waits and convergence: all hosts that it has learned of, unless their
     /// membership may have ended.
-    fn members_for(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
+    fn members_counted_by(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
         let machine = &self.machines[host.index()];
         let known = machine.disk.known_members.union(&machine.shown).copied();
         let others = known.filter(move |other| *other != host);
@@ -28,8 +28,9 @@ impl World {
         let mut writes = Clock::new();
         token.iter().for_each(|dot| _ = writes.insert(*dot));
         let holders = self.hosts().filter(|host| self.has_stored(*host, &writes)).count();
-        let members = self.members_for(host).count();
-        let lacking = self.members_for(host).filter(|member| !self.has_stored(*member, &writes)).collect();
+        let members = self.members_counted_by(host).count();
+        let lacking =
+            self.members_counted_by(host).filter(|member| !self.has_stored(*member, &writes)).collect();
         self.observe(Fact::WaitMet { request, wait, holders, members, lacking });
     }
 
@@ -37,7 +38,8 @@ impl World {
     pub(super) fn converged(&mut self, host: Host, node: &Node) {
         if !self.plan.is_hostile(host) {
             let writes = node.gossip().replica().clock();
-            let lacking = self.members_for(host).filter(|member| !self.has_stored(*member, writes)).collect();
+            let lacking =
+                self.members_counted_by(host).filter(|member| !self.has_stored(*member, writes)).collect();
             self.observe(Fact::Converged { host, lacking });
         }
     }
