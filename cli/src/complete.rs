@@ -1,8 +1,8 @@
 //! Completion after TAB: commands, and the names and keys that the running daemon knows.
 //!
-//! The shell's script (`chinwag completions SHELL`) runs this program again with [`REQUEST_ENV`] set and the words that
-//! have been typed; clap finds the argument, and the functions here list its values. A shell is blocked until the answer,
-//! so it comes within [`REPLY_TIMEOUT`] or not at all, and never as an error.
+//! The shell's script (`chinwag completions SHELL`) runs this program again with [`REQUEST_ENV`] set and the words that have been
+//! typed; clap finds the argument, and the functions here list its values. The shell blocks meanwhile, so an error or a daemon
+//! that exceeds [`REPLY_TIMEOUT`] yields no candidates.
 //!
 //! Keys and names come from other members, and a shell inserts a completion as it is: a key such as `x;reboot` would wait
 //! there for Enter. So only words are offered that every shell reads as one plain word.
@@ -17,11 +17,12 @@ use std::future::Future;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// Set by the shell's script to the shell's name. Not clap's usual `COMPLETE`, which other programs use too.
+/// The environment variable that the completion script sets to the shell's name. It is not clap's usual
+/// `COMPLETE`, which other programs use too.
 pub(crate) const REQUEST_ENV: &str = "CHINWAG_COMPLETE";
 /// The timeout of a completion. A local daemon needs a few milliseconds.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
-/// Keys that are fetched and offered; a longer list is not read.
+/// The most keys that are fetched and offered as completions.
 const KEYS_OFFERED_MAX: u32 = 200;
 
 /// Prints the completions and exits, if a shell's script started this process.
@@ -52,7 +53,7 @@ pub(crate) fn overlays() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| offer(typed, overlays_of(Runtime::of_user())))
 }
 
-/// A word, and a remark for shells that show one.
+/// A completion candidate, and a description for shells that show descriptions.
 type Word = (String, String);
 
 async fn keys_of(runtime: Runtime, line: Vec<String>, typed: String) -> Result<Vec<Word>, Failure> {
@@ -82,7 +83,7 @@ async fn overlays_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
     Ok(live.into_iter().filter_map(row).collect())
 }
 
-/// The daemon that the line chooses, as far as it has been typed.
+/// Returns a client of the daemon that the partly typed command line selects.
 fn client(runtime: &Runtime, line: &[String]) -> Result<Client, Failure> {
     Ok(select::daemon(&selector(line), runtime)?.with_timeout(REPLY_TIMEOUT))
 }
@@ -94,7 +95,7 @@ fn selector(line: &[String]) -> Selector {
     let value = |flags: &[&str]| {
         let at = |index: usize, flag: &str| match words[index].strip_prefix(flag)? {
             "" => words.get(index + 1).copied(),
-            // `-nada`
+            // A short flag with an attached value, such as `-nada` for `-n ada`.
             attached if !flag.starts_with("--") => Some(attached.trim_start_matches('=')),
             attached => attached.strip_prefix('='),
         };
@@ -108,7 +109,7 @@ fn selector(line: &[String]) -> Selector {
     }
 }
 
-/// The line so far: what the shell's script passes after `--`.
+/// Returns the words typed so far, which the shell's script passes after `--`.
 fn typed_words() -> Vec<String> {
     std::env::args_os()
         .map(|word| word.to_string_lossy().into_owned())
@@ -142,10 +143,10 @@ fn with_timeout<T: Send + 'static>(
     receiver.recv_timeout(REPLY_TIMEOUT).ok()
 }
 
-/// Whether every shell reads it as one word and nothing else.
+/// Whether every shell reads `word` as a single literal word, without expansion.
 fn is_plain(word: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:@%+,~".contains(c);
-    // A shell expands a tilde only at the beginning, and after `:` in some assignments.
+    // A shell expands a tilde only at the beginning of a word, and after `:` in some assignments.
     !word.is_empty() && !word.starts_with(['-', '~']) && !word.contains(":~") && word.chars().all(plain)
 }
 

@@ -13,7 +13,7 @@ pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
 pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
 
-/// Creates an overlay in a data directory that no daemon uses. The name is the one that the daemon will take.
+/// Creates an overlay in a data directory that no daemon uses. `name` is stored as the daemon's name for its next start.
 pub(crate) fn init_overlay(
     data: Option<&Path>,
     name: Option<Name>,
@@ -37,7 +37,7 @@ pub(crate) fn remove_root(data: &Path) -> Result<(), Failure> {
     chinwag_daemon::data_dir::remove_root(data)
 }
 
-/// Examines a data directory, and what this process may use of the machine, without a daemon.
+/// Runs the checks of `chinwag doctor` that need no daemon: the data directory, and this process's resource limits.
 pub(crate) fn examine(data: &Path) -> Vec<Finding> {
     let mut findings = chinwag_daemon::doctor::examine_data_dir(data);
     findings.extend(chinwag_daemon::doctor::examine_limits());
@@ -49,7 +49,7 @@ pub(crate) fn log_len(data: &Path) -> u64 {
     std::fs::metadata(chinwag_daemon::log_file(data)).map_or(0, |meta| meta.len())
 }
 
-/// Starts a daemon in the background. Errors go to this process's standard error; when this returns, the daemon runs.
+/// Starts a daemon in the background, and returns once it runs. Its errors are printed to this process's standard error.
 pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result<(), Abort> {
     let failed = |error: std::io::Error| {
         Failure::new(Kind::Permission, "the daemon cannot be started").because(error.to_string())

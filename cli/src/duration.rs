@@ -8,7 +8,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The longest ttl of a DHT record; the daemon refuses more.
 const RECORD_TTL_MAX: Duration = Duration::from_secs(365 * 86_400);
 
-/// `90s`, `1h30m`, `3d00h`, `2.9 s`; a number without a unit is seconds.
+/// Parses a duration such as `90s`, `1h30m`, `3d00h` or `2.9 s`. A number without a unit means seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let seconds = |n: f64| Duration::try_from_secs_f64(n).ok();
     let with_unit = |span: Span| -> Option<Duration> {

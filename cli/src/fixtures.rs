@@ -7,7 +7,7 @@ pub(crate) fn id() -> NodeId {
     NodeId::from_bytes([7; 32])
 }
 
-/// A change without the things that most changes don't have.
+/// Builds a change of `key` whose optional fields are empty.
 pub(crate) fn change(key: &str, what: AppliedOp, origin: &str) -> Change {
     Change {
         at_unix_ms: u64::MAX,

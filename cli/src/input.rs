@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal as _, Read as _};
 use std::path::Path;
 
-/// A value argument; `-` reads it from standard input, byte for byte.
+/// Returns the bytes of a value argument. `-` reads the value from standard input, unchanged.
 pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> {
     if argument != "-" {
         return Ok(argument.into());
@@ -34,8 +34,8 @@ pub(crate) fn prompt(out: &mut Output) {
     }
 }
 
-/// Lines of a file or of standard input, numbered from 1, without blank ones. A byte order mark, CRLF, spaces around a
-/// line and a missing last newline are accepted; other formats are named.
+/// Reads the non-blank lines of a file or of standard input. It accepts a byte order mark, CRLF, surrounding spaces and a missing
+/// last newline; for an unsupported format, such as gzip, the error names the format.
 pub(crate) struct Lines {
     input: Box<dyn BufRead>,
     name: String,
@@ -43,7 +43,7 @@ pub(crate) struct Lines {
     line_bytes_max: usize,
 }
 
-/// One line.
+/// A non-blank line of the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line {
     /// The line number, from 1.
@@ -55,7 +55,7 @@ pub(crate) struct Line {
 }
 
 impl Lines {
-    /// The lines of a file; without one, or with `-`, those of standard input.
+    /// Opens `file`, or standard input if `file` is `None` or `-`.
     pub(crate) fn open(
         file: Option<&Path>,
         line_bytes_max: usize,
@@ -82,7 +82,7 @@ impl Lines {
         }
         loop {
             let mut bytes = Vec::new();
-            // One byte above the limit shows that a line is too long, without holding it.
+            // Read at most one byte beyond the limit, which detects an overlong line without buffering all of it.
             let most = self.line_bytes_max as u64 + 1;
             let read = self.input.by_ref().take(most).read_until(b'\n', &mut bytes);
             if read.map_err(|e| unreadable(&self.name, &e))? == 0 {
@@ -101,7 +101,7 @@ impl Lines {
         }
     }
 
-    /// Skips a byte order mark, and refuses formats that are no text.
+    /// Skips a byte order mark, and refuses input in an unsupported format, such as gzip or UTF-16.
     fn begin(&mut self) -> Result<(), Failure> {
         let first = self.input.fill_buf().map_err(|e| unreadable(&self.name, &e))?;
         if let Some(UnsupportedFormat { format, filter }) = text_file::unsupported_format(first) {
@@ -117,7 +117,8 @@ impl Lines {
 }
 
 impl Line {
-    /// The failure of a line that does not parse: `why` is the parser's reason, unless the form of the input explains it.
+    /// Builds the error for a line that does not parse. It reports the parser's reason `why`, unless a common mistake such as a
+    /// JSON array explains the error.
     pub(crate) fn unparsed(&self, message: &str, why: String) -> Failure {
         let failure = at_line(self.number, Failure::new(Kind::BadRequest, message));
         match self.bytes.as_slice() {
@@ -137,7 +138,7 @@ fn unreadable(name: &str, error: &io::Error) -> Failure {
     Failure::new(Kind::BadRequest, format!("cannot read {name}")).because(error.to_string())
 }
 
-/// The failure, with the number of its line.
+/// Prefixes the message of `failure` with a line number.
 pub(crate) fn at_line(number: u64, mut failure: Failure) -> Failure {
     failure.message = format!("line {number}: {}", failure.message);
     failure

@@ -8,7 +8,7 @@ use clap::parser::ValueSource;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// The name that suggestions are written with.
+/// The program name that hints contain before they are rewritten.
 const PROGRAM: &str = "chinwag";
 /// The search path of `sudo`, regardless of the user's `PATH`.
 const SUDO_PATH: [&str; 6] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
@@ -22,7 +22,7 @@ pub(crate) struct Invocation {
     /// The program's name or path under `sudo`.
     program_for_root: String,
     name: String,
-    /// `-o` and `--socket`.
+    /// The flags `-o` and `--socket` as they were typed.
     selector_flags: String,
     data: String,
 }
@@ -60,18 +60,18 @@ impl Invocation {
         }
     }
 
-    /// Replaces the paths of the program, which depend on the machine.
+    /// Overrides the paths of the program, so that tests don't depend on the machine.
     #[cfg(test)]
     pub(crate) fn installed_at(self, program: &str, program_for_root: &str) -> Self {
         Invocation { program: program.into(), program_for_root: program_for_root.into(), ..self }
     }
 
-    /// Whether a daemon was chosen by a flag other than its name.
+    /// Whether `-o` or `--socket` was typed.
     pub(crate) fn selects_daemon(&self) -> bool {
         !self.selector_flags.is_empty()
     }
 
-    /// The directory of the program, if a shell does not find it by its name.
+    /// Returns the directory to add to `PATH`; `None` if a shell already finds the program by its name.
     pub(crate) fn dir_to_add(&self) -> Option<PathBuf> {
         let program = std::env::current_exe().ok().filter(|_| self.program != PROGRAM)?;
         program.parent().map(Path::to_owned)
@@ -79,7 +79,7 @@ impl Invocation {
 
     /// Inserts the program's path and the daemon's flags into each command of a hint.
     pub(crate) fn localize_hint(&self, text: &str) -> String {
-        // A command for another machine chooses its daemon there.
+        // Leave hints for another machine unchanged: this machine's path and flags don't apply there.
         if text.contains(" on ") || text.contains(" there") {
             return text.to_owned();
         }
@@ -95,10 +95,10 @@ impl Invocation {
                 true => &self.program,
                 false => PROGRAM,
             };
-            // `chinwag -n NAME …` has chosen already.
+            // A hint such as `chinwag -n NAME …` already selects a daemon, and gets no further flags.
             if begins && command.starts_with(|c: char| c.is_ascii_lowercase()) {
                 let (selector_flags, data) = self.flags(command);
-                // A suggestion to use another directory.
+                // Don't add `--data` to a hint that already names a data directory.
                 let data = if piece.contains("--data ") { "" } else { data };
                 localized += &format!("{selector_flags} {command}{data}{}", &piece[command.len()..]);
             } else {
@@ -108,7 +108,7 @@ impl Invocation {
         localized
     }
 
-    /// The flags that go before a command and after it.
+    /// Returns the flags to insert before the subcommand `command`, and the flags to insert after it.
     fn flags(&self, command: &str) -> (String, &str) {
         let Invocation { name, selector_flags, data, .. } = self;
         match command {

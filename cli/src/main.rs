@@ -1,4 +1,4 @@
-//! `chinwag`: the peer CLI.
+//! The entry point of the `chinwag` command-line program.
 
 use std::process::ExitCode;
 

@@ -3,12 +3,12 @@
 /// The largest edit distance of a suggestion.
 const DISTANCE_MAX: usize = 2;
 
-/// The candidate nearest to `typed`, if one is near: at most two typing errors away, or with the same beginning.
+/// Returns the candidate most similar to `typed`, if any is at most two edits away or has a very similar prefix.
 pub(crate) fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let near = |candidate: &&str| {
         let distance = strsim::damerau_levenshtein(typed, candidate);
         let shorter = typed.chars().count().min(candidate.chars().count());
-        // In a word of three letters, two errors make another word.
+        // Short names allow fewer edits: two edits turn a word of three letters into an unrelated word.
         distance <= DISTANCE_MAX.min(shorter / 2)
             || (shorter >= 4 && strsim::jaro_winkler(typed, candidate) >= 0.9)
     };

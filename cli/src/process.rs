@@ -1,17 +1,17 @@
-//! Processes: whether others run, how to end them, and the signals that end this one.
+//! Waits for a daemon's process to exit, and listens for the signals that stop the CLI's own process.
 
 use chinwag_api::{Failure, Kind, StopReply};
 use chinwag_os::process::is_running;
 use chinwag_os::signal::{Incoming, Signals};
 use std::time::{Duration, Instant};
 
-/// The timeout for a daemon's exit. Its own shutdown gives up after two seconds.
+/// The timeout for a daemon's exit. The daemon's own shutdown times out after two seconds.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits until a daemon that was asked to end has ended.
+/// Waits until the process of a daemon that was asked to stop has exited.
 ///
 /// # Errors
-/// `timeout` if it runs on.
+/// `timeout` if the daemon is still running after [`EXIT_TIMEOUT`].
 pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
     let begun = Instant::now();
     while is_running(daemon.pid) {
@@ -25,7 +25,7 @@ pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The signals that end a command which runs until Ctrl-C. A shell's background job ignores Ctrl-C unless it handles it.
+/// Listens for INT, TERM and HUP, which stop a long-running command. Without a handler, a shell's background job ignores INT.
 pub(crate) struct StopSignals(Signals);
 
 impl StopSignals {

@@ -10,12 +10,12 @@ const COUNT: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec}";
 const MESSAGE: &str = "{spinner} {msg}";
 const CELLS: &str = "{bar:30} {human_pos}/{human_len} cells from {msg}";
 
-/// A bar for this many bytes on standard error, invisible where that is no terminal; a counter if the number is unknown.
+/// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown. It is hidden without a terminal.
 pub(crate) fn of_bytes(context: &Context, bytes: Option<u64>) -> ProgressBar {
     bar(context, bytes, if bytes.is_some() { BYTES } else { COUNT })
 }
 
-/// A bar for cells that a member sends.
+/// Creates a progress bar for a state transfer from the member `from`.
 pub(crate) fn of_cells(context: &Context, from: &str) -> ProgressBar {
     bar(context, Some(0), CELLS).with_message(printable(from).into_owned())
 }

@@ -19,7 +19,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
         if global.invocation.selects_daemon() {
             return finish(Err(args.selector_error(global.overlay.as_ref()).into()), &mut out);
         }
-        // A daemon brings its own runtime.
+        // The daemon creates its own tokio runtime.
         return daemon::run(&args.daemon);
     }
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -85,7 +85,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
     }
 }
 
-/// Runs a command that streams, until its output is `closed`.
+/// Runs a streaming command, and cancels it when the future `closed` reports that standard output was closed.
 async fn until_output_closed(
     closed: impl Future<Output = ()>,
     command: impl Future<Output = Result<Exit, Abort>>,

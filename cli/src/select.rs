@@ -1,8 +1,8 @@
 //! Selects one of the running daemons.
 //!
-//! `--socket`, `-n` and `-o` choose. Without them the only daemon is asked, and of several the one in the default data
-//! directory, which is the one that `chinwag up` starts: a second overlay or a lab beside it changes nothing for it.
-//! Daemons of this user come before those of others, of which root can ask all.
+//! `--socket`, `-n` and `-o` select a daemon. Without these flags the only running daemon is used, or among several the daemon of
+//! the default data directory, which `chinwag up` starts. So starting a second overlay or a lab doesn't change the selection. The
+//! current user's daemons take precedence over other users' daemons, which only root can query.
 
 use crate::daemon;
 use crate::nearest::nearest;
@@ -11,9 +11,9 @@ use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::{Name, OverlayName};
 use std::path::{Path, PathBuf};
 
-/// Stale files that an error lists; more would bury the hint.
+/// The most stale runtime files that an error lists; more would bury the hint.
 const STALE_SHOWN_MAX: usize = 5;
-/// Daemons that an error names; a lab has up to 64.
+/// The most daemons that an error names; a lab has up to 64.
 const NAMED_MAX: usize = 8;
 
 /// The environment variable for `-n`.
@@ -32,7 +32,7 @@ pub(crate) struct Selector {
 /// The daemon that the flags choose, or the default one.
 ///
 /// # Errors
-/// No daemon runs, none fits the flags, or several do and none is the default.
+/// If no daemon runs, no daemon matches the flags, or several match and none of them is the default.
 pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, Failure> {
     find(selector, runtime)?.ok_or_else(|| not_running(runtime))
 }
@@ -40,7 +40,7 @@ pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, F
 /// Like [`daemon`], but `None` where no daemon runs.
 ///
 /// # Errors
-/// No daemon fits the flags, or several do and none is the default.
+/// If no daemon matches the flags, or several match and none of them is the default.
 pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Client>, Failure> {
     if let Some(socket) = &selector.socket {
         return Ok(Some(Client::new(socket)));
@@ -57,8 +57,7 @@ pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Clie
     if running.is_empty() { Ok(None) } else { Err(no_match(selector, &running)) }
 }
 
-/// The daemon that runs on this data directory, if one does. A directory that is named, by a flag or by the environment
-/// as in a container, chooses that daemon whether it runs or not.
+/// Returns a client of the daemon that runs on the data directory `data`, or `None`. It never falls back to another daemon.
 ///
 /// # Errors
 /// If the runtime directory cannot be read.
@@ -69,8 +68,8 @@ pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, 
     Ok(found.map(|entry| Client::new(entry.socket)))
 }
 
-/// The daemon that gets an overlay by `init` or `join`, or `None` to make a new one: like [`find`], but of several
-/// daemons without a default only those without an overlay count. So a running lab is ignored.
+/// Selects the daemon for `init` or `join`; `None` means that a new daemon is needed. Unlike [`find`], it resolves an ambiguity
+/// by ignoring daemons that have an overlay, such as those of a running lab.
 ///
 /// # Errors
 /// Several daemons without an overlay run, or the runtime directory cannot be read.
@@ -83,7 +82,7 @@ pub(crate) fn find_for_init_or_join(
         return find_at(data, runtime);
     }
     match find(selector, runtime) {
-        // `-n` names the daemon to make.
+        // No running daemon matches `-n`, so the flag names the new daemon.
         Err(failure) if failure.kind == Kind::Unreachable => Ok(None),
         Err(failure) if failure.kind == Kind::Ambiguous && selector.overlay.is_none() => {
             let mut free = runtime.list()?.live;
@@ -127,7 +126,7 @@ fn ambiguous(matching: &[Entry], selector: &Selector) -> Failure {
     let message =
         format!("{} daemons{of} are running ({}); pick one with -n", matching.len(), names(matching));
     let failure = Failure::new(Kind::Ambiguous, message).hint(format!("chinwag -n {} …", first.name));
-    // An overlay chooses only if one daemon here belongs to it.
+    // Suggest `-o` only if exactly one running daemon belongs to that overlay.
     let of_overlay = |entry: &Entry| matching.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
     match &first.overlay_name {
         Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag -o {overlay} …")),
@@ -145,7 +144,7 @@ fn no_match(selector: &Selector, running: &[Entry]) -> Failure {
     failure.hint(format!("chinwag -n {} …", near.unwrap_or(running[0].name.as_str())))
 }
 
-/// `alpha, beta`, and each with its overlay where these differ.
+/// Lists the daemons' names, as in `alpha, beta`. If their overlays differ, each name is followed by its overlay.
 fn names(entries: &[Entry]) -> String {
     let differ = entries.iter().any(|entry| entry.overlay_name != entries[0].overlay_name);
     let name = |entry: &Entry| match &entry.overlay_name {

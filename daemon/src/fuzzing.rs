@@ -16,7 +16,7 @@ pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
 pub use crate::store::data_dir::Credentials;
 
-/// Decodes an mDNS packet for `overlay`. The inner `None` is a query.
+/// Decodes an mDNS packet for `overlay`. Returns `Some(None)` for a query, and `None` for a packet that is ignored.
 pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Address>)>> {
     packet::read(bytes, &Service::of(overlay)).map(|message| match message {
         Message::Question => None,

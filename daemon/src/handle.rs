@@ -22,7 +22,8 @@ use chinwag_gossip::{Wait, Written};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time for the hand-over on TERM. With the confirmation it stays within the ten seconds after which Docker kills a container.
+/// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays within the ten
+/// seconds after which Docker kills a container.
 const TERM_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The entry point: see [`Daemon::start`].
@@ -74,7 +75,7 @@ impl Daemon {
         };
         let tasks = tasks::spawn_all(&state, hook);
         if listener.is_some() {
-            // Without the API, no client could learn of its panic.
+            // The API task restarts after a panic, because clients could not learn of the panic otherwise.
             let state = state.clone();
             tasks.spawn_restarting("api", move || http::serve(state.clone(), listener.take()));
         }
@@ -208,7 +209,8 @@ impl Handle {
 
     /// Returns the member counts and the problems, for the service manager's status line and watchdog.
     ///
-    /// It also succeeds on a former member, which a restart wouldn't help. It doesn't probe the disk, so that an idle disk can sleep.
+    /// This call also succeeds on a former member, because a watchdog restart wouldn't help there. It doesn't probe the disk, so
+    /// that an idle disk can sleep.
     pub(crate) async fn service_status(&self) -> Result<(Counts, Vec<String>), Failure> {
         let stats = ops::status::NodeStats::query(&*self.state.engine().await?).await?;
         Ok((
@@ -283,7 +285,7 @@ impl Handle {
         }
     }
 
-    /// Notifies the other members, and closes the store. The node stays a member.
+    /// Stops the daemon: notifies the other members, and closes the store. The node stays a member.
     pub async fn stop(self) {
         // If archiving fails after a client's leave request, the next start reports that the node has left.
         let _ = self.end(StopMode::Stop).await;
@@ -299,7 +301,7 @@ impl Handle {
         left.and(ended)
     }
 
-    /// Leaves the overlay if the settings ask for that on TERM. A failure is logged, and the node stays a member.
+    /// Leaves the overlay if `--leave-on-terminate` is set. A failure is logged, and the node stays a member.
     pub(crate) async fn leave_on_terminate(&self) {
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await
@@ -327,7 +329,7 @@ impl Handle {
         self.state.events().emit(LogEvent::new(Level::Info, "daemon.stopped"));
         self.state.events().save();
         let archived = left.map_or(Ok(()), |id| self.state.data_dir().archive(id));
-        // An API connection that is still open keeps `state`, but neither the name nor the data directory.
+        // An open API connection may keep `state` alive, so the name and the data directory are released explicitly.
         self.state.registration().release();
         self.state.data_dir().release();
         archived

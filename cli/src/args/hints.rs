@@ -3,7 +3,7 @@
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Unknown subcommands, and the command that does what is meant. Where the arguments are the same too, the name is an
+/// Subcommand names of other tools, each with the chinwag command to suggest. A name that also takes the same arguments is an
 /// alias in [`Command`](crate::args::Command) instead.
 const SUBCOMMANDS: [(&[&str], &str); 19] = [
     (&["remove", "unset", "erase", "drop"], "chinwag del KEY, or chinwag rm KEY ELEMENT for a set"),
@@ -30,7 +30,7 @@ const SUBCOMMANDS: [(&[&str], &str); 19] = [
 /// Adds a hint to a usage error, if one is known.
 pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
     if let Some(hint) = hint(&error) {
-        // A name that only looks similar would distract.
+        // clap's own suggestion of a similar name would distract from the hint.
         error.remove(ContextKind::SuggestedSubcommand);
         let hint = ContextValue::StyledStrs(vec![StyledStr::from(hint)]);
         error.insert(ContextKind::Suggested, hint);
@@ -40,7 +40,7 @@ pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Of the commands that clap suggests, those with the fewest typing errors: for `lst` not `stop`.
+/// Returns those of clap's suggested commands that have the smallest edit distance to the typed name.
 fn nearest(error: &clap::Error) -> Option<Vec<String>> {
     let (Some(ContextValue::String(typed)), Some(ContextValue::Strings(similar))) =
         (error.get(ContextKind::InvalidSubcommand), error.get(ContextKind::SuggestedSubcommand))

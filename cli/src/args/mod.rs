@@ -77,7 +77,7 @@ pub(crate) enum Command {
     Version(commands::version::VersionArgs),
 }
 
-/// The groups of the help. A test compares them with [`Command`].
+/// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run", &["up", "stop", "restart", "lab", "init", "invite", "join", "leave"]),
     ("Members", &["evict", "grant", "grants", "root"]),
@@ -119,7 +119,7 @@ impl Cli {
         cli
     }
 
-    /// The command with its subcommands in groups.
+    /// Builds the clap command, with a help text that lists the subcommands under the headings of [`GROUPS`].
     pub(crate) fn grouped() -> clap::Command {
         let command = Cli::command();
         let mut groups = String::new();

@@ -1,10 +1,10 @@
-//! The flags of all reads that follow a write made through another daemon.
+//! `--after` and `--timeout`: the flags that make a read wait for a write made through another daemon.
 
 use crate::duration::{timeout, to_ms};
 use chinwag_api::Token;
 use std::time::Duration;
 
-/// The writes to follow.
+/// The tokens of the writes that a read waits for, and the timeout of that wait.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct AfterArgs {
     /// Wait until this write is visible here: the `token` that a write with --json prints. It can be repeated
@@ -16,7 +16,7 @@ pub(crate) struct AfterArgs {
 }
 
 impl AfterArgs {
-    /// The tokens and the time limit in milliseconds, as queries have them.
+    /// Returns the tokens and the timeout in milliseconds, as fields for an API query.
     pub(crate) fn query(&self) -> (Option<Token>, Option<u64>) {
         ((!self.after.is_empty()).then(|| Token(self.after.join(","))), self.timeout.map(to_ms))
     }

@@ -65,12 +65,12 @@ impl BatchArgs {
         Ok(Exit::Yes)
     }
 
-    /// The operations, and the number of each one's line.
+    /// Reads the operations from the input. Returns them with their line numbers.
     fn read(&self, out: &mut Output) -> Result<(Vec<Operation>, Vec<u64>), Failure> {
         let mut lines = Lines::open(self.file.as_deref(), API_BODY_BYTES_MAX, out)?;
         let (mut ops, mut numbers, mut bytes_read) = (Vec::new(), Vec::new(), 0);
         while let Some(line) = lines.next()? {
-            // The daemon's limits, applied here too, so that an endless input ends.
+            // Enforce the daemon's limits here too, so that endless input is refused before it fills the memory.
             let Line { number, bytes, .. } = &line;
             bytes_read += bytes.len();
             if ops.len() == BATCH_OPS_MAX || bytes_read > API_BODY_BYTES_MAX {

@@ -5,7 +5,7 @@ use chinwag_api::Exit;
 use clap_complete::env::Shells;
 use std::path::Path;
 
-/// The name that is completed.
+/// The name of the program for which the shell completes arguments.
 const PROGRAM: &str = "chinwag";
 
 /// Print the script that makes TAB complete commands, keys and names
@@ -35,7 +35,7 @@ impl CompletionsArgs {
     }
 }
 
-/// The program that the script runs: the one in `PATH`, unless this one was invoked by its path.
+/// Returns the program that the completion script runs: `chinwag` from `PATH`, unless this process was invoked by a path.
 fn program(called: &str) -> String {
     if !called.contains('/') {
         return PROGRAM.into();
@@ -49,7 +49,7 @@ fn script(shell: &str, program: &str) -> std::io::Result<Vec<u8>> {
     let completer = shells.completer(shell).expect("a completer, because clap has one for each of SHELLS");
     completer.write_registration(REQUEST_ENV, PROGRAM, PROGRAM, program, &mut script)?;
     if shell == "zsh" {
-        // A package puts the script among zsh's functions, where it is first read by the TAB that it has to answer.
+        // zsh autoloads a packaged script at the first TAB, so the script must also complete that first TAB.
         let answer = r#"[[ "$funcstack[1]" = "_chinwag" ]] && _clap_dynamic_completer_chinwag "$@""#;
         script.extend_from_slice(format!("{answer}\nreturn 0\n").as_bytes());
     }

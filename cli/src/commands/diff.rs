@@ -6,7 +6,7 @@ use chinwag_api::{Diff, Exit};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
-/// Keys that are shown; `--json` has a thousand.
+/// The most keys that the text output lists; `--json` lists up to a thousand.
 const SHOWN_MAX: usize = 20;
 
 /// Show which writes a member and this daemon lack of each other

@@ -9,7 +9,7 @@ use chinwag_base::key::printable;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The timeout for a daemon's reply. One that is only slow needs much less.
+/// The timeout for a daemon's reply. A daemon that is merely slow replies much sooner.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Find problems, and say what to do about each
@@ -39,7 +39,7 @@ impl DoctorArgs {
         let mut findings = vec![runtime(&context.runtime)];
         let listing = context.runtime.list().unwrap_or_default();
         findings.extend(running(&listing).await);
-        // A runtime directory that cannot be used has its finding already.
+        // `runtime` above has already reported a runtime directory that cannot be used.
         let usable = context.runtime.check().is_ok();
         let client = match &self.data {
             Some(data) if usable && context.global.name.is_none() && context.global.socket.is_none() => {
@@ -65,7 +65,7 @@ impl DoctorArgs {
             Err(failure) if matches!(failure.kind, Kind::Timeout | Kind::Unreachable | Kind::Gone) => {
                 let entry = listing.live.into_iter().find(|entry| entry.socket == client.socket());
                 let Some(entry) = entry else { return Err(failure) };
-                // `running` has reported that it does not answer.
+                // `running` has already reported that this daemon does not answer.
                 Ok(offline_report(Some(entry.name.to_string()), entry.data, findings))
             }
             Err(failure) => Err(failure),
@@ -73,7 +73,7 @@ impl DoctorArgs {
     }
 }
 
-/// A problem if the data directory belongs to an overlay: then this machine is missing there.
+/// Reports that no daemon runs. That is a problem only if the data directory belongs to an overlay.
 fn no_daemon(data: &Path, is_named: bool) -> Finding {
     let unchecked = "network, members and clocks were not checked";
     let Some(overlay) = daemon::overlay_of(data) else {
@@ -85,13 +85,13 @@ fn no_daemon(data: &Path, is_named: bool) -> Finding {
     Finding::bad("daemon", message, format!("chinwag up -d{of}"))
 }
 
-/// A report without the findings of a running daemon.
+/// Builds the report for a data directory without a responding daemon.
 fn offline_report(name: Option<String>, data: PathBuf, mut findings: Vec<Finding>) -> Doctor {
     findings.extend(daemon::examine(&data));
     Doctor::new(name, data, findings)
 }
 
-/// One line for each finding, and the number of problems.
+/// Prints one line for each finding, and then the number of problems.
 pub(super) fn show_all(context: &mut Context, findings: &[Finding]) -> std::io::Result<()> {
     let width = findings.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
     for finding in findings {
@@ -144,7 +144,7 @@ fn runtime(runtime: &Runtime) -> Finding {
     }
 }
 
-/// Whether each daemon of this user answers.
+/// Checks that each running daemon of this user responds.
 async fn running(listing: &Listing) -> Vec<Finding> {
     let mut answer = Vec::new();
     let mut findings = Vec::new();

@@ -62,7 +62,7 @@ impl EvictArgs {
             let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
             request.readmit = plan.renewed.iter().filter(is_readmitted).map(|one| one.id).collect();
             plan.renewed.retain(|one| !self.drop.contains(&one.name));
-            // Renew only the displayed entries: a stolen admin key may sign more meanwhile.
+            // Renew only the grants and evictions that were displayed: a stolen admin key may sign more meanwhile.
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
             if self.dry_run {
                 if !context.out.json(&plan)? {
@@ -109,7 +109,7 @@ fn describe(plan: &Evicted) -> String {
     text
 }
 
-/// Asks for confirmation; an error without a terminal.
+/// Asks the user to confirm the eviction. Fails if there is no terminal.
 fn confirm(context: &mut Context, plan: &Evicted) -> Result<bool, Abort> {
     if !context.is_interactive() {
         let message = format!("nothing was done: the eviction of {} can't be undone", printable(&plan.name));

@@ -45,7 +45,7 @@ impl ExplainArgs {
     }
 }
 
-/// The age of the evidence: first and last, if it was seen more than once.
+/// Formats the age of an evidence entry, as a range from first to last occurrence if the entry was repeated.
 fn age(entry: &EvidenceEntry) -> String {
     let (first, last) = (human::duration_ms(entry.first_ms as f64), human::duration_ms(entry.last_ms as f64));
     if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }

@@ -28,7 +28,7 @@ impl ExportArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let (after_write, timeout_ms) = self.after.query();
-        // `keys` and `watch` take a pattern.
+        // Accept a trailing `*`, which users know from the patterns of `keys` and `watch`.
         let prefix = self.prefix.map(|prefix| prefix.trim_end_matches('*').to_owned());
         let is_chosen = prefix.as_deref().is_some_and(|prefix| !prefix.is_empty());
         let query = CellsQuery { prefix, after_write, timeout_ms, ..CellsQuery::default() };

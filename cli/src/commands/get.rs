@@ -43,7 +43,7 @@ impl GetArgs {
             .await
             .map_err(|e| with_key_hint(e, "chinwag keys"))?;
         if !context.out.json(&cell)? {
-            // Before the value, which may have no newline at its end.
+            // Print the expiry before the value, because the value may not end with a newline.
             if let Some(note) = expiry(&cell) {
                 context.out.note(&note)?;
             }
@@ -53,7 +53,7 @@ impl GetArgs {
     }
 }
 
-/// `expires 21 Dec 02:37 (in 3d00h)`; `None` if nothing expires.
+/// Formats a cell's expiry as `expires 21 Dec 02:37 (in 3d00h)`; `None` if nothing in the cell expires.
 fn expiry(cell: &Cell) -> Option<String> {
     let is_whole = matches!(cell.content, Content::Register { .. } | Content::Flag { .. });
     let subject = if is_whole { "" } else { "part of it " };
@@ -142,7 +142,7 @@ pub(crate) fn print(
     Ok(())
 }
 
-/// A row for each field that is no map, named by its path.
+/// Appends a table row for each leaf field of a map, named by the field's path.
 fn rows_of(fields: &BTreeMap<String, Content>, above: &str, rows: &mut Vec<Vec<String>>) {
     for (name, content) in fields {
         let name = format!("{above}{}", printable(name));
@@ -153,7 +153,7 @@ fn rows_of(fields: &BTreeMap<String, Content>, above: &str, rows: &mut Vec<Vec<S
     }
 }
 
-/// A key or a field as arguments of a command.
+/// Formats a key and its field path as command-line arguments: `user --field address`.
 fn typed(key: &str, field: &[String]) -> String {
     let fields: String = field.iter().map(|name| format!(" --field {}", printable(name))).collect();
     format!("{}{fields}", printable(key))

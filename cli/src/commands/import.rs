@@ -13,9 +13,9 @@ use chinwag_api::{
 use serde::Serialize;
 use std::path::PathBuf;
 
-/// Deletions of existing values in one write: with the batch's own operations they fit a request.
+/// The most deletions of existing values in one request. Together with a full batch they stay within the request limit.
 const DELETIONS_MAX: usize = 2 * BatchSize::BATCH_WRITES;
-/// Tries of a batch whose keys change meanwhile.
+/// The most attempts to write a batch whose keys other clients keep changing.
 const TRIES_MAX: usize = 8;
 
 /// Write the lines that `export` printed
@@ -62,11 +62,11 @@ pub(super) enum Existing {
 /// The counts of an import.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 struct Imported {
-    /// Written keys, including those that existed.
+    /// Number of written keys, including overwritten keys.
     imported: u64,
-    /// Written keys that existed.
+    /// Number of written keys that existed before the import.
     overwritten: u64,
-    /// Existing keys that were left as they were.
+    /// Number of existing keys that the import left unchanged.
     kept: u64,
     #[serde(flatten)]
     omitted: Omitted,
@@ -82,7 +82,7 @@ impl ImportArgs {
         let completeness = if self.partial { Completeness::Partial } else { Completeness::Whole };
         let cells = backup::read(self.file.as_deref(), completeness, |_| true, &mut context.out)
             .map_err(with_hint)?;
-        // An export that failed at once, or a file that was cut to nothing.
+        // Empty input usually comes from an export that failed at once, or from a truncated file.
         if cells.is_empty() {
             return Err(Failure::new(Kind::NoSuchKey, "the input has no keys").into());
         }
@@ -98,7 +98,7 @@ impl ImportArgs {
     }
 }
 
-/// Adds to a failed verification how the intact lines can be imported.
+/// Adds the hint `--partial` to the error about a damaged or incomplete file.
 fn with_hint(failure: Failure) -> Failure {
     match failure.kind {
         Kind::CheckFailed => {
@@ -113,26 +113,26 @@ pub(super) struct Import {
     client: Client,
     existing: Existing,
     wait: WaitArgs,
-    /// The next batch.
+    /// The operations of the next batch, which are not written yet.
     batch: Vec<Part>,
     done: Imported,
-    /// The lines skipped because their key exists. More parts of the last one can follow.
+    /// The numbers of the lines that were skipped because their key exists. Later batches may have more parts of the last line.
     existing_lines: Vec<u64>,
     last: Option<WriteReply>,
 }
 
-/// One line, or a part of it.
+/// One operation of an input line. A line with a large set or a map has several parts.
 struct Part {
     line: u64,
     op: Operation,
-    /// The field that the line writes, if it is not the key; other fields stay.
+    /// The path of the field that the line writes; empty if the line writes the whole key.
     at: Vec<String>,
-    /// Whether it is the first of its line, which requires the key to be as it was found.
+    /// Whether this is the first part of its line. The first part has the condition that the key still matches `found`.
     is_first: bool,
     found: KeyState,
-    /// Whether a map was deleted before it.
+    /// Whether an existing map was deleted to make room for this part.
     has_replaced: bool,
-    /// In the first part of a line: the values of the line that no part writes.
+    /// The values of the line that no part writes. Only the first part of a line has them.
     omitted: Omitted,
 }
 
@@ -143,13 +143,13 @@ enum KeyState {
 }
 
 impl Part {
-    /// The key or field of its line, for messages.
+    /// Formats the key or field that the part's line writes, for messages.
     fn key_path(&self) -> String {
         key_path(self.op.op.key(), &self.at)
     }
 }
 
-/// The types that a key holds.
+/// Returns the types of a key's content: several if the key has a type conflict.
 fn kinds_of(content: &Content) -> Vec<CellKind> {
     match content {
         Content::Conflict { contents } => contents.iter().map(Content::kind).collect(),
@@ -157,7 +157,7 @@ fn kinds_of(content: &Content) -> Vec<CellKind> {
     }
 }
 
-/// The number of writes that delete a key.
+/// Returns the number of writes that are needed to delete `content`.
 fn deletions_of(content: &Content) -> usize {
     match content {
         Content::Map { fields } => fields.values().map(deletions_of).sum(),
@@ -172,12 +172,12 @@ impl Import {
         Import { client, existing, wait, batch, done, existing_lines: Vec::new(), last: None }
     }
 
-    /// Adds a line to the batch, and writes the batch before if it is full.
+    /// Adds a line's operations to the batch. A full batch is written first.
     pub(super) async fn add_line(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
         let Plan { ops, mut omitted } = Plan::new(cell, None, now_unix_ms());
         for (number, op) in ops.into_iter().enumerate() {
             let is_first = number == 0;
-            // The second write of a key must find the effect of the first.
+            // If the batch already writes this key, flush it first, so that the second line sees the first line's write.
             let is_there = is_first && self.batch.iter().any(|part| part.op.op.key() == op.op.key());
             let size =
                 self.batch.iter().fold(BatchSize::of(&op.op), |sum, part| sum + BatchSize::of(&part.op.op));
@@ -223,7 +223,7 @@ impl Import {
                 return Err(self.refused(part, failure));
             }
             self.read_keys(part).await?;
-            // The field does not exist, and the key above it is no map.
+            // The field does not exist, and its parent is not a map, so a retry can't succeed.
             let part_at = self.batch.get(part).filter(|_| failure.kind == Kind::WrongKind);
             if part_at.is_some_and(|part| !part.at.is_empty() && matches!(part.found, KeyState::Nothing)) {
                 return Err(self.refused(part, failure));
@@ -233,7 +233,7 @@ impl Import {
             .because(format!("line {} and those near it", self.batch.first().map_or(0, |part| part.line))))
     }
 
-    /// Keys that were written.
+    /// Returns the number of keys that were written.
     pub(super) fn imported(&self) -> u64 {
         self.done.imported
     }
@@ -248,7 +248,7 @@ impl Import {
         &self.existing_lines
     }
 
-    /// The operations of the batch, and the part that each belongs to.
+    /// Returns the operations of the batch, and for each operation the index of its part.
     fn request(&self) -> (Vec<Operation>, Vec<usize>) {
         let (mut ops, mut part_of) = (Vec::new(), Vec::new());
         for (number, part) in self.batch.iter().enumerate() {
@@ -275,8 +275,8 @@ impl Import {
         (ops, part_of)
     }
 
-    /// A condition on a field does not cover its map, so the map is read first. A map to overwrite is deleted on its own,
-    /// because it can be as large as a batch.
+    /// Reads the maps that the batch writes, because a condition on a field does not cover the whole map. A map to overwrite is
+    /// deleted in a separate request, because its deletion can fill a batch.
     async fn read_maps(&mut self) -> Result<(), Failure> {
         for number in 0..self.batch.len() {
             let part = &self.batch[number];
@@ -293,7 +293,7 @@ impl Import {
                 Existing::Overwrite if cell.content.kind() == CellKind::Map => {
                     self.delete_map(number, &cell).await.map_err(|failure| self.refused(number, failure))?;
                 }
-                // Another type is found and deleted when the batch is refused.
+                // A value of another type makes the daemon refuse the batch; the retry deletes that value.
                 Existing::Overwrite => {}
             }
         }
@@ -320,7 +320,7 @@ impl Import {
         Ok(())
     }
 
-    /// Reads the keys, from this part of the batch on.
+    /// Reads the current state of the batch's keys, starting at the part with index `from`.
     async fn read_keys(&mut self, from: usize) -> Result<(), Failure> {
         let mut deletions = 0;
         for number in from..self.batch.len() {
@@ -332,11 +332,11 @@ impl Import {
                 && self.existing == Existing::Overwrite
             {
                 deletions += deletions_of(&found.content);
-                // More do not fit the batch.
+                // Further deletions would not fit into the batch, so the map is deleted in a separate request.
                 if deletions > DELETIONS_MAX && kinds_of(&found.content).contains(&CellKind::Map) {
                     match self.delete_map(number, found).await {
                         Ok(()) => cell = self.cell(number).await?,
-                        // Another client changed it: the batch will be refused, and the key read again.
+                        // Another client changed the map: the daemon will refuse the batch, and the retry reads the key again.
                         Err(failure) if matches!(failure.kind, Kind::ConditionFailed | Kind::NoSuchKey) => {}
                         Err(failure) => return Err(self.refused(number, failure)),
                     }
@@ -372,7 +372,7 @@ impl Import {
         met
     }
 
-    /// The failure of a part, for its whole batch.
+    /// Converts the daemon's refusal of a batch to an error that names the line of the failed part.
     fn refused(&self, part: usize, mut failure: Failure) -> Failure {
         let Some(of_line) = self.batch.get(part) else { return failure };
         let line = &of_line.line;
@@ -395,7 +395,7 @@ impl Import {
         }
     }
 
-    /// The failure, with the number of keys that stay written.
+    /// Adds to `failure` the number of keys that were already written.
     fn with_progress(&self, failure: Failure) -> Failure {
         match self.done.imported {
             0 => failure,
@@ -415,7 +415,7 @@ impl Import {
         }
         summary += &omitted.summary();
         match &self.last {
-            // With --wait, each batch has been waited for, so the last one stands for all.
+            // With --wait, every batch has met the wait, so the last reply is representative of all batches.
             Some(reply) => format!("{summary} · {}", replication(reply)),
             None => summary,
         }

@@ -46,7 +46,7 @@ impl InitArgs {
             "Write its root code down. It evicts any machine that is stolen, and is not shown again:",
         )?;
         context.out.line(&format!("  {}", printable(&reply.root)))?;
-        // Beside other daemons, the new one has to be named.
+        // If other daemons are running, the suggested command must select the new daemon with `-n`.
         let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
         let invite = match is_running || is_alone || context.global.name.is_some() {
             true => "chinwag invite".to_owned(),

@@ -92,14 +92,14 @@ impl InviteArgs {
     }
 }
 
-/// The token as a QR code of a line for every two rows, black on white.
+/// Renders the token as a black-on-white QR code, with two rows of the code in each line of text.
 fn qr(token: &str, out: &Output) -> Result<String, Failure> {
-    // Capitals, digits and dashes have an encoding of their own, which makes the code a third smaller.
+    // QR codes have a compact mode for capitals, digits and dashes, which makes the code a third smaller.
     let code = QrCode::with_error_correction_level(token.to_ascii_uppercase(), EcLevel::L)
         .map_err(|e| Failure::new(Kind::TooLarge, "the invite fits no QR code").because(e.to_string()))?;
     let mut picture = code.render::<Dense1x2>();
     if !out.has_color() {
-        // Without colours, most terminals write in a light colour on a dark one.
+        // Without colours, invert the code, because most terminals show light text on a dark background.
         picture.dark_color(Dense1x2::Light).light_color(Dense1x2::Dark);
     }
     let lines = picture.build();

@@ -63,7 +63,7 @@ impl Schema for Joined {
 impl JoinArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let token = self.words.join(" ");
-        // A mistyped token is an error at once, not after a dial.
+        // Parse the token first, so that a typing error fails before a daemon starts or dials.
         let overlay = daemon::parse_invite(&token)?.overlay_name;
         let running = select::find_for_init_or_join(
             &context.global.selector(),
@@ -133,7 +133,7 @@ impl JoinArgs {
         };
         let (mut reply, is_in_sync) = match join_and_catch_up(context, client, &request).await {
             Ok(joined) => joined,
-            // The file stays: a join can fail after the daemon has set its store aside.
+            // Keep the file of saved keys: a join can fail after the daemon has moved its store aside.
             Err(failure) => {
                 return Err(own.iter().fold(failure, |failure, own| own.named_in(failure)).into());
             }
@@ -142,7 +142,7 @@ impl JoinArgs {
             Some(own) => Some(own.merge_or_leave(client, is_in_sync).await?),
             None => None,
         };
-        // The join has succeeded, whatever happens to this request.
+        // The join has succeeded, so a failure of this status request is ignored.
         if let Ok(after) = client.status().await {
             (reply.members, reply.keys) = (after.in_sync.of, after.keys);
             // An evicted node has joined anew, with another key.
@@ -152,8 +152,8 @@ impl JoinArgs {
     }
 }
 
-/// Joins, and waits until the new member holds the state of its inviter, or until nothing has come for [`CATCH_UP_IDLE_TIMEOUT`]. Returns
-/// whether it does.
+/// Joins, and waits until the new member is in sync with another member, or until no cell has arrived for
+/// [`CATCH_UP_IDLE_TIMEOUT`]. Returns the reply, and whether the member is in sync.
 async fn join_and_catch_up(
     context: &Context,
     client: &Client,
@@ -165,14 +165,14 @@ async fn join_and_catch_up(
         tokio::select! {
             reply = &mut join => break reply?,
             () = tokio::time::sleep(POLL_INTERVAL) => {
-                // A daemon that changes its node answers a little later.
+                // The status request may be delayed while the daemon restarts its node for the new overlay.
                 if let Ok(status) = client.status().await {
                     transfer_bar.update(context, &status);
                 }
             }
         }
     };
-    // A large state takes longer than the daemon waits before it answers.
+    // The transfer of a large state continues after the daemon has replied to the join.
     let mut last_progress = Instant::now();
     loop {
         let status = client.status().await?;
@@ -207,8 +207,8 @@ impl TransferBar {
     }
 }
 
-/// `joined home through ada (192.168.1.20) in 0.4 s: 2 members, 14 keys`. A member needs no invite, so an expired one
-/// reconnects it too.
+/// Formats the result: `joined home through ada (192.168.1.20) in 0.4 s: 2 members, 14 keys`. `was_member` means that the node
+/// only reconnected, which also works with an expired invite.
 fn summary(reply: &JoinReply, was_member: bool) -> String {
     let verb = if was_member { "already a member of" } else { "joined" };
     let how = if was_member { ", reconnected" } else { "" };

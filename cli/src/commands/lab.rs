@@ -40,7 +40,7 @@ impl LabArgs {
                 .into());
         }
         let mut stop = StopSignals::new()?;
-        // The daemons of a check are private: they take no names, and do not change which daemon is the default one.
+        // With --check the daemons get a private runtime directory, so they don't affect the names or selection of other daemons.
         let dir = LabDir::new(self.dir.as_deref(), self.check, &context.runtime)?;
         let mut lab = Lab::new(usize::from(self.daemons), dir, self.profile.clone());
         let result = tokio::select! {

@@ -12,7 +12,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Past events that `--follow` shows first, unless `--since` is given.
+/// The number of past events that `--follow` shows first, unless `--since` is given.
 const TAIL: usize = 20;
 
 /// Show the daemon's log: members, writes, conflicts, convergence
@@ -52,7 +52,7 @@ impl LogsArgs {
         match (running, &self.data) {
             (Some(client), _) => self.print_daemon_log(context, &client, since).await?,
             (None, Some(data)) => self.read(context, data, since)?,
-            // The default directory may be another daemon's.
+            // The flags select a specific daemon, and the default data directory may belong to a different daemon.
             (None, None) if is_chosen => self.print_daemon_log(context, &context.client()?, since).await?,
             (None, None) => self.read(context, &daemon::default_dir()?, since)?,
         }
@@ -90,7 +90,7 @@ impl LogsArgs {
         }
     }
 
-    /// Shows what a daemon has left in its data directory.
+    /// Prints the events that a stopped daemon has stored in its data directory.
     fn read(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
         let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
         let events = daemon::stored_events(data).map_err(|error| {

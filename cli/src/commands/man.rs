@@ -31,7 +31,7 @@ impl ManArgs {
 
 pub(crate) fn write(command: clap::Command, out: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(out)?;
-    // Without the groups of `--help`: a page lists the commands by itself.
+    // `command` lacks the grouped list of `--help`, because clap_mangen lists the subcommands itself.
     clap_mangen::generate_to(command, out)?;
     clap_mangen::generate_to(daemon::command(), out)
 }

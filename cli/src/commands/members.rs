@@ -58,7 +58,7 @@ impl From<MemberState> for StateName {
     }
 }
 
-/// The heading of a column, its side, and its text for a member.
+/// A table column: its heading, its alignment, and a function that formats a member's cell.
 type Column = (&'static str, Align, fn(&Member) -> String);
 
 const COLUMNS: [Column; 15] = [
@@ -104,7 +104,7 @@ impl MembersArgs {
             return Ok(exit);
         }
         warn(context, &members)?;
-        // A table without rows would be a heading alone.
+        // Print a message instead of a table that has only a heading.
         if exit == Exit::No {
             context.out.note("no member matches")?;
             return Ok(exit);
@@ -169,7 +169,8 @@ fn warn(context: &mut Context, members: &Members) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Keeps the first live member. A suspect counts as live: it may be running the job.
+/// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A suspect counts as
+/// live, because it may still be running the job that `--first` guards.
 fn first(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
     members.members.retain(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
     members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
@@ -179,8 +180,8 @@ fn first(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
     if context.out.json(&members)? {
         return Ok(exit);
     }
-    // The name is for a terminal only: cron mails whatever a job prints. A warning is worth a mail, because another machine
-    // may run the job too.
+    // Print the name only on a terminal, because cron mails any output of a job. Warnings are always printed, because they mean
+    // that another machine may run the job too.
     if let Some(first) = first.filter(|_| context.out.is_terminal()) {
         context.out.line(&printable(&first.name))?;
     }

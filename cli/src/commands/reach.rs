@@ -6,7 +6,7 @@ use chinwag_api::{Exit, MemberState, Reach, ReachFailure, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 
-/// Members that are named where several are down.
+/// The most down members that the summary names.
 const NAMED_MAX: usize = 8;
 
 /// Check which members can reach each other
@@ -61,14 +61,14 @@ fn summary(reach: &Reach, exit: Exit) -> String {
     format!("{answers} of {} answered within {after}{well}.{down}", count(all as u64, "member"))
 }
 
-/// The members that did not answer.
+/// Returns a table row for each member that did not answer.
 fn silent(reach: &Reach) -> Vec<Vec<String>> {
     let line = |member: &ReachMember| {
         let failing =
             |id: NodeId| reach.answers.iter().filter(|a| a.unreachable.iter().any(|u| u.id == id)).count();
         let (failing, all) = (failing(member.id), reach.answers.len());
         let state = if member.state == MemberState::Suspect { ", suspect" } else { "" };
-        // In a large overlay only some members are connected to it.
+        // In a large overlay only some members are connected to the silent member.
         let heard = match failing {
             n if n == all => "; no member reaches it".to_owned(),
             0 => "; no other member reports it as unreachable".to_owned(),
@@ -80,7 +80,7 @@ fn silent(reach: &Reach) -> Vec<Vec<String>> {
     reach.missing.iter().map(line).collect()
 }
 
-/// Pairs of members that have answered, where one does not hear the other.
+/// Returns a table row for each pair of responding members in which one member can't reach the other.
 fn pairs(reach: &Reach) -> Vec<Vec<String>> {
     let has_answered = |id: &NodeId| reach.answers.iter().any(|answer| answer.id == *id);
     let mut rows = Vec::new();

@@ -5,7 +5,7 @@ use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, h
 use chinwag_base::key::printable;
 use std::time::{Duration, Instant};
 
-/// The timeout for a daemon's start. One with a million keys reads them first.
+/// The timeout for a daemon's start. It is long because a daemon may have to load a million keys first.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which the start is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

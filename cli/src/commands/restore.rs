@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-/// Keys written at once, at most.
+/// The most keys that are written concurrently.
 const IN_FLIGHT: usize = 64;
 
 /// Restore keys from a snapshot
@@ -52,11 +52,11 @@ pub(crate) struct RestoreArgs {
 /// The result of a restore or of a dry run.
 #[derive(Debug, Default, Serialize)]
 struct Restored {
-    /// The snapshot.
+    /// The name of the snapshot.
     snapshot: String,
-    /// Keys written again.
+    /// Number of keys that were restored.
     restored: u64,
-    /// Keys with the same value as in the snapshot.
+    /// Number of keys that already had the snapshot's value.
     unchanged: u64,
     #[serde(flatten)]
     omitted: Omitted,
@@ -121,9 +121,9 @@ struct Restore {
     wait: WaitArgs,
     /// The daemon's data directory.
     data: PathBuf,
-    /// The next keys. They are written at once, each in requests of its own.
+    /// The keys for the next flush. They are written concurrently, each key in its own requests.
     waiting: Vec<KeyRestore>,
-    /// The weight of their operations.
+    /// The total size of the operations in `waiting`.
     size: BatchSize,
     done: Restored,
 }
@@ -143,13 +143,13 @@ impl Restore {
         if self.waiting.len() < IN_FLIGHT && self.size.fits_batch() { Ok(()) } else { self.flush().await }
     }
 
-    /// Saves the values that will be overwritten, and then writes.
+    /// Saves the values that will be overwritten to a file, and then writes the waiting keys.
     async fn flush(&mut self) -> Result<(), Failure> {
         let waiting = std::mem::take(&mut self.waiting);
         self.size = BatchSize::default();
         let overwritten = export::encode(waiting.iter().filter_map(|repair| repair.now.as_ref()));
         if !overwritten.is_empty() {
-            // The daemon removes such a file thirty days after its last line.
+            // The daemon deletes this file thirty days after its last change.
             let path = self.done.overwritten.get_or_insert_with(|| {
                 let name = format!("replaced-by-restore-{}.jsonl", Zoned::now().strftime("%Y-%m-%d-%H%M%S"));
                 self.data.join(name)
@@ -171,7 +171,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Writes a key as it was. Returns false if another client has changed it since it was read.
+    /// Restores one key. Returns false if another client has changed the key since it was read.
     async fn write(&self, KeyRestore { key, now, ops }: &KeyRestore) -> Result<bool, Failure> {
         let version = now.as_ref().and_then(|now| now.version);
         let mut ops = ops.clone();
@@ -207,7 +207,7 @@ impl Restore {
     }
 }
 
-/// The operations in requests that a daemon accepts.
+/// Splits operations into batches that stay within a daemon's request limits.
 fn batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
     let (mut batches, mut size) = (Vec::<Vec<Operation>>::new(), BatchSize::default());
     for op in ops {
@@ -248,7 +248,8 @@ impl Restored {
     }
 }
 
-/// The newest snapshot whose name begins with `wanted`; or `latest`, or `yesterday`.
+/// Returns the newest snapshot whose name begins with `wanted`. `latest` means the newest of all, and
+/// `yesterday` the newest from before today.
 fn find_snapshot<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Result<&'a Snapshot, Failure> {
     let midnight = now.start_of_day().map_or(0, |midnight| midnight.timestamp().as_millisecond());
     let is_selected = |snapshot: &&Snapshot| match wanted {
@@ -262,11 +263,11 @@ fn find_snapshot<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Re
     })
 }
 
-/// The present keys that match a pattern, in the order in which a snapshot has them.
+/// A paged cursor over the daemon's current cells that match a pattern, in the same key order as a snapshot.
 struct CurrentCells {
     client: Client,
     pattern: Pattern,
-    /// The next page; `None` after the last.
+    /// The query for the next page; `None` after the last page.
     query: Option<CellsQuery>,
     page: VecDeque<Cell>,
 }

@@ -20,7 +20,7 @@ pub(crate) struct RootArgs {
     remove: bool,
 }
 
-/// The code as JSON.
+/// The output of `root --json`.
 #[derive(Debug, Serialize)]
 struct Root {
     overlay: OverlayName,
@@ -64,11 +64,11 @@ impl RootArgs {
     }
 }
 
-/// Reads a root code from standard input, where it stays out of the shell's history. A terminal doesn't show it.
+/// Reads a root code from standard input, which keeps the code out of the shell's history. A terminal doesn't echo it.
 pub(super) fn read_code(context: &mut Context) -> Result<String, Abort> {
     let mut code = String::new();
     if io::stdin().is_terminal() {
-        // Raw mode comes first: input that follows the prompt at once would be echoed otherwise.
+        // Enable raw mode before the prompt, or input that follows the prompt at once would be echoed.
         terminal::enable_raw_mode()?;
         let typed =
             context.out.message("Root code (not shown):\r").map(|()| read_raw_line(io::stdin().lock()));

@@ -18,7 +18,7 @@ pub(crate) struct SnapshotsArgs {
     take: bool,
 }
 
-/// The list as JSON, the newest first.
+/// The output of `snapshots --json`, newest snapshot first.
 #[derive(Debug, Serialize)]
 struct Snapshots {
     snapshots: Vec<Snapshot>,
@@ -56,7 +56,7 @@ impl SnapshotsArgs {
     }
 }
 
-/// The snapshots in a data directory, the newest first; an error if there are none.
+/// Lists the snapshots in a data directory, newest first. Fails if there is no snapshot.
 pub(super) fn list_snapshots(data: &std::path::Path) -> Result<Vec<Snapshot>, Failure> {
     let snapshots = snapshots::list(data).map_err(|error| {
         Failure::new(Kind::Permission, format!("cannot read the snapshots in {}", data.display()))

@@ -107,7 +107,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     lines
 }
 
-/// `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
+/// Formats the sync state: `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
 fn sync_state(status: &Status) -> String {
     let (SyncCount { members: in_sync, of }, online) = (status.in_sync, status.members.online());
     if of <= 1 {
@@ -118,7 +118,7 @@ fn sync_state(status: &Status) -> String {
         parts.push(format!("{online} of {of} online"));
     }
     if online > 1 {
-        // The count is based on the peers' last reports.
+        // The count is based on the peers' last reports, so it is in the past tense while the peers are unreachable.
         let is_cut_off = status.problems.iter().any(|p| ["offline", "silent"].contains(&p.kind.as_str()));
         let were = if is_cut_off { "were " } else { "" };
         parts.push(format!("{in_sync} of {of} members {were}in sync"));

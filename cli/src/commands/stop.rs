@@ -29,7 +29,7 @@ impl StopArgs {
     }
 }
 
-/// The command that starts a running daemon again later, with the flags for its addresses and for discovery.
+/// Builds the `chinwag up` command that starts this daemon again, with its data directory and its network flags.
 pub(super) fn up(context: &Context, status: &Status) -> String {
     let mut command = "chinwag up -d".to_owned();
     let is_default =

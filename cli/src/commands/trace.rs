@@ -43,7 +43,7 @@ impl TraceArgs {
     }
 }
 
-/// The writer, and below each member those that received the write from it.
+/// Returns the rows of the write's delivery tree, in which each member is listed below the member that sent it the write.
 fn tree(trace: &Trace) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     let mut shown = BTreeSet::new();
@@ -54,7 +54,7 @@ fn tree(trace: &Trace) -> Vec<Vec<String>> {
     for root in trace.members.iter().filter(is_root) {
         draw(trace, root, "", "", &mut shown, &mut rows);
     }
-    // Two members may name each other as the source; one of them is mistaken.
+    // Members that name each other as the source form a cycle without a root, and are listed last.
     for rest in &trace.members {
         if !shown.contains(&rest.id) {
             draw(trace, rest, "", "", &mut shown, &mut rows);
@@ -84,7 +84,7 @@ fn draw(
     }
 }
 
-/// The time from the write until it was durable at the member, by two clocks.
+/// Formats the delay from the write until it was durable at `member`. Clock skew between the two can make it negative.
 fn after(trace: &Trace, member: &TraceMember) -> String {
     let Some(durable) = member.durable_unix_ms else { return UNKNOWN.to_owned() };
     let ms = i128::from(durable) - i128::from(trace.written_unix_ms);

@@ -13,7 +13,7 @@ pub(crate) struct UpArgs {
 }
 
 impl UpArgs {
-    /// The error for `-o` and `--socket`, which start no daemon. `wanted` is the overlay of `-o`.
+    /// Returns the error for `up` with `-o` or `--socket`, which only select running daemons. `wanted` is the value of `-o`.
     pub(crate) fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
         let data = self.daemon.data.clone().or_else(|| daemon::default_dir().ok());
         let failure = Failure::new(

@@ -49,7 +49,7 @@ impl WatchArgs {
                 Err(Abort::Failure(failure)) => failure,
                 Err(end) => return Err(end),
             };
-            // A daemon that was never there, or a mistyped name, is an error at once.
+            // `--reconnect` applies only once the watch has begun, so that a mistyped daemon name fails at once.
             let is_away =
                 matches!(failure.kind, Kind::Gone | Kind::Unreachable | Kind::Leaving | Kind::Timeout);
             if !(self.reconnect && printer.has_begun && is_away) {
@@ -74,13 +74,13 @@ impl WatchArgs {
     }
 }
 
-/// The state of the output.
+/// Prints the items of a watch, and tracks the position from which to resume.
 struct WatchPrinter {
-    /// Changes left to show, if they are counted.
+    /// The number of changes left to print; `None` without `--count`.
     left: Option<u64>,
     /// The position to continue from.
     after: Option<Position>,
-    /// Widths only grow, so that the columns of a long watch settle.
+    /// The column widths. They only grow, so that the columns of a long watch stay aligned.
     widths: Widths,
     has_begun: bool,
 }
@@ -99,7 +99,7 @@ impl WatchPrinter {
                     let line = self.widths.line(change, &timestamp_ms(change.at_unix_ms));
                     out.line(&line)?;
                 }
-                // Between the cells of a reset, changes have none.
+                // Changes that arrive between the cells of a reset have no position, so the previous position is kept.
                 self.after = change.position.clone().or(self.after.take());
                 self.left = self.left.map(|n| n - 1);
             }
@@ -129,7 +129,7 @@ struct Widths {
 }
 
 impl Widths {
-    /// Wider values break the column.
+    /// The maximum width of a column. Longer text overflows its column.
     const MAX: usize = 40;
 
     fn line(&mut self, change: &Change, at: &str) -> String {
@@ -145,7 +145,7 @@ impl Widths {
         let mut line =
             format!("{at}  {name:<5}  {key:<k$}  {value:<v$}  {origin:<o$}  +{} ms", change.age_ms);
         let is_merge = matches!(change.what, AppliedOp::Merge { .. });
-        // A merge shows the value that all members read now, which need not be the one that has arrived.
+        // A merge shows the winning value, which may differ from the value that has just arrived.
         let label = if is_merge { "concurrent with" } else { "was" };
         let was = (!change.was.is_empty()).then(|| {
             format!("{label} {}", change.was.iter().map(quoted_value).collect::<Vec<_>>().join(", "))

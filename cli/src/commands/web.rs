@@ -25,7 +25,7 @@ pub(crate) struct WebArgs {
     write: bool,
 }
 
-/// `web --json`: once the page can be opened.
+/// The output of `web --json`, printed once the server listens.
 #[derive(Debug, Serialize)]
 struct WebReply {
     url: String,
@@ -60,8 +60,8 @@ impl WebArgs {
     }
 }
 
-/// The daemon that the flags choose. Once found it stays the same, so that the page of a daemon that has stopped never
-/// shows another one.
+/// The daemon that the flags select. The first match is cached, so that the page never switches to another
+/// daemon when the selected daemon stops.
 #[derive(Clone)]
 struct SelectedDaemon {
     selector: Selector,
@@ -87,7 +87,7 @@ impl Daemons for SelectedDaemon {
             let data = select::data_of(&client, &self.runtime);
             return Ok(self.found.get_or_init(|| (client, data)).0.clone());
         };
-        // A daemon whose runtime directory is deleted, as at logout, listens elsewhere.
+        // A daemon binds a new socket when its runtime directory is deleted, as at logout, so look it up by its data directory.
         let moved = match data {
             Some(data) if !client.socket().exists() => select::find_at(data, &self.runtime)?,
             _ => None,

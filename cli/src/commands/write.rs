@@ -43,7 +43,7 @@ pub(crate) struct IfArgs {
 }
 
 impl IfArgs {
-    /// The operation on this condition.
+    /// Adds the condition of `--if` to `operation`.
     pub(crate) fn apply(self, operation: Operation) -> Operation {
         Operation { condition: self.condition, ..operation }
     }
@@ -68,7 +68,7 @@ pub(crate) struct TargetArgs {
 }
 
 impl TargetArgs {
-    /// The operation on this key or field.
+    /// Builds an operation on the key and field that the arguments name.
     pub(crate) fn write(self, op: impl FnOnce(String) -> WriteOp) -> Operation {
         Operation { field: self.field.field, ..op(self.key).into() }
     }
@@ -87,19 +87,19 @@ pub(crate) struct ExpiryArgs {
 }
 
 impl ExpiryArgs {
-    /// The operation with this expiry.
+    /// Adds the expiry of `--ttl` or `--ephemeral` to `operation`.
     pub(crate) fn apply(self, operation: Operation) -> Operation {
         Operation { ttl_ms: self.ttl.map(to_ms), ephemeral: self.ephemeral, ..operation }
     }
 }
 
 impl WaitArgs {
-    /// The request to write these operations and to wait as the flags say.
+    /// Builds a request for `ops`, with the values of `--wait` and `--timeout`.
     pub(crate) fn request(&self, ops: Vec<Operation>) -> WriteRequest {
         WriteRequest { ops, wait: self.wait, timeout_ms: self.timeout.map(to_ms) }
     }
 
-    /// An error if the wait was not met.
+    /// Fails if the write did not reach the members that `--wait` requires.
     pub(crate) fn check_met(&self, reply: &WriteReply) -> Result<(), Failure> {
         match self.wait {
             Some(wait) if !reply.met => Err(not_met(wait, reply)),
@@ -108,7 +108,7 @@ impl WaitArgs {
     }
 }
 
-/// Writes. Ctrl-C during a wait ends it with the state of the write.
+/// Sends a write request. Ctrl-C during `--wait` returns an error that says how far the write has replicated.
 pub(crate) async fn send(client: &Client, request: &WriteRequest) -> Result<WriteReply, Failure> {
     if request.wait.is_none() {
         return client.write(request).await;
@@ -136,15 +136,15 @@ async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u6
     }
 }
 
-/// The replication of a write.
+/// How many members have a write.
 struct Replication {
-    /// The members that are known to hold it.
+    /// The number of members that are known to have the write.
     holders: usize,
-    /// All members.
+    /// The total number of members.
     of: usize,
 }
 
-/// Looks up the write of this operation, which was made at this time or later. `None` if the daemon does not know it.
+/// Traces the write that this daemon made for `operation` at or after `begun_unix_ms`. `None` if there is no such write.
 async fn look_up(client: &Client, operation: &Operation, begun_unix_ms: u64) -> Option<Replication> {
     let look_up = async {
         let me = client.status().await.ok()?.id;
@@ -179,7 +179,7 @@ pub(crate) async fn run_one(
     Ok(Exit::Yes)
 }
 
-/// Adds a hint to a missing key, unless the daemon has suggested a similar one.
+/// Adds `hint` to a `no_such_key` error, unless the daemon has already suggested a similar key.
 pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
     match failure.kind {
         Kind::NoSuchKey if failure.tries.is_empty() => failure.hint(hint),
@@ -187,7 +187,7 @@ pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
     }
 }
 
-/// `saved here, but on 1 of 3 members (bob, cleo stopped)`.
+/// Builds the error for an unmet `--wait`: `saved here, but on 1 of 3 members (bob, cleo stopped)`.
 fn not_met(wait: Wait, reply: &WriteReply) -> Failure {
     let message = match &reply.lacking[..] {
         [] => "saved here, but this daemon has not received the list of members yet".to_owned(),
@@ -202,7 +202,7 @@ fn not_met(wait: Wait, reply: &WriteReply) -> Failure {
     failure.hint("chinwag members")
 }
 
-/// `bob, cleo stopped; dan did not confirm`.
+/// Formats the members that lack a write, grouped by state: `bob, cleo stopped; dan did not confirm`.
 fn by_state(lacking: &[ReachMember]) -> String {
     const NAMED_MAX: usize = 8;
     let mut groups: BTreeMap<MemberState, Vec<String>> = BTreeMap::new();
@@ -218,7 +218,7 @@ fn by_state(lacking: &[ReachMember]) -> String {
     groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
 }
 
-/// `on 3 of 3 members after 94 ms`.
+/// Formats how many members have a write: `on 3 of 3 members after 94 ms`.
 pub(crate) fn replication(reply: &WriteReply) -> String {
     let (members, took) = (text::count(reply.of, "member"), human::duration_ms(reply.after_ms));
     format!("on {} of {members} after {took}", reply.holders)

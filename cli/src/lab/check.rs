@@ -17,7 +17,7 @@ use chinwag_base::key::printable;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// With two daemons, none is left to confirm a failure.
+/// The fewest daemons for the check: with two, no second member could confirm a failure.
 pub(crate) const DAEMONS_MIN: u8 = 3;
 
 const AGREE_BUDGET: Duration = Duration::from_millis(1_000);
@@ -26,7 +26,7 @@ const DOWN_BUDGET: Duration = Duration::from_millis(1_500);
 const GOODBYE_BUDGET: Duration = Duration::from_millis(1_000);
 const STOP_BUDGET: Duration = Duration::from_millis(2_000);
 
-/// The record that the check puts.
+/// The key of the DHT record that the check writes.
 const RECORD_KEY: &str = "check/record";
 const RECORD: &str = "held by its owners";
 
@@ -44,7 +44,7 @@ struct StepResult {
     because: Vec<String>,
 }
 
-/// `lab --check --json`.
+/// The output of `lab --check --json`.
 #[derive(Debug, Serialize)]
 struct CheckReply {
     ok: bool,
@@ -80,14 +80,14 @@ struct Check<'a> {
     results: Vec<StepResult>,
 }
 
-/// Runs all steps, or up to the first that fails. The lab is stopped by the last of them.
+/// Runs the steps in order, and stops at the first failure unless `keep_going` is set. The last step stops the lab.
 pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) -> Result<Exit, Abort> {
     let daemons = lab.count;
     let mut check = Check { lab, context, step: Step::Agree, results: Vec::new() };
     for step in STEPS {
         check.step = step;
         let begun = Instant::now();
-        // Each step has its own limits; this one catches a hang elsewhere.
+        // Each step has its own timeouts; this outer timeout catches a hang that they don't cover.
         let result = tokio::time::timeout(STEP_TIMEOUT * 2, check.run_step(step)).await;
         check.lab.log.collect();
         let ended = || Err(Failure::new(Kind::Timeout, "the step does not end").into());
@@ -97,7 +97,7 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
             Err(end) => return Err(end),
         };
         check.record_result(failure.message, begun.elapsed(), None, Some(failure.because))?;
-        // The later steps need the daemons.
+        // If the daemons never agreed, no later step can run.
         if !keep_going || step == Step::Agree {
             break;
         }
@@ -153,7 +153,7 @@ impl Check<'_> {
         self.record_result(what, took, budget, None)
     }
 
-    /// Records and prints a step's result. It has failed if `because` is given.
+    /// Records and prints a step's result. The step has failed if `because` is given.
     fn record_result(
         &mut self,
         what: String,
@@ -193,13 +193,13 @@ impl Check<'_> {
         self.pass(format!("{members} members agree"), took, Some(AGREE_BUDGET))
     }
 
-    /// The labels and clients of the first, which writes, and of the last, which reads.
+    /// Returns the label and client of the first daemon, which writes, and of the last daemon, which reads.
     fn writer_and_reader(&self) -> Result<[(String, Client); 2], Failure> {
         let (first, last) = (&self.lab.children[0], &self.lab.children[self.lab.count - 1]);
         Ok([(first.label().to_owned(), first.client()?), (last.label().to_owned(), last.client()?)])
     }
 
-    /// One cell of each type through the first, read through the last.
+    /// Writes a register, a counter and a set through the first daemon, and reads them through the last daemon.
     async fn write(&mut self) -> Result<(), Abort> {
         let [(from, writes), (to, reads)] = self.writer_and_reader()?;
         let key = |kind: &str| format!("check/{kind}");
@@ -210,7 +210,7 @@ impl Check<'_> {
                 WriteOp::Set { key: key("register"), value: "hello".into() },
                 |held| matches!(held, Content::Register { value, .. } if *value == "hello".into()),
             ),
-            // In a directory that is kept, it counts on from the check before.
+            // With --dir, the counter may include increments of an earlier check.
             (
                 "counter",
                 WriteOp::Incr { key: key("counter"), by: 42 },
@@ -241,7 +241,7 @@ impl Check<'_> {
         self.pass(format!("the register deleted through {from}, gone from {to}"), begun.elapsed(), None)
     }
 
-    /// A record of the DHT, put through the first and found through the last.
+    /// Puts a DHT record through the first daemon, and reads it through the last daemon.
     async fn record(&mut self) -> Result<(), Abort> {
         let [(from, writes), (to, _)] = self.writer_and_reader()?;
         let begun = Instant::now();
@@ -253,8 +253,8 @@ impl Check<'_> {
         self.pass(format!("the record found through {to}"), begun.elapsed(), None)
     }
 
-    /// `kill -9` of the last: all others suspect it and then see it down, and no other member is accused. The record is
-    /// still found, with one of its owners dead.
+    /// Kills the last daemon, and checks that all other daemons suspect it and then declare it down, without accusing a running
+    /// member. The DHT record must still be readable with one of its owners dead.
     async fn kill(&mut self) -> Result<(), Abort> {
         let victim = self.lab.count - 1;
         let begun = Instant::now();
@@ -300,7 +300,7 @@ impl Check<'_> {
         self.pass(format!("{label} restarted, {members} members agree again"), took, None)
     }
 
-    /// A clean stop of the second, seen by all others.
+    /// Stops the second daemon cleanly, and checks that all other daemons see it as stopped.
     async fn goodbye(&mut self) -> Result<(), Abort> {
         let stopping = 1;
         let begun = Instant::now();
@@ -333,7 +333,7 @@ impl Check<'_> {
         self.pass("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
     }
 
-    /// Waits until all others see the member in a wanted state. Fails if one of them accuses a running member.
+    /// Waits until every other daemon sees the member `name` in a wanted state. Fails if a daemon accuses a running member.
     async fn wait_for_state(
         &self,
         name: &str,
@@ -372,7 +372,7 @@ impl Check<'_> {
     }
 }
 
-/// Writes through one and reads through another once the write is visible there.
+/// Writes `op` through the client `writes`, and reads the key through `reads` once the write has arrived there.
 async fn read_after(writes: &Client, reads: &Client, op: WriteOp) -> Result<Option<Content>, Failure> {
     let key = op.key().to_owned();
     let reply = writes.write(&WriteRequest { ops: vec![op.into()], ..WriteRequest::default() }).await?;
@@ -385,7 +385,7 @@ async fn read_after(writes: &Client, reads: &Client, op: WriteOp) -> Result<Opti
     }
 }
 
-/// Whether a daemon that was asked to end did so without an error.
+/// Fails if the daemon's process has exited with an error.
 fn check_clean_exit(child: &Child) -> Result<(), Failure> {
     match child.exit_status() {
         Some(status) if !status.success() => {

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 /// The timeout for a daemon's exit, after which it is killed.
 pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
-/// Log lines that wait to be printed; further ones wait in the daemon's pipe.
+/// The most log lines that are queued for printing. Further lines wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
 
 /// A daemon's process.
@@ -24,7 +24,7 @@ pub(super) struct Child {
     name: String,
     process: tokio::process::Child,
     pid: u32,
-    /// Held open: the daemon stops when it ends, however we end.
+    /// Kept open, because the daemon stops when its standard input closes. So the daemon also stops if the lab crashes.
     _stdin: Option<ChildStdin>,
     spawned: Instant,
     entry: Option<Entry>,
@@ -33,7 +33,7 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Starts a daemon. It returns at once.
+    /// Starts a daemon's process, without waiting until the daemon is up.
     pub(super) fn spawn(
         lab_dir: &LabDir,
         name: &str,
@@ -61,7 +61,7 @@ impl Child {
         if let Some(invite) = invite.filter(|_| !lab_dir.has_credentials(name)) {
             command.env("CHINWAG_JOIN", invite);
         }
-        // In a group of its own, so that Ctrl-C reaches the lab alone, which then ends them in order.
+        // The daemon gets its own process group, so that Ctrl-C reaches only the lab, which then stops the daemons in order.
         process::new_group(command.as_std_mut());
         command.kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -84,7 +84,7 @@ impl Child {
         Ok(Child { name, process, pid, _stdin: stdin, spawned, entry: None, ended: None, is_paused: false })
     }
 
-    /// The successor of a daemon that has ended, which keeps its name, id and socket.
+    /// Copies the runtime entry of the `ended` process, so that a restarted daemon keeps its name, id and socket.
     #[must_use]
     pub(super) fn after(mut self, ended: &Child) -> Self {
         self.entry.clone_from(&ended.entry);
@@ -96,7 +96,7 @@ impl Child {
         self.entry.as_ref().map_or(&self.name, |entry| entry.name.as_str())
     }
 
-    /// The name of its data directory.
+    /// The name of the daemon's data directory.
     pub(super) fn label(&self) -> &str {
         &self.name
     }
@@ -110,7 +110,7 @@ impl Child {
         self.entry.as_ref().map(|entry| entry.id)
     }
 
-    /// A client of it, once it is up.
+    /// Returns a client of the daemon. Fails if the daemon has not been up yet.
     pub(super) fn client(&self) -> Result<Client, Failure> {
         match &self.entry {
             Some(entry) => Ok(Client::new(&entry.socket)),
@@ -127,7 +127,7 @@ impl Child {
         format!("  {:<6} {address:<16} {id}  pid {}  {note}", self.name(), self.pid).trim_end().to_owned()
     }
 
-    /// Waits until it has an entry in the runtime directory, which it publishes once its socket listens.
+    /// Waits until the daemon has published its runtime entry, which it does once its API socket listens.
     pub(super) async fn wait_until_up(
         &mut self,
         runtime: &Runtime,
@@ -146,7 +146,7 @@ impl Child {
         }
     }
 
-    /// Looks for its entry in the runtime directory, until there is one.
+    /// Looks up the daemon's runtime entry unless it is known, and returns whether the entry exists.
     fn is_up(&mut self, runtime: &Runtime) -> Result<bool, Failure> {
         if !self.listens()
             && let Some(entry) = runtime.entry_of(self.pid)?
@@ -156,17 +156,17 @@ impl Child {
         Ok(self.listens())
     }
 
-    /// Whether its entry has been found. Until then a successor has the entry of its predecessor.
+    /// Whether this process's own runtime entry has been found. Until then, a restarted daemon has its previous process's entry.
     pub(super) fn listens(&self) -> bool {
         self.entry.as_ref().is_some_and(|entry| entry.pid == self.pid)
     }
 
-    /// Whether it has come up since the last call.
+    /// Returns whether the daemon has come up since the last call.
     pub(super) fn poll_started(&mut self, runtime: &Runtime) -> bool {
         !self.listens() && self.is_running() && self.is_up(runtime).unwrap_or(false)
     }
 
-    /// Waits until it belongs to the overlay and knows another member. Returns the time since its start.
+    /// Waits until the daemon belongs to the overlay and knows another member. Returns the time since the daemon's start.
     pub(super) async fn wait_until_joined(&mut self, timeout: Duration) -> Result<Duration, Failure> {
         let deadline = Instant::now() + timeout;
         let client = self.client()?;
@@ -194,7 +194,7 @@ impl Child {
         }
     }
 
-    /// Polls the process, and returns its exit status once.
+    /// Polls the process. Returns its exit status the first time that it is found to have exited, and otherwise `None`.
     pub(super) fn has_ended(&mut self) -> Option<ExitStatus> {
         if self.ended.is_some() {
             return None;
@@ -216,7 +216,7 @@ impl Child {
         self.is_paused && self.is_running()
     }
 
-    /// Stops the process where it is, as a laptop that sleeps.
+    /// Suspends the process, which simulates a sleeping laptop.
     pub(super) fn pause(&mut self) {
         self.is_paused = true;
         self.signal(Signal::Pause);
@@ -227,20 +227,20 @@ impl Child {
         self.signal(Signal::Resume);
     }
 
-    /// Sends a signal, unless it has ended: its process id may be another process's then.
+    /// Sends a signal, unless the process has exited: its process id may have been reused.
     pub(super) fn signal(&self, signal: Signal) {
         if self.is_running() {
             process::send(self.pid, signal);
         }
     }
 
-    /// Asks it to stop. A paused daemon is resumed, by whatever it was paused.
+    /// Sends TERM to the daemon, and resumes it in case the lab or another program has paused it.
     pub(super) fn terminate(&self) {
         self.signal(Signal::Terminate);
         self.signal(Signal::Resume);
     }
 
-    /// Waits until it has ended, and kills it when it takes too long. Returns whether it ended by itself.
+    /// Waits until the process exits, and kills it at `deadline`. Returns whether it exited by itself.
     pub(super) async fn wait_until_ended(&mut self, deadline: Instant) -> bool {
         if !self.is_running() {
             return true;
@@ -257,7 +257,7 @@ impl Child {
         }
     }
 
-    /// `kill -9`.
+    /// Kills the process with SIGKILL, and waits until it has exited.
     pub(super) async fn kill(&mut self) {
         if self.is_running() {
             self.signal(Signal::Kill);
@@ -290,16 +290,16 @@ impl Log {
         self.to.clone()
     }
 
-    /// The next line. Cancelling it loses nothing.
+    /// Waits for the next log line. This method is cancel-safe.
     pub(super) async fn next(&mut self) -> Line {
         match self.from.recv().await {
             Some(line) => line,
-            // Never, because we hold a sender ourselves.
+            // Unreachable, because `self` owns a sender of the channel.
             None => std::future::pending().await,
         }
     }
 
-    /// Keeps what has arrived, so that no daemon waits for its log to be read.
+    /// Moves the queued lines to `kept`, so that no daemon blocks on a full log pipe.
     pub(super) fn collect(&mut self) {
         while let Ok(line) = self.from.try_recv() {
             self.kept.push_back(line);
@@ -309,7 +309,7 @@ impl Log {
         }
     }
 
-    /// The last lines that were kept.
+    /// Returns the last `n` lines that `collect` has stored.
     pub(super) fn last(&self, n: usize) -> impl Iterator<Item = &Line> {
         self.kept.iter().skip(self.kept.len().saturating_sub(n))
     }

@@ -1,6 +1,6 @@
 //! Carries out the actions of the lab's web page: writes, pauses, kills, restarts and cuts.
 //!
-//! The lab owns its daemons in one task. The server's requests send it closures, which it runs between two lines of the log.
+//! One task owns the lab's daemons. The web server's handlers send closures to that task, which runs them between log lines.
 
 use super::child::Child;
 use super::{Lab, POLL_INTERVAL};
@@ -12,15 +12,15 @@ use futures::future::try_join_all;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that wait for the lab's task.
+/// The most jobs that are queued for the lab's task.
 const JOBS_MAX: usize = 64;
-/// Time for a daemon's answer, as for the page's reads.
+/// The timeout for a daemon's reply, the same as for the web page's reads.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Work for the lab's task.
 pub(super) type Job = Box<dyn FnOnce(&mut Lab) + Send>;
 
-/// The lab, as the server's requests use it.
+/// The handle through which the web server's handlers run jobs on the lab's task.
 #[derive(Clone)]
 pub(super) struct LabHandle(mpsc::Sender<Job>);
 
@@ -44,7 +44,7 @@ impl LabHandle {
         answer.await.map_err(|_| ended())
     }
 
-    /// Waits until a process meets the condition, at most for [`ANSWER_TIMEOUT`].
+    /// Waits until the daemon `name` satisfies `is_met`, for at most [`ANSWER_TIMEOUT`].
     async fn wait_for(&self, name: &str, is_met: fn(&Child) -> bool) -> Result<(), Failure> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {
@@ -57,7 +57,7 @@ impl LabHandle {
         }
     }
 
-    /// Passes the cut on to these daemons, each of which ignores the other side.
+    /// Sends the current partition to all daemons, or to the daemon `only`. Each daemon then ignores the other side.
     async fn apply_cut(&self, only: Option<String>) -> Result<(), Failure> {
         let requests = self.with(move |lab| lab.cut_requests(only.as_deref())).await?;
         send_cuts(requests).await
@@ -113,10 +113,10 @@ impl LabControl for LabHandle {
     }
 }
 
-/// A daemon, and the members that it has to ignore.
+/// A client of a daemon, and the members that the daemon must ignore to simulate a partition.
 pub(super) type DaemonCut = (Client, Vec<NodeId>);
 
-/// Asks all daemons at the same time.
+/// Sends each daemon its list of members to ignore, concurrently.
 pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
     let asked = requests.into_iter().map(|(client, ids)| async move {
         match client.with_timeout(ANSWER_TIMEOUT).lab_cut(ids).await {
@@ -128,7 +128,7 @@ pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
     try_join_all(asked).await.map(drop)
 }
 
-/// A counter, whose concurrent writes add up, and a value, of which concurrent writes both stay.
+/// Builds the demo write: a counter, whose concurrent increments add up, and a register, which keeps concurrent values.
 fn greeting(name: &str) -> WriteRequest {
     let ops = [
         WriteOp::Incr { key: "visits".into(), by: 1 },
@@ -172,7 +172,7 @@ impl Lab {
         Ok(())
     }
 
-    /// The cut request for each running, unpaused daemon, or for one of them.
+    /// Returns the partition request for each running, unpaused daemon, or just for the daemon `only`.
     pub(super) fn cut_requests(&self, only: Option<&str>) -> Vec<DaemonCut> {
         let is_inside = |child: &Child| self.cut.iter().any(|name| name == child.name());
         let listens = |child: &&Child| child.is_running() && !child.is_paused();

@@ -8,10 +8,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Temporary directories tried; a name is taken only by a lab of the same process id that was killed.
+/// The most names that are tried for a temporary directory. Only a killed lab with the same process id leaves a name taken.
 const TRIES_MAX: u32 = 1_000;
 
-/// The directory, and the runtime directory of its daemons.
+/// A lab's directory, and the runtime directory of its daemons.
 pub(crate) struct LabDir {
     dir: PathBuf,
     is_temporary: bool,
@@ -19,7 +19,7 @@ pub(crate) struct LabDir {
 }
 
 impl LabDir {
-    /// The directory `dir`, or a temporary one. The daemons of a private lab have a runtime directory of their own.
+    /// Creates or opens `dir`, or else a temporary directory. With `private`, the daemons get a runtime directory of their own.
     pub(crate) fn new(dir: Option<&Path>, private: bool, runtime: &Runtime) -> Result<Self, Failure> {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
@@ -47,7 +47,7 @@ impl LabDir {
         self.data(name).join("overlay.toml").exists()
     }
 
-    /// Creates the overlay, unless an earlier lab in the same directory has.
+    /// Creates the overlay, unless an earlier lab in the same directory has created it.
     pub(super) fn init_overlay(&self, name: &str) -> Result<(), Failure> {
         if self.has_credentials(name) {
             return Ok(());
@@ -56,8 +56,7 @@ impl LabDir {
         daemon::init_overlay(Some(&self.data(name)), name.parse().ok(), overlay, true).map(|_| ())
     }
 
-    /// Writes a daemon's settings into its data directory, so that `chinwagd --data DIR/NAME` runs that very daemon
-    /// again. Settings that are there already stay.
+    /// Writes a daemon's `config.toml` unless the file exists, so that `chinwagd --data DIR/NAME` runs the same daemon again.
     pub(super) fn write_default_config(&self, name: &str) -> Result<(), Failure> {
         let data = self.data(name);
         let path = data.join("config.toml");
@@ -71,7 +70,7 @@ impl LabDir {
         write().map_err(|e| failed("write", &path, &e))
     }
 
-    /// Whether a daemon that the lab has not started runs on a directory of it, as after `chinwag up --data`.
+    /// Whether a daemon still locks one of the lab's data directories, for example after `chinwag up --data`.
     fn is_in_use(&self) -> bool {
         let locks =
             fs::read_dir(&self.dir).into_iter().flatten().flatten().map(|found| found.path().join("lock"));
@@ -82,7 +81,7 @@ impl LabDir {
 impl Drop for LabDir {
     fn drop(&mut self) {
         if self.is_temporary && !self.is_in_use() {
-            // The system cleans its temporary directory eventually.
+            // A failure is ignored, because the system cleans its temporary directory eventually.
             let _ = fs::remove_dir_all(&self.dir);
         }
     }

@@ -1,8 +1,7 @@
 //! A few daemons on this machine: a demonstration, a development bench and a smoke test.
 //!
-//! The daemons are processes of this very program, and form an overlay through init, invite and join, as on several
-//! machines. None outlives the lab: each stops when its standard input ends, which the system ensures however the lab
-//! ends.
+//! The daemons are processes of this program, and form an overlay through init, invite and join, as on several machines. No
+//! daemon outlives the lab: each stops when its standard input closes, which also happens if the lab is killed.
 
 pub(crate) mod check;
 mod child;
@@ -26,17 +25,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// Daemons in one lab. Each is a process with a few threads and up to 30 MB.
+/// The most daemons in one lab. Each is a process with a few threads and up to 30 MB.
 pub(crate) const DAEMONS_MAX: u8 = 64;
 /// The timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which daemons are polled. A request costs well below a millisecond.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The first names; then node11, node12 and so on.
+/// The names of the first ten daemons. Further daemons are named node11, node12 and so on.
 const NAMES: [&str; 10] =
     ["alpha", "beta", "gamma", "delta", "epsilon", "zeta", "eta", "theta", "iota", "kappa"];
 
-/// `lab --json`: once they agree.
+/// The output of `lab --json`, printed once the daemons have converged.
 #[derive(Debug, Serialize)]
 struct LabReply {
     members: Vec<LabMember>,
@@ -67,7 +66,7 @@ pub(crate) struct Lab {
     children: Vec<Child>,
     count: usize,
     profile: Option<String>,
-    /// The names on one side of the cut; empty if there is none.
+    /// The names of the daemons on one side of the simulated partition; empty without a partition.
     cut: Vec<String>,
     log: Log,
 }
@@ -94,7 +93,7 @@ impl Lab {
         self.follow(context, jobs).await
     }
 
-    /// Starts the first, then all others at once, which join by its invite.
+    /// Starts the first daemon, and then all other daemons concurrently, which join with the first daemon's invite.
     async fn start(&mut self, context: &mut Context, verbose: bool) -> Result<(), Abort> {
         let first = name(0);
         self.lab_dir.init_overlay(&first)?;
@@ -134,7 +133,7 @@ impl Lab {
         Child::spawn(&self.lab_dir, name, invite, self.profile.as_deref(), self.log.writer())
     }
 
-    /// Waits until all that run see each other alive and hold the same state.
+    /// Waits until all running daemons see each other alive and have the same state.
     async fn wait_converged(&self, deadline: Instant) -> Result<Vec<Status>, Failure> {
         loop {
             let last = match self.statuses().await {
@@ -149,7 +148,7 @@ impl Lab {
         }
     }
 
-    /// The status of each that runs, asked at the same time.
+    /// Fetches the status of all running daemons concurrently.
     async fn statuses(&self) -> Result<Vec<Status>, Failure> {
         let running = self.children.iter().filter(|child| child.is_running());
         try_join_all(running.map(async |child| child.client()?.status().await)).await
@@ -204,15 +203,15 @@ impl Lab {
         Ok(())
     }
 
-    /// Prints what the daemons log and does what the page asks, until all of them have ended.
+    /// Prints the daemons' log lines and runs the web page's jobs, until all daemons have exited.
     async fn follow(&mut self, context: &mut Context, mut jobs: mpsc::Receiver<Job>) -> Result<Exit, Abort> {
-        // The page can start daemons again.
+        // With a web page, keep running after all daemons have exited, because the page can restart them.
         let has_page = !jobs.is_closed();
         let mut check = tokio::time::interval(Duration::from_millis(200));
         loop {
             tokio::select! {
                 line = self.log.next() => {
-                    // The name for `-n`, which may have a number that its directory has not.
+                    // Show the daemon's name for `-n`, which may have a numeric suffix that its directory's name lacks.
                     let number = self.children.iter().position(|c| c.label() == line.source).unwrap_or(0);
                     let name = self.children.get(number).map_or(line.source.as_str(), Child::name);
                     let width = self.children.iter().map(|c| c.name().len()).max().unwrap_or(0);
@@ -242,7 +241,7 @@ impl Lab {
         }
     }
 
-    /// Stops all, and kills those that take too long. Returns whether all ended by themselves.
+    /// Stops all daemons, and kills those that miss the deadline. Returns whether all daemons exited by themselves.
     pub(crate) async fn stop(&mut self) -> bool {
         for child in &self.children {
             child.terminate();
@@ -262,7 +261,7 @@ impl Lab {
         true
     }
 
-    /// The failure with the last lines of the daemons' logs, which may say why.
+    /// Appends the last lines of the daemons' logs to `failure`, because they may show its cause.
     pub(crate) fn with_log(&mut self, mut failure: Failure) -> Failure {
         const LINES: usize = 30;
         self.log.collect();
@@ -276,7 +275,7 @@ impl Lab {
     }
 }
 
-/// Whether all see all alive and hold the same state.
+/// Whether every daemon sees all members alive, and all daemons have the same digest.
 fn agree(statuses: &[Status]) -> bool {
     let all = statuses.len() as u64;
     let digest = statuses.first().map(|s| s.digest);
@@ -298,7 +297,7 @@ fn member(status: &Status) -> LabMember {
     }
 }
 
-/// The line that makes a shell find the programs in this directory.
+/// Returns the shell command that adds `dir` to `PATH`.
 fn export(dir: &Path) -> String {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     let short = home.and_then(|home| dir.strip_prefix(home).ok());
@@ -306,7 +305,7 @@ fn export(dir: &Path) -> String {
     format!("export PATH=\"{dir}:$PATH\"")
 }
 
-/// A daemon's event as `chinwag logs` shows it on a terminal. Other output, such as an error, stays as it is.
+/// Formats a daemon's JSON log event as `chinwag logs` does. Other output, such as an error message, is only escaped.
 fn format_log_line(line: &str, color: bool) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
         Ok(event) => daemon::line(&event, daemon::Style { local_time: true, color }),
@@ -314,7 +313,7 @@ fn format_log_line(line: &str, color: bool) -> String {
     }
 }
 
-/// The name of the daemon of this number.
+/// Returns the name of the daemon with index `number`.
 fn name(number: usize) -> String {
     NAMES.get(number).map_or_else(|| format!("node{}", number + 1), |name| (*name).to_owned())
 }

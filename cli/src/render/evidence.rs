@@ -4,7 +4,7 @@ use super::text;
 use chinwag_api::{EvidenceEntry, EvidenceKind, Explanation, Member, MemberState, human};
 use chinwag_base::key::printable;
 
-/// The state of the member, and its cause as far as the evidence shows it.
+/// Returns a sentence with the member's state, and with its cause as far as the evidence shows it.
 pub(crate) fn conclusion(explained: &Explanation) -> String {
     let Explanation { member, phi_down, problems, evidence } = explained;
     let (name, heard) = (printable(&member.name), heard(member));
@@ -36,7 +36,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             Cause::NoDaemon => format!(
                 "{name} is down{heard}: its machine answers, but no daemon runs there (stopped or crashed)."
             ),
-            // In an overlay of two, nothing tells which of the two machines is cut off.
+            // Without a third member, the daemon can't determine whether the member or this machine is cut off.
             Cause::NoAnswer if member.unverified => format!(
                 "{name} is down{heard}: nothing answers at its address, and no other member could check. It is switched off, asleep or without network, its daemon hangs, or this machine is offline."
             ),
@@ -48,8 +48,8 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     }
 }
 
-/// The evidence since the member last became silent. If it is alive, its last outage is included, because single lost pings
-/// since then explain nothing.
+/// Returns the evidence since the member last became silent. For a live member it starts at the last outage, because single lost
+/// pings since then explain nothing.
 pub(crate) fn latest_incident(evidence: &[EvidenceEntry]) -> &[EvidenceEntry] {
     let is_decision = |entry: &EvidenceEntry| {
         matches!(
@@ -97,7 +97,7 @@ fn cause(incident: &[EvidenceEntry]) -> Cause {
     });
     let timed_out = latest(|what| matches!(what, EvidenceKind::NotReached { why } if why == "timed_out"));
     match (refused, timed_out) {
-        // A refusal proves that the machine runs; only a later dial without an answer outweighs it.
+        // A refused connection proves that the machine runs; only a later dial that timed out overrides that.
         (Some(refused), timed_out) if timed_out.is_none_or(|timed_out| refused <= timed_out) => {
             Cause::NoDaemon
         }
@@ -159,7 +159,7 @@ pub(crate) fn describe_evidence(what: &EvidenceKind) -> String {
     }
 }
 
-/// The details of a suspicion, which the table does not have.
+/// Returns a sentence with the details of a suspicion, which the table of members doesn't show.
 pub(crate) fn suspicion(member: &Member) -> Option<String> {
     let name = printable(&member.name);
     match member.state {

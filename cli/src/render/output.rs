@@ -1,4 +1,4 @@
-//! The one module that writes: data to standard output, messages to standard error.
+//! All output of the CLI: data is written to standard output, and messages to standard error.
 
 use super::text::{Align, table};
 use crate::invocation::Invocation;
@@ -113,7 +113,7 @@ impl Output {
         }
     }
 
-    /// Suggested commands as they have to be typed here: `chinwag get x` becomes `chinwag -n beta get x`.
+    /// Rewrites the commands in a hint for this invocation: `chinwag get x` becomes `chinwag -n beta get x`.
     pub(crate) fn localize_hint(&self, text: &str) -> String {
         self.invocation.localize_hint(text)
     }
@@ -133,7 +133,7 @@ impl Output {
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
         let (sender, closed) = tokio::sync::oneshot::channel();
         if self.is_standard {
-            // Without the thread, the next write still ends the command.
+            // If the thread can't be spawned, the command still ends at its next write to the closed pipe.
             let _ =
                 std::thread::Builder::new().spawn(move || wait_for_stdout_close().map(|()| sender.send(())));
         }
@@ -149,7 +149,7 @@ impl Output {
         self.json
     }
 
-    /// A line of data.
+    /// Prints a line to standard output.
     pub(crate) fn line(&mut self, text: &str) -> io::Result<()> {
         self.raw(format!("{text}\n").as_bytes())
     }
@@ -160,7 +160,7 @@ impl Output {
         self.line(&format!("{tick} {text}"))
     }
 
-    /// Rows in columns below their heading. `tone` colours the row of a number.
+    /// Prints `rows` as a table with a heading. `tone` returns the colour of the row at an index.
     pub(crate) fn table(
         &mut self,
         columns: &[(&str, Align)],
@@ -181,7 +181,7 @@ impl Output {
         self.data.flush()
     }
 
-    /// A reply as one JSON object if `--json` is set. Returns whether it is.
+    /// Prints `reply` as one JSON object if `--json` is set. Returns whether it was printed.
     pub(crate) fn json<T: Schema>(&mut self, reply: &T) -> io::Result<bool> {
         if self.json {
             self.line(&to_printable_json(reply))?;
@@ -194,33 +194,33 @@ impl Output {
         if self.json { Ok(()) } else { self.message(text) }
     }
 
-    /// A line on standard error, with `--json` too.
+    /// Prints a line to standard error, even if `--json` is set.
     pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
         self.message.write_all(format!("{text}\n").as_bytes())?;
         self.message.flush()
     }
 
-    /// Whether [`Self::paint`] colours.
+    /// Whether [`Self::paint`] adds colours.
     pub(crate) fn has_color(&self) -> bool {
         self.color_data
     }
 
-    /// Whether [`Self::paint_message`] colours.
+    /// Whether [`Self::paint_message`] adds colours.
     pub(crate) fn has_message_color(&self) -> bool {
         self.color_message
     }
 
-    /// Text for [`Self::line`] in its tone.
+    /// Colours `text` for [`Self::line`], if standard output has colours.
     pub(crate) fn paint(&self, tone: Tone, text: &str) -> String {
         painted(self.color_data, tone, text)
     }
 
-    /// Text for [`Self::note`] in its tone.
+    /// Colours `text` for [`Self::note`], if standard error has colours.
     pub(crate) fn paint_message(&self, tone: Tone, text: &str) -> String {
         painted(self.color_message, tone, text)
     }
 
-    /// An error: what failed, why, and what to try.
+    /// Prints an error to standard error: what failed, why, and what to try.
     pub(crate) fn failure(&mut self, failure: &Failure) -> io::Result<()> {
         let mut failure = failure.clone();
         failure.tries.iter_mut().for_each(|hint| *hint = self.localize_hint(hint));

@@ -1,44 +1,44 @@
-//! The summary of an overlay: one sentence on what matters most, and a line on the rest.
+//! Summarises an overlay's state in two parts: a heading with the most important fact, and a line of details.
 //!
-//! `chinwag top` and the web page show the same sentences. `web/page/summaries.json` has a view and its sentences for every
-//! case; the tests of both run it. Names are used as they are, so the caller escapes or shortens them.
+//! `chinwag top` and the web page show the same sentences. `web/page/summaries.json` has a view and its expected sentences for
+//! every case, and is the test fixture of both. Names are not escaped or shortened here; the caller must do that.
 
 use super::text::{count, list, only_here, thousands};
 use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
 
-/// Names in a sentence; more are counted instead.
+/// The most member names in a sentence. More members are counted instead.
 const NAMES_MAX: usize = 3;
 /// Kinds of `chinwag_api::Problem` that keep the daemon from writing to its disk.
 const DISK_PROBLEMS: [&str; 3] = ["storage", "space", "disk"];
-/// The kind of problem of a machine that is cut off.
+/// The kind of `chinwag_api::Problem` that a daemon reports when its machine seems to be offline.
 const OFFLINE: &str = "offline";
 
 /// The input of a summary: an overlay at one moment, as one of its members sees it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct View {
-    /// The member that observes.
+    /// The name of the member whose view this is.
     pub(crate) name: String,
-    /// The reason why there is no reply.
+    /// The reason why the daemon's status could not be fetched, if it couldn't.
     pub(crate) failure: Option<FetchError>,
     /// The time of the view as text, unless the view is live.
     pub(crate) at: Option<String>,
     /// The kinds of all problems in `status` and `members`.
     pub(crate) problems: Vec<String>,
-    /// Whether the observer belongs to no overlay.
+    /// Whether the queried daemon belongs to no overlay.
     pub(crate) no_overlay: bool,
-    /// `transfer` of `status`.
+    /// The incoming state transfer, from the daemon's status.
     pub(crate) transfer: Option<Transfer>,
-    /// `keys` of `status`.
+    /// The number of keys, from the daemon's status.
     pub(crate) keys: Option<u64>,
-    /// `only_here` of `status`.
+    /// The number of writes that no other member has, from the daemon's status.
     pub(crate) only_here: u64,
-    /// All members, the observer included.
+    /// All members, including the queried daemon.
     pub(crate) members: Vec<MemberView>,
 }
 
-/// The reason why there is no reply.
+/// The reason why a daemon's status could not be fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FetchError {
@@ -55,9 +55,9 @@ pub(crate) enum FetchError {
 pub(crate) struct Transfer {
     /// The sender's name.
     pub(crate) from: String,
-    /// Cells that have arrived.
+    /// The number of cells that have arrived.
     pub(crate) cells: u64,
-    /// All cells, if known.
+    /// The total number of cells, if known.
     #[serde(default)]
     pub(crate) of: Option<u64>,
 }
@@ -68,15 +68,15 @@ pub(crate) struct Transfer {
 pub(crate) struct MemberView {
     /// The member's name.
     pub(crate) name: String,
-    /// Whether it is the observer.
+    /// Whether this member is the queried daemon.
     #[serde(rename = "self", default)]
     pub(crate) is_self: bool,
     /// The member's health, as a byte.
     pub(crate) health: u8,
-    /// Writes that it lacks.
+    /// The number of writes that the member lacks.
     #[serde(default)]
     pub(crate) behind: Option<u64>,
-    /// The time until it is declared down.
+    /// The time until a suspected member is declared down.
     #[serde(default)]
     pub(crate) down_in_ms: Option<u64>,
 }
@@ -84,7 +84,7 @@ pub(crate) struct MemberView {
 impl MemberView {
     fn kind(&self) -> HealthKind {
         match MemberHealth::from_byte(self.health).kind() {
-            // The observer runs, since it answers.
+            // The queried daemon has replied, so it is running even without a health sample.
             HealthKind::Blank if self.is_self => HealthKind::InSync,
             kind => kind,
         }
@@ -149,7 +149,7 @@ fn present(view: &View) -> Summary {
     } else {
         MembersByHealth::new(view).summary()
     };
-    // While all agree, such writes are merely on their way.
+    // While all members agree, unreplicated writes are just in flight, and not worth mentioning.
     if let Some(only_here) = only_here(view.only_here).filter(|_| !members.is_agreed) {
         members.line = format!("{} {only_here}.", members.line).trim_start().to_owned();
     }
@@ -216,14 +216,14 @@ impl<'a> MembersByHealth<'a> {
         Summary { is_agreed: true, ..Summary::new(heading, line) }
     }
 
-    /// Members are down, stopped or suspected.
+    /// Summarises an overlay in which some members are down, stopped or suspected.
     fn missing(&self) -> Summary {
         let MembersByHealth { down, stopped, suspect, agreed, all, .. } = self;
         let mut parts = Vec::new();
         for (members, state) in [(down, "down"), (stopped, "stopped"), (suspect, "suspected")] {
             let names = match members.len() {
                 0 => continue,
-                // The first part has the total.
+                // Only the first part of the heading names the total number of members.
                 n if n > NAMES_MAX && !parts.is_empty() => n.to_string(),
                 _ => self.names(members),
             };
@@ -246,11 +246,11 @@ impl<'a> MembersByHealth<'a> {
         Summary::new(format!("{heading}."), line.join(" "))
     }
 
-    /// Members are silent, and alive by the member list.
+    /// Summarises an overlay in which some members don't respond to this daemon, but are not suspected.
     fn silent_members(&self) -> Summary {
         let silent = &self.silent;
         let mut line = Vec::new();
-        // Without another member that answers, their silence proves nothing.
+        // Say that other members reach the silent members only if another member responds.
         if self.agreed + self.behind.len() > 1 {
             let they = if silent.len() == 1 { "it" } else { "they" };
             let can = self.tense("can", "could");
@@ -260,11 +260,11 @@ impl<'a> MembersByHealth<'a> {
         Summary::new(self.cannot_hear(), line.join(" "))
     }
 
-    /// All members answer, and some lack writes.
+    /// Summarises an overlay in which all members respond, but some lack writes.
     fn differing(&self) -> Summary {
         let details = self.details();
         match (self.agreed, &details[..]) {
-            // One member alone isn't reported as agreeing.
+            // Avoid the heading "1 of N members agree", and use the first detail instead.
             (0 | 1, [first, rest @ ..]) => Summary::new(first, rest.join(" ")),
             (agreed, _) => {
                 let heading = format!("{agreed} of {} members {}.", self.all, self.tense("agree", "agreed"));
@@ -290,7 +290,7 @@ impl<'a> MembersByHealth<'a> {
         format!("{} {cannot} hear {}.", self.view.name, self.names(&self.silent))
     }
 
-    /// A sentence for each member that is behind or will be declared down, or one for many.
+    /// Returns a sentence for each member that is behind or about to be declared down, or one sentence if there are many.
     fn details(&self) -> Vec<String> {
         let (MembersByHealth { suspect, behind, .. }, is) = (self, self.tense("is", "was"));
         if suspect.len() + behind.len() > NAMES_MAX {
@@ -321,7 +321,7 @@ impl<'a> MembersByHealth<'a> {
         if self.view.at.is_some() { past } else { present }
     }
 
-    /// `attic, pi and vps`, or `5 of 120 members`.
+    /// Formats members as `attic, pi and vps`, or as `5 of 120 members` if there are too many to name.
     fn names(&self, members: &[&MemberView]) -> String {
         match members.len() {
             0..=NAMES_MAX => list(&members.iter().map(|member| member.name.clone()).collect::<Vec<_>>()),

@@ -7,17 +7,17 @@ use chinwag_base::key::printable;
 /// An unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
 
-/// `1,204`.
+/// Formats a number with thousands separators: `1,204`.
 pub(crate) fn thousands(n: u64) -> String {
     indicatif::HumanCount(n).to_string()
 }
 
-/// `1 key`, `14 keys`.
+/// Formats a number with its noun in singular or plural: `1 key`, `14 keys`.
 pub(crate) fn count(n: u64, noun: &str) -> String {
     format!("{} {noun}{}", thousands(n), if n == 1 { "" } else { "s" })
 }
 
-/// `beta`, `beta and alpha`, `beta, alpha and gamma`.
+/// Joins words into an English list: `beta`, `beta and alpha`, `beta, alpha and gamma`.
 pub(crate) fn list(words: &[String]) -> String {
     match words {
         [] => String::new(),
@@ -26,13 +26,13 @@ pub(crate) fn list(words: &[String]) -> String {
     }
 }
 
-/// `2 writes are only on this machine`; `None` for zero.
+/// Formats the count of unreplicated writes: `2 writes are only on this machine`. `None` for zero.
 pub(crate) fn only_here(writes: u64) -> Option<String> {
     let are = if writes == 1 { "is" } else { "are" };
     (writes > 0).then(|| format!("{} {are} only on this machine", count(writes, "write")))
 }
 
-/// `a, b and 3 more`: names of keys or members, escaped.
+/// Escapes and lists the first few names of keys or members: `a, b and 3 more`.
 pub(crate) fn names(names: &[String]) -> String {
     const NAMED_MAX: usize = 8;
     let mut shown: Vec<String> =
@@ -53,7 +53,7 @@ pub(crate) fn values(values: &[Bytes]) -> String {
     values.iter().map(Bytes::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Text with its newlines and tabs, and every other character escaped that can control a terminal.
+/// Escapes every character that can control a terminal, except newlines and tabs.
 pub(crate) fn lines(text: &str) -> String {
     let clean = |piece: &str| printable(piece).into_owned();
     let line = |line: &str| line.split('\t').map(clean).collect::<Vec<_>>().join("\t");
@@ -63,9 +63,9 @@ pub(crate) fn lines(text: &str) -> String {
 /// The alignment of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Align {
-    /// Words.
+    /// Left-aligned, for words.
     Left,
-    /// Numbers.
+    /// Right-aligned, for numbers.
     Right,
 }
 

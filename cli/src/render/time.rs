@@ -19,7 +19,7 @@ pub(crate) fn timestamp_ms(unix_ms: u64) -> String {
     format_at(unix_ms, &Zoned::now(), true)
 }
 
-/// `21 Dec 02:37 (in 3d00h)`.
+/// Formats a future time with the time left: `21 Dec 02:37 (in 3d00h)`.
 pub(crate) fn timestamp_with_countdown(unix_ms: u64) -> String {
     let left = unix_ms.saturating_sub(now_unix_ms());
     format!("{} (in {})", timestamp(unix_ms), human::duration_ms(left as f64))

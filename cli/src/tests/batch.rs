@@ -1,4 +1,4 @@
-//! Several writes at once, from a file.
+//! Tests of `chinwag batch`.
 
 use super::*;
 

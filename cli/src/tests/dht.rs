@@ -143,7 +143,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
     let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
     assert_eq!(names.len(), 2, "{names:?}");
 
-    // One blob, as it is.
+    // `--blob` fetches only the blob with this hash, which is the file's manifest.
     let one = env.chinwag(&["dht", "cat", &hash, "--blob", "-O", &path("manifest")]).await;
     assert_eq!(one.exit, "0", "{}", one.err);
     assert!(std::fs::read(path("manifest")).unwrap().starts_with(b"chinwag file 1\n"));

@@ -58,7 +58,7 @@ fn daemon_with(stored: &'static [StoredKey]) -> TestEnv {
             };
         }
         let request = WriteRequest::from_json(request.body.as_bytes()).unwrap();
-        // A condition on a field says nothing of its key.
+        // As in a real daemon, a condition on a field doesn't check whether the key exists.
         let fails = |op: &Operation| {
             op.condition == Some(Condition::Absent) && op.field.is_empty() && found(op.op.key()).is_some()
         };

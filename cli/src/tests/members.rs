@@ -1,4 +1,4 @@
-//! `members`, `explain` and `reach`.
+//! Tests of `chinwag members`, `explain` and `reach`.
 
 use super::*;
 

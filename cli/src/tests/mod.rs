@@ -94,7 +94,7 @@ impl TestEnv {
         TestEnv { dir, fakes: Vec::new() }
     }
 
-    /// With one daemon.
+    /// Creates an environment with one fake daemon, `alpha`, whose replies come from `respond`.
     fn with_daemon(respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static) -> Self {
         let mut env = TestEnv::new();
         env.daemon("alpha", respond);

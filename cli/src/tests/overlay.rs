@@ -1,4 +1,4 @@
-//! `invite`, `join` and `lab`.
+//! Tests of `chinwag invite`, `join` and `lab`.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! `get` and `keys`.
+//! Tests of `chinwag get` and `keys`.
 
 use super::*;
 

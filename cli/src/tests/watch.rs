@@ -1,4 +1,4 @@
-//! `watch`.
+//! Tests of `chinwag watch`.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Single writes.
+//! Tests of the commands that send a single write, such as `set` and `incr`.
 
 use super::*;
 

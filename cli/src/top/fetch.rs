@@ -1,15 +1,15 @@
-//! The requests of `chinwag top`: four small ones a second, and one more for what a screen shows.
+//! The API requests of `chinwag top`: four small requests per second, and one more for an open detail screen.
 
 use chinwag_api::{
     Cells, CellsQuery, Client, Explanation, Failure, History, LatestWrite, Members, Reach, Status,
 };
 use std::time::Duration;
 
-/// A daemon that takes longer counts as unresponsive.
+/// The timeout after which the daemon is shown as unresponsive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
-/// Writes that fit a tall terminal.
+/// The number of latest writes to fetch, which is enough for a tall terminal.
 const WRITES_MAX: u32 = 60;
-/// Keys that are listed; `chinwag keys` shows all.
+/// The most keys that the keys screen lists; `chinwag keys` shows all.
 const KEYS_MAX: u32 = 500;
 
 /// The replies that the overview needs.
@@ -28,7 +28,7 @@ pub(crate) enum DetailRequest {
     Evidence(String),
     /// The first keys with their values.
     Keys,
-    /// The connectivity. It makes every member ping, so it is requested once.
+    /// The connectivity matrix. The request makes every member ping its peers, so it is not refreshed.
     Reach,
 }
 

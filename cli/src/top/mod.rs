@@ -34,7 +34,7 @@ use tokio::time::{MissedTickBehavior, interval};
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a frame that goes to a file or a pipe.
 const SIZE: (u16, u16) = (120, 40);
-/// Lines of the lists in a single frame.
+/// The lines that `--once` reserves for the lists of incidents and writes.
 const LIST_LINES: u16 = 12;
 
 /// An input of the event loop.
@@ -50,7 +50,7 @@ async fn first(context: &Context) -> Result<(Client, Model), Failure> {
     Ok((client, Model::new(first, now_unix_ms() / 1_000, TimeZone::system())))
 }
 
-/// Prints one frame. The answer is yes if all members agree.
+/// Prints a single frame. The exit code is 0 if all members agree, and 1 otherwise.
 pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
     let (_, model) = first(context).await?;
     let exit = if model.summary().is_agreed { Exit::Yes } else { Exit::No };
@@ -91,7 +91,7 @@ async fn watch(
 ) -> Result<Exit, Abort> {
     let (sender, mut events) = mpsc::channel(64);
     let keys = sender.clone();
-    // Reading a key blocks. The thread ends with the process, or with the channel.
+    // Reading a key blocks, so it has its own thread. The thread ends with the process, or when the channel closes.
     std::thread::spawn(move || {
         while let Ok(event) = event::read() {
             if keys.blocking_send(LoopEvent::Key(event)).is_err() {

@@ -10,19 +10,19 @@ use jiff::{Timestamp, tz::TimeZone};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::cmp::Reverse;
 
-/// Up to this many members each have a row. Beyond it, those that were always in sync share one.
+/// Up to this many members, each member has its own row. Above it, the members that were always in sync share one row.
 const ROWS_MAX: usize = 24;
-/// Characters of a name in a sentence. Valid names are shorter, unless a name is shared.
+/// The most characters of a name in a sentence. Only a name with a suffix that tells duplicates apart can be longer.
 const NAME_MAX: usize = 80;
 
-/// A screen.
+/// The screen that `chinwag top` shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Screen {
     /// All members.
     Overview,
     /// The evidence about a member.
     Evidence(NodeId),
-    /// Keys and values, or one key of them.
+    /// The list of keys and values, or the selected key alone if `is_open`.
     Keys { selected: usize, is_open: bool },
     /// The connectivity matrix.
     Reach,
@@ -61,7 +61,7 @@ pub(crate) enum Action {
     Quit,
 }
 
-/// A member as a row.
+/// A member's row in the overview table.
 #[derive(Debug, Clone)]
 pub(crate) struct Row<'a> {
     pub(crate) name: String,
@@ -87,7 +87,7 @@ pub(crate) struct Model {
     pub(crate) filter: String,
     pub(crate) is_typing: bool,
     pub(crate) is_paused: bool,
-    /// The seconds of one column of the strip, which the last frame had.
+    /// The number of seconds that one column of the health strip covered in the last frame.
     pub(crate) column_s: u64,
     /// The digest of the state at the time of `detail`.
     detail_of: Option<Digest>,
@@ -145,7 +145,7 @@ impl Model {
         self.at.or(self.lost)
     }
 
-    /// Stores the reply for a detail screen. If the screen has changed since, it requests a new fetch.
+    /// Stores the reply for a detail screen. Returns `Action::Fetch` instead if the user has switched screens since the request.
     pub(crate) fn set_detail(&mut self, request: &DetailRequest, answer: Result<Detail, Failure>) -> Action {
         if self.request().as_ref() != Some(request) {
             return Action::Fetch;
@@ -154,7 +154,7 @@ impl Model {
         Action::Draw
     }
 
-    /// Whether the answer on the screen is outdated.
+    /// Whether the data of the detail screen must be fetched again.
     pub(crate) fn is_outdated(&self) -> bool {
         match self.screen {
             _ if self.is_paused => false,
@@ -174,7 +174,7 @@ impl Model {
         }
     }
 
-    /// The last second of the strip. While the daemon is silent the strip moves on, and stays blank.
+    /// Returns the last second of the health strip. While the daemon is unresponsive, the strip advances with blank columns.
     pub(crate) fn end(&self) -> u64 {
         match (self.lost, self.timeline.last()) {
             (None, Some(last)) => last,
@@ -182,13 +182,13 @@ impl Model {
         }
     }
 
-    /// A second as text.
+    /// Formats a Unix time in the local time zone, with a `strftime` format.
     pub(crate) fn clock(&self, unix_s: u64, format: &str) -> String {
         let timestamp = i64::try_from(unix_s).ok().and_then(|s| Timestamp::from_second(s).ok());
         timestamp.map_or_else(String::new, |at| at.to_zoned(self.zone.clone()).strftime(format).to_string())
     }
 
-    /// The time in the corner.
+    /// Formats the displayed time for the title bar.
     pub(crate) fn time(&self) -> String {
         self.clock(self.at.unwrap_or(self.now), "%H:%M:%S")
     }
@@ -220,7 +220,7 @@ impl Model {
         })
     }
 
-    /// The health of a member at the moment that is shown. Its present state is newer than the history's last second.
+    /// Returns a member's health at the displayed moment. The live view uses the member list, which is newer than the history.
     fn health(&self, member: &Member) -> MemberHealth {
         let row = self.timeline.row(&member.id);
         if let Some(at) = self.at {
@@ -251,7 +251,7 @@ impl Model {
         }
     }
 
-    /// The members in their order, and those that were in sync all the time and share a row.
+    /// Returns the members that get their own row, sorted, and the always healthy members that share one row.
     pub(crate) fn rows(&self) -> (Vec<Row<'_>>, Vec<Row<'_>>) {
         let is_selected = |row: &Row<'_>| self.filter.is_empty() || row.name.contains(&self.filter);
         let rows = self.members.members.iter().map(|member| self.row(member));
@@ -326,7 +326,7 @@ impl Model {
             Screen::Overview => {
                 let (rows, _) = self.rows();
                 let selected = rows.iter().find(|row| Some(row.member.id) == self.selected);
-                // Without a choice the member with the worst state is meant.
+                // Without a selection, open the member with the worst health.
                 let worst = || rows.iter().filter(|row| !row.member.is_self).max_by_key(|row| row.health);
                 match selected.or_else(worst).map(|row| row.member.id) {
                     Some(id) => self.open(Screen::Evidence(id)),
@@ -341,7 +341,7 @@ impl Model {
         }
     }
 
-    /// Goes back one level: from a key to all keys, to the members, to the present, to all members.
+    /// Handles Esc: closes the open key or the detail screen, returns to the present, or clears the selection and the filter.
     fn back(&mut self) {
         match &mut self.screen {
             Screen::Keys { is_open, .. } if *is_open => *is_open = false,
@@ -370,7 +370,7 @@ impl Model {
         self.selected = rows.get(next).map(|row| row.member.id);
     }
 
-    /// Moves by a column, to its worst second, or by a second.
+    /// Moves the displayed time by one column of `step` seconds, to the second with the worst health in that column.
     fn seek(&mut self, step: u64, is_forward: bool) {
         let (now, end) = (self.at.unwrap_or(self.end()), self.end());
         let first = end.saturating_sub(SPAN_S - 1);
@@ -385,7 +385,7 @@ impl Model {
     }
 }
 
-/// A name without control characters, at a length that a sentence can have.
+/// Escapes the control characters in a name, and truncates it to [`NAME_MAX`] characters.
 pub(crate) fn short(name: &str) -> String {
     let cut = name.char_indices().nth(NAME_MAX).map_or(name, |(at, _)| &name[..at]);
     let dots = if cut.len() < name.len() { "…" } else { "" };

@@ -1,4 +1,4 @@
-//! Frames as text. `CHINWAG_BLESS=1` writes those in `frames/` anew.
+//! Tests of `chinwag top`, which compare frames as text. `CHINWAG_BLESS=1` rewrites the golden files in `frames/`.
 
 use super::draw::{Palette, draw};
 use super::fetch::{Detail, DetailRequest, Replies};
@@ -65,7 +65,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
         })
     };
     let writes = [
-        // Younger than the last second of the history.
+        // This write is newer than the last second of the history.
         write(NOW + 1, "visits", 4, &["nas"], None),
         write(NOW - 2, members[0].0, -3, &["nas", "vps"], None),
         write(NOW - 41, "visits", 1, &[], Some(34)),
@@ -170,7 +170,7 @@ fn the_summary_is_drawn_at_every_terminal_size() {
     assert_eq!(frame(&model(with_faults()), 40, 1), "attic is down, and nas is suspected.\n");
 }
 
-/// Names that would break a line, if anything in them was drawn as it is.
+/// Each name would corrupt the layout if it were drawn without escaping or truncation.
 #[test]
 fn hostile_names_do_not_break_the_layout() {
     let long = "x".repeat(65_536);

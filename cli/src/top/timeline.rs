@@ -4,9 +4,9 @@ use chinwag_api::{History, HistoryRows};
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
 use std::collections::BTreeMap;
 
-/// The seconds that are kept: a quarter of an hour.
+/// The length of the kept history, in seconds: a quarter of an hour.
 pub(super) const SPAN_S: u64 = 900;
-/// Outages of several members that begin and end within so many seconds are one incident.
+/// Outages of several members are merged into one incident if their starts and ends differ by at most this many seconds.
 const INCIDENT_TOLERANCE_S: u64 = 3;
 
 /// The health of all recorded members. A second without a sample is blank.
@@ -22,13 +22,13 @@ pub(super) struct Timeline {
 /// A time in which one or several members were not in sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Incident {
-    /// The members.
+    /// The names of the affected members.
     pub(super) names: Vec<String>,
-    /// The worst state.
+    /// The worst health during the incident.
     pub(super) kind: HealthKind,
-    /// The first second.
+    /// The first second of the incident, in Unix time.
     pub(super) from: u64,
-    /// The second after the last one; none while it lasts.
+    /// The first second after the incident; `None` while the incident lasts.
     pub(super) until: Option<u64>,
 }
 
@@ -46,7 +46,7 @@ impl Timeline {
             }
             History::Since(since) => {
                 let new = since.seconds;
-                // Seconds that were asked for twice, or that are missing, as while the daemon was paused.
+                // Skip seconds that are already recorded, and fill missing seconds with blanks, as after a pause of the daemon.
                 let skip = usize::try_from(self.end().saturating_sub(new.from_unix_s)).unwrap_or(usize::MAX);
                 let missing = new.from_unix_s.saturating_sub(self.end()).min(SPAN_S);
                 for _ in 0..missing {
@@ -61,7 +61,7 @@ impl Timeline {
                 }
             }
         }
-        // A new process has no seconds from before its start. The minutes cover that time.
+        // A restarted daemon has no per-second samples from before its start. Drop those blanks, so that `minutes` is used.
         let seconds = self.seconds.others.0.len();
         let is_blank =
             |at: &usize| self.seconds.rows.iter().all(|row| row.0.get(*at).is_none_or(|health| *health == 0));
@@ -73,7 +73,7 @@ impl Timeline {
         }
     }
 
-    /// The arguments of the next request.
+    /// Returns the cursor for the next history request: the last recorded second, and the revision of the rows.
     pub(super) fn after(&self) -> Option<(u64, u64)> {
         Some((self.last()?, self.rows_rev))
     }
@@ -92,8 +92,8 @@ impl Timeline {
         self.row_of.get(id).copied()
     }
 
-    /// The health of a row in a second. Before the first second, which is lost with each process, it is that of the
-    /// minute. Without a row it is the worst of all members that have none.
+    /// Returns a row's health at `second`, from the per-minute samples if the per-second samples begin later. A `row` of `None`
+    /// means the worst health of all members that have no row.
     pub(super) fn health(&self, row: Option<usize>, second: u64) -> MemberHealth {
         let of = |rows: &HistoryRows, at: u64| {
             let bytes = match row {
@@ -117,7 +117,7 @@ impl Timeline {
         (from..until).map(|second| self.health(row, second)).max().unwrap_or_default()
     }
 
-    /// The second from `from` to before `until` in which most is wrong, and of several the last.
+    /// Returns the second in `from..until` with the worst total health of all members. Ties go to the latest second.
     pub(super) fn worst_second(&self, from: u64, until: u64) -> u64 {
         let badness = |second: &u64| -> u32 {
             let samples = (0..self.names.len()).map(|row| self.health(Some(row), *second));
@@ -159,8 +159,8 @@ impl Timeline {
         found
     }
 
-    /// The outages of a row, without its name. A suspicion and the down state that follows are one outage. Blank seconds
-    /// end one only if the member is found in another state after them.
+    /// Returns the outages of one row, with empty `names`. A suspicion and the down state that follows are one outage, and blank
+    /// seconds end an outage only if another state follows them.
     fn outages(&self, row: usize, now: u64) -> Vec<Incident> {
         let class = |kind| match kind {
             HealthKind::Silent | HealthKind::Suspect | HealthKind::Down => Some(HealthKind::Down),

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_io_timeout::TimeoutStream;
 
-/// Open connections; further ones wait. A browser opens six for all its tabs.
+/// The most open connections; further clients wait. A browser opens six for all its tabs.
 const CONNECTIONS_MAX: usize = 64;
 /// The timeout for a header and for an idle connection. Browsers reconnect by themselves.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,7 +21,7 @@ const BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// The pause after a failure to accept. The usual reason is that too many files are open.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Serves `router` until it is dropped.
+/// Serves `router` until the returned future is dropped.
 pub(super) async fn serve(listener: TcpListener, router: Router) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut open = tokio::task::JoinSet::new();

@@ -1,8 +1,8 @@
 //! Origin and token checks for each request.
 //!
-//! Any website can make a browser send requests to `127.0.0.1`, and any user of this machine can connect to it. Against
-//! the first, `Host` must name this machine, so that a name whose address changes to `127.0.0.1` (DNS rebinding) is of no
-//! use, and a `POST` needs the page's own `Origin`. Against both, everything but the page's files needs the token.
+//! Any website can make a browser send requests to `127.0.0.1`, and any user of this machine can connect to that address. To stop
+//! websites, `Host` must name this machine, which defeats DNS rebinding, and a `POST` needs the page's own `Origin`. To stop both
+//! websites and other users, every request except for the page's files needs the token.
 
 use super::Refused;
 use axum::extract::{Request, State};
@@ -13,7 +13,7 @@ use chinwag_api::{Failure, Kind};
 use std::fmt;
 use std::sync::Arc;
 
-/// 128 random bits that only the printed address contains.
+/// The access token: 128 random bits, which are only revealed in the printed URL.
 pub(super) struct Token([u8; 16]);
 
 impl Token {
@@ -62,14 +62,14 @@ pub(super) async fn token(State(token): State<Arc<Token>>, request: Request, nex
     next.run(request).await
 }
 
-/// A header that occurs exactly once.
+/// Returns a header's value if the header occurs exactly once.
 fn one(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
     let mut values = headers.get_all(name).iter();
     let value = values.next()?.to_str().ok()?;
     values.next().is_none().then_some(value)
 }
 
-/// Whether `Host` names this machine. The port may be another one, as through an SSH tunnel.
+/// Whether `Host` names this machine. Any port is accepted, because an SSH tunnel may change the port.
 fn is_loopback_host(host: &str) -> bool {
     let (name, port) = host.split_once(':').unwrap_or((host, "80"));
     let is_port = port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok();

@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 
 /// The lab that the page controls.
 pub(crate) trait LabControl: Daemons {
-    /// The state of its processes.
+    /// Returns the state of the lab's processes.
     fn state(&self) -> impl Future<Output = Result<LabState, Failure>> + Send;
     /// Performs an action, and returns once it has taken effect.
     fn perform(&self, action: LabAction) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
-/// The action of a button. Most name a member.
+/// The action of a button on the lab's page. Each string is a member's name.
 #[derive(Debug)]
 pub(crate) enum LabAction {
-    /// Cuts these members off from the others.
+    /// Partitions these members from the rest of the lab.
     Cut(Vec<String>),
     Heal,
     Write(String),
@@ -35,7 +35,7 @@ pub(crate) enum LabAction {
 pub(crate) struct LabState {
     /// The daemon that the page shows unless a request names another one.
     pub(crate) seen_by: String,
-    /// The members on one side of the cut; empty if there is none.
+    /// The members on one side of the simulated partition; empty without a partition.
     pub(crate) cut: Vec<String>,
     pub(crate) members: Vec<LabProcess>,
 }
@@ -52,7 +52,7 @@ impl Schema for LabState {
     const SCHEMA: &'static str = "chinwag.lab_state/1";
 }
 
-/// `POST /lab/cut`.
+/// The body of `POST /lab/cut`.
 #[derive(Debug, Deserialize)]
 struct CutRequest {
     side: Vec<String>,

@@ -1,8 +1,8 @@
 //! The web page: a small HTTP server on loopback, in front of daemons.
 //!
-//! The command line serves the page, never a daemon, and only while the command runs. [`Server`] binds `127.0.0.1`.
-//! [`guard`] refuses requests of other websites and of other users of the machine; what it lets through reaches the
-//! page's files, [`proxy`] with its list of paths, and in a lab the lab's own routes.
+//! The CLI serves the page, never a daemon, and only while the command runs. [`Server`] binds `127.0.0.1`. [`guard`] refuses
+//! requests from other websites and from other users of the machine. Accepted requests reach the page's files, the API paths that
+//! [`proxy`] allows, or a lab's own routes.
 
 mod connections;
 mod guard;
@@ -33,7 +33,7 @@ macro_rules! files {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("page/", $name)))),*] };
 }
 
-/// The page. It contains no data, so it needs no token.
+/// The files of the web page. They contain no overlay data, so they are served without a token.
 const FILES: &[(&str, &str)] = files![
     "index.html",
     "app.css",
@@ -52,7 +52,7 @@ const FILES: &[(&str, &str)] = files![
     "view.js"
 ];
 
-/// A server that is bound, and its secret.
+/// The web server's bound socket, and its access token.
 pub(crate) struct Server {
     listener: TcpListener,
     address: SocketAddr,
@@ -60,10 +60,10 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Binds a port of `127.0.0.1`; 0 is any free one.
+    /// Binds `port` on `127.0.0.1`. Port 0 selects a free port.
     ///
     /// # Errors
-    /// `taken`, or `permission` where the system refuses the port.
+    /// `taken` if the port is in use, or `permission` if the system refuses it.
     pub(crate) async fn bind(port: u16) -> Result<Self, Failure> {
         let failed = |error: io::Error| match error.kind() {
             io::ErrorKind::AddrInUse => {
@@ -83,7 +83,7 @@ impl Server {
         format!("http://{}/#{}", self.address, self.token)
     }
 
-    /// Serves the page and these routes until it is dropped.
+    /// Serves the page and `routes` until the returned future is dropped.
     pub(crate) async fn serve(self, routes: Router) {
         connections::serve(self.listener, guarded(self.token, routes)).await;
     }
@@ -137,7 +137,7 @@ impl<T: Schema> IntoResponse for Reply<T> {
     }
 }
 
-/// A refusal as `chinwag.error/1`, with the status of its kind unless the guard has another one.
+/// An error response (`chinwag.error/1`). The HTTP status follows from the error's kind, unless the guard sets it.
 pub(crate) struct Refused {
     status: StatusCode,
     failure: Failure,

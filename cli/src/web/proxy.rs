@@ -1,4 +1,4 @@
-//! Requests that are passed on to a daemon: a list of reads, and writes if the command line allows them.
+//! Forwards the web page's requests to a daemon: a fixed list of reads, and writes if the command line allows them.
 
 use super::{Refused, Reply};
 use axum::Router;
@@ -11,28 +11,28 @@ use chinwag_api::{Client, Failure, Kind, WriteReply, json, paths};
 use std::future::Future;
 use std::time::Duration;
 
-/// Time for an answer. The page waits 3 s before it says that the daemon does not answer.
+/// The timeout for a daemon's reply. It is below the 3 s after which the page reports the daemon as unresponsive.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// Time for answers that other members contribute to; the daemon itself waits 4 s for them.
+/// The timeout for requests that query other members. The daemon itself waits 4 s for those members.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
-/// Bytes of one reply.
+/// The size limit of a daemon's reply.
 const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Bytes of one write: a value of 64 KiB, escaped.
+/// The size limit of a write request, which fits a JSON-escaped value of 64 KiB.
 const WRITE_BYTES_MAX: usize = 512 * 1024;
 
 /// The reads that the page needs.
 const READS: [&str; 6] =
     [paths::STATUS, paths::MEMBERS, paths::HISTORY, paths::WRITES, paths::CELLS, paths::REACH];
-/// Reads with the name of a member or a key behind them.
+/// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
 const READS_BENEATH: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
 
 /// The daemons that the page can ask.
 pub(crate) trait Daemons: Clone + Send + Sync + 'static {
-    /// The daemon of this name (`?as=NAME`), or the one that is shown without it.
+    /// Returns a client of the daemon that `?as=NAME` names, or of the page's default daemon.
     fn find(&self, name: Option<&str>) -> impl Future<Output = Result<Client, Failure>> + Send;
 }
 
-/// The routes below `/v1/`. All others, such as `leave`, `invite` or `compact`, do not exist here.
+/// Builds the forwarded routes below `/v1/`. Other API paths, such as `leave`, `invite` or `compact`, are not forwarded.
 pub(crate) fn proxy<D: Daemons>(daemons: D, may_write: bool) -> Router {
     let mut router = Router::new();
     for path in READS {
@@ -73,7 +73,7 @@ async fn read_only() -> Refused {
     Failure::new(Kind::Permission, "this page may only read").hint("chinwag web --write").into()
 }
 
-/// Splits `as=NAME` off a query. The rest is for the daemon, with its question mark.
+/// Splits a query into the daemon name from `as=NAME`, and the remaining query to forward, including its `?`.
 fn observer(query: &str) -> Result<(Option<String>, String), Failure> {
     let (mut name, mut rest) = (None, String::new());
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// One daemon.
+/// The socket of the only daemon that the test server forwards to.
 #[derive(Clone)]
 struct One(PathBuf);
 
@@ -45,7 +45,7 @@ impl TestServer {
         TestServer { address, token, daemon, _dir: dir }
     }
 
-    /// Sends exactly these headers.
+    /// Sends a request with `headers`, without adding a host, an origin or a token.
     async fn send(&self, line: &str, headers: &[&str], body: &str) -> Answer {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
@@ -61,7 +61,7 @@ impl TestServer {
         Answer { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
     }
 
-    /// Sends what the page sends.
+    /// Sends a request with the host, origin and token that the page would send.
     async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
         let host = format!("host: {}", self.address);
         let origin = format!("origin: http://{}", self.address);
@@ -111,7 +111,7 @@ async fn the_page_needs_no_token_and_has_a_strict_policy() {
 fn every_file_of_the_page_is_served() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/web/page");
     let files = std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
-    // The sentences that the tests compare.
+    // JSON files are test fixtures, and are not served.
     let mut files: Vec<String> = files.filter(|name| !name.ends_with(".json")).collect();
     files.sort();
     let mut served: Vec<&str> = FILES.iter().map(|(name, _)| *name).collect();
@@ -126,7 +126,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
     let (host, token) = (format!("host: {at}"), format!("authorization: Bearer {}", server.token));
     let tunnel = ["host: localhost:9", "origin: http://localhost:9", &token];
     let cases: &[(u16, &str, &[&str])] = &[
-        // DNS rebinding: the browser takes this address for the other website's.
+        // DNS rebinding: another website's name resolves to this address.
         (421, "GET /", &["host: evil.example"]),
         (421, "GET /", &[]),
         (421, "GET /", &[&host, &host]),
@@ -145,7 +145,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
         (403, "POST /v1/write", &[&host, &token, &format!("origin: https://{at}")]),
         (403, "POST /v1/write", &[&host, &token, "origin: http://localhost:9"]),
         (403, "DELETE /v1/status", &[&host, &token]),
-        // Through a tunnel, whose port is another one.
+        // An SSH tunnel, which changes the port.
         (200, "GET /v1/status", &tunnel),
     ];
     for (status, line, headers) in cases {
@@ -158,7 +158,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
     assert_eq!(asked, ["/v1/status"], "nothing else reached the daemon");
 }
 
-/// Each endpoint of the daemon is passed on or not, so a new one needs a decision here.
+/// Lists whether each endpoint of the daemon is forwarded, so a new endpoint fails this test until it is added.
 #[tokio::test]
 async fn only_listed_reads_reach_the_daemon() {
     let server = TestServer::open(false, echo).await;

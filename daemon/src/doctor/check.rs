@@ -8,7 +8,7 @@ use crate::store::state::{self, ExaminedStore};
 use chinwag_api::{Check, CheckQuery, CheckStatus, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use std::path::Path;
 
-/// Damaged rows or faults that one finding lists.
+/// The most damaged rows or faults that one finding lists.
 const NAMED_MAX: usize = 4;
 
 const RESTART_HINT: &str =
@@ -92,7 +92,7 @@ fn report(
     Check::new(name, dir.to_owned(), Some(examined.counts), records, findings)
 }
 
-/// Damaged records are recoverable, because the other owners have copies.
+/// Reports on the DHT's records. Damaged records are recoverable, because the other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
         "chinwag restart: a start sets damaged rows aside, and the other owners send the records again";
@@ -144,7 +144,7 @@ fn damaged_snapshots(dir: &Path) -> Option<Finding> {
     })
 }
 
-/// Joins the first few items, and counts the others plus `more`.
+/// Joins the first few items, and appends the number of remaining items plus `more`.
 fn list_first(items: &[String], more: usize) -> String {
     let shown = items.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join("; ");
     match items.len().saturating_sub(NAMED_MAX) + more {

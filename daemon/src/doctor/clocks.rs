@@ -8,12 +8,12 @@ use chinwag_api::{CheckStatus, Finding, human};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
 use std::time::Duration;
 
-/// A larger offset is an error instead of a warning, because leases and invites expire at noticeably wrong times.
+/// A clock offset above this is an error instead of a warning, because leases and invites expire at noticeably wrong times.
 const SEVERE_OFFSET_MS: u64 = 5 * 60 * 1_000;
-/// Members that a finding names.
+/// The most members that one finding names.
 const NAMED_MAX: usize = 4;
 
-/// Compares this clock with those of the members that have connected, given by name.
+/// Compares the local clock with the clocks of connected members. `readings` has each member's name and offset.
 pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     if readings.is_empty() {
         return Finding::unknown("clock", "not compared: no other member has connected yet");

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Below this free space the store will soon refuse writes, because its file grows by doubling.
 const FREE_BYTES_BAD: u64 = 16 * 1024 * 1024;
-/// A busy daemon can fill this much space within weeks.
+/// Less free space than this is a warning, because a busy daemon can fill it within weeks.
 const FREE_BYTES_WARNING: u64 = 256 * 1024 * 1024;
 /// A slower fsync is a warning, because every write waits for one or two.
 const FSYNC_SLOW: Duration = Duration::from_millis(100);
@@ -195,7 +195,7 @@ fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
         Ok(times[FSYNC_SAMPLES / 2])
     };
     let measured = measure();
-    // This fails only if the file wasn't created.
+    // Removing the file fails only if the file wasn't created.
     let _ = fs::remove_file(&path);
     measured
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Age at which an mDNS announcement is stale. Members repeat it every five minutes, and one may be lost.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(660);
-/// Peers that one finding names.
+/// The most peers that one finding names.
 const NAMED_MAX: usize = 3;
 
 /// Another member, copied from the node's view.
@@ -28,7 +28,7 @@ struct Peer {
     is_down: bool,
     is_stopped: bool,
     addresses: Vec<Address>,
-    /// Its `health` tag, which it sets while it has a problem.
+    /// The peer's `health` tag, which the peer sets while it has a problem.
     health: Option<String>,
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
             findings.push(members::connections(&peers, &gauges));
         }
         if is_offline {
-            // Further network findings would be caused by this one, and their hints would mislead.
+            // Further network findings would only be symptoms of being offline, and their hints would mislead.
             return Ok(findings);
         }
     } else {

@@ -1,9 +1,9 @@
 //! The checks of `chinwag doctor` and `chinwag check`.
 //!
-//! A check that can't measure reports [`Verdict::Unknown`] instead of guessing. Each problem has a hint, and no hint deletes data.
-//! The public functions need no running daemon.
+//! A check that can't measure reports [`CheckStatus::Unknown`] instead of guessing. Each problem has a hint, and no hint deletes
+//! data. The public functions need no running daemon.
 //!
-//! [`Verdict::Unknown`]: chinwag_api::Verdict::Unknown
+//! [`CheckStatus::Unknown`]: chinwag_api::CheckStatus::Unknown
 
 mod check;
 pub(crate) mod clocks;
@@ -34,7 +34,8 @@ pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
     Ok(Doctor::new(Some(state.name().to_string()), state.data_dir().path().to_owned(), findings))
 }
 
-/// A hanging disk becomes a finding. Its examination keeps the lock, so at most one thread is ever blocked.
+/// Examines the data directory, and reports a timeout as a hung disk. A hung examination keeps the lock, so
+/// at most one thread is ever blocked.
 async fn examine_data_dir_with_timeout(state: &State) -> Result<Vec<Finding>, Failure> {
     let disk_hangs =
         || vec![Finding::bad("disk", "the disk of the data directory does not answer", CHECK_DISK)];

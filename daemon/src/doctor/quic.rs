@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-/// A server ignores shorter datagrams, to prevent amplification (RFC 9000, section 14.1).
+/// The size of a probe. A QUIC server ignores shorter datagrams, to prevent amplification (RFC 9000, section 14.1).
 const DATAGRAM_BYTES: usize = 1_200;
 /// The payload of a full Ethernet packet of 1,500 bytes, less the headers of IP and UDP.
 const FULL_V4_BYTES: usize = 1_472;
 const FULL_V6_BYTES: usize = 1_452;
 const RESERVED_VERSION: [u8; 4] = [0x0a, 0x1a, 0x2a, 0x3a];
 const ID_BYTES: usize = 8;
-/// One datagram may be lost.
+/// How often a probe is sent, because a single datagram may be lost.
 const ATTEMPTS: u32 = 2;
-/// Longer than any round trip at which the overlay is usable.
+/// The timeout for a probe's reply. It exceeds any round-trip time at which the overlay is usable.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Sends the smallest valid probe, and returns the round-trip time; `None` without a reply.

@@ -59,7 +59,7 @@ impl Authorizer {
     /// Signs a grant for `node`.
     ///
     /// # Errors
-    /// If this node is not an admin, or may not appoint further ones.
+    /// If this node is not an admin, or may not appoint further admins.
     pub(crate) fn issue(
         &self,
         node: NodeId,
@@ -94,8 +94,8 @@ fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTi
     })
 }
 
-/// The reason why the node of a data directory is no longer a member, according to its members file. It needs no daemon.
-/// Also `None` if a file is unreadable, which a start and `chinwag doctor` report.
+/// Returns why the node of a data directory is no longer a member, according to its members file. Returns `None` for a member,
+/// and also for an unreadable file, which the daemon's start and `chinwag doctor` report.
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;

@@ -1,8 +1,8 @@
 //! The [`BlobStore`] behind Kademlia: this daemon's records, and a small cache.
 //!
-//! A Kademlia lookup asks each peer once, so a get reads the disk at once, although that blocks the swarm's task. It
-//! does so at most [`KAD_READS_PER_SECOND_MAX`] times a second, and never while the database is being reopened. Other
-//! reads, and retries of failed ones, run in the background and fill the cache for the next get.
+//! A Kademlia lookup asks each peer only once, so `get` reads the disk synchronously, although that blocks the swarm's task. Such
+//! reads are limited to [`KAD_READS_PER_SECOND_MAX`], and never happen while the database is being reopened. Other reads, and
+//! retries of failed reads, run in the background and fill the cache for the next `get`.
 
 use crate::engine::Command;
 use crate::net::kad::BlobStore;
@@ -32,7 +32,7 @@ pub(crate) struct OverlayBlobStore {
 
 struct Cache {
     in_flight: BTreeSet<BlobHash>,
-    /// The newest last.
+    /// The cached blobs, oldest first.
     blobs: VecDeque<(BlobHash, Record)>,
     /// The start of the current one-second window, and the blocking reads in it.
     reads: (Instant, u32),
@@ -52,7 +52,7 @@ impl Cache {
         }
     }
 
-    /// Counts a blocking read. Returns false at the limit.
+    /// Counts a blocking read. Returns false if this second's limit of reads is exceeded.
     fn allow_read(&mut self, now: Instant) -> bool {
         let (since, count) = &mut self.reads;
         if now.duration_since(*since) >= Duration::from_secs(1) {
@@ -62,7 +62,7 @@ impl Cache {
         *count <= KAD_READS_PER_SECOND_MAX
     }
 
-    /// Registers a background read or a fetch. Returns false for a duplicate, and at the limit.
+    /// Registers a background read or a fetch. Returns false if the blob is already loading, or too many loads are running.
     fn start_load(&mut self, hash: BlobHash) -> bool {
         self.in_flight.len() < KAD_FETCHES_MAX && self.in_flight.insert(hash)
     }
@@ -77,7 +77,7 @@ impl OverlayBlobStore {
 
     /// Reads a blob into the cache on a blocking thread.
     fn load_in_background(&self, hash: BlobHash) {
-        // Without a runtime there is no swarm that would ask again.
+        // Without a tokio runtime there is no swarm that would request the blob again, so loading it is pointless.
         let Ok(runtime) = Handle::try_current() else { return };
         if !lock(&self.cache).start_load(hash) {
             return;
@@ -95,7 +95,7 @@ impl OverlayBlobStore {
     }
 }
 
-/// The record, unless it is corrupt or has expired.
+/// Converts a stored entry to a record. Returns `None` if the record is corrupt or has expired.
 fn verified((entry, blob): crate::store::dht::StoredRecord, key: &RecordKey) -> Option<Record> {
     let record = entry.to_record(blob).filter(|record| record.key == *key)?;
     record.validate(clock::wall()).ok().map(ValidRecord::into_record)

@@ -10,13 +10,13 @@ use tokio::sync::oneshot;
 /// A command to the driver.
 #[expect(clippy::large_enum_variant, reason = "a box would cost each input an allocation")]
 pub(crate) enum Command {
-    /// Give the node its replicated state, and log these events about damage in it.
+    /// Give the node its recovered state, and log the given events about damaged rows.
     Recover(Box<chinwag_gossip::Gossip>, Vec<LogEvent>),
     /// Pass a request to the node, and send back its reply.
     Call(BuildInput, oneshot::Sender<Reply>),
     /// Pass an input without a reply to the node.
     Input(Input),
-    /// Run a closure on the driver's task. It must be quick.
+    /// Run a closure on the driver's task. The closure must be quick, because it blocks the node.
     Query(Query),
     /// Return a snapshot of the store, and a summary of the replica at the same commit.
     Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>),
@@ -44,25 +44,25 @@ pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
 /// The kind of a requested shutdown. In each case the daemon notifies its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StopMode {
-    /// It stays a member. The others see it as stopped, and keep the writes that it misses.
+    /// The node stays a member. Other members see it as stopped, and keep the writes that it misses.
     #[default]
     Stop,
     /// As [`StopMode::Stop`], and then start again.
     Restart,
-    /// It has left its overlay. Its key is erased and its data moved to an archive.
+    /// The node has left its overlay. Its key is erased, and its data is moved to an archive.
     Leave,
 }
 
 /// The reason why an engine or a daemon has stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StopReason {
-    /// A client, a signal or the embedding program has asked for it.
+    /// A client, a signal or the embedding program has requested the shutdown.
     Requested(StopMode),
     /// A newer process has this node's key.
     Superseded,
     /// A fatal error.
     Failed(String),
-    /// Peers remember this higher generation of the node, and ignore it until it restarts above.
+    /// Peers know this higher generation of the node, and ignore the node until it restarts with a still higher generation.
     Outdated(Generation),
 }
 

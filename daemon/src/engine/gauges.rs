@@ -5,7 +5,7 @@ use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Traffic, connections and storage faults. The driver writes them, and readers take a copy.
+/// Traffic counters, connections and storage faults. The driver updates them, and readers take a copy.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Gauges {
     pub(crate) rounds: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Gauges {
     pub(crate) connections: BTreeMap<NodeId, Path>,
     /// Anti-entropy exchanges that timed out since the last complete one, by peer. Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,
-    /// Names of the connected members whose difference makes no progress, each with the time since the last progress.
+    /// The connected members with which sync makes no progress: each member's name, and the time since the last progress.
     pub(crate) stuck_peers: Vec<(String, Duration)>,
     /// Members that have signed two versions of one write.
     pub(crate) forked: BTreeSet<NodeId>,

@@ -1,4 +1,4 @@
-//! The problems that keep a daemon from its work.
+//! Health problems: the conditions that make a daemon unhealthy, and their reporting.
 //!
 //! The absence of errors proves nothing: a hung disk returns no error, it never returns. So the daemon's tasks and threads
 //! record when their current step began ([`Progress`]), and a step that exceeds its timeout is a problem like a failed one.
@@ -24,12 +24,12 @@ pub(crate) const FREE_SPACE: &str = "free space on the disk; the daemon needs no
 /// The hint for a bug.
 pub(super) const RESTART: &str = "restart the daemon, and report this with its log";
 
-/// A refused state transfer is retried within seconds. After this long without a refusal, its cause is gone.
+/// How long a refused state transfer counts as a problem. Transfers are retried within seconds, so a lasting cause renews it.
 const TRANSFER_FAULT_TTL: Duration = Duration::from_secs(60);
-/// A new member usually has the complete member list within a few round trips.
+/// How long the member list may be incomplete before that is a problem. It usually arrives within a few round trips.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The cause of a [`Problem`]. The book's chapter on monitoring describes each.
+/// The cause of a [`Problem`]. The book's chapter on monitoring describes each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProblemKind {
     Config,
@@ -144,14 +144,14 @@ pub(crate) struct Problems {
 #[derive(Debug, Default)]
 struct Inner {
     reported: BTreeMap<ProblemKind, Problem>,
-    /// By the task's name. They are never cleared.
+    /// The problems of panicked tasks, by task name. They are never cleared.
     panics: BTreeMap<&'static str, Problem>,
     /// Whether the last health event was `daemon.unhealthy`.
     is_logged_unhealthy: bool,
 }
 
 impl Problems {
-    /// Adds a problem, or replaces the one of its kind.
+    /// Adds a problem, and replaces any earlier problem of the same kind.
     pub(crate) fn report(&self, problem: Problem) {
         lock(&self.inner).reported.insert(problem.kind, problem);
     }
@@ -168,7 +168,7 @@ impl Problems {
         }
     }
 
-    /// Adds the problem of a panicked task, and logs `daemon.unhealthy` at once: the task may be the one that logs changes.
+    /// Adds the problem of a panicked task. Logs `daemon.unhealthy` at once, because the health task itself may have panicked.
     pub(super) fn report_panic(&self, task: &'static str, message: &str, events: &EventSink) {
         let problem =
             Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART);
@@ -178,7 +178,7 @@ impl Problems {
         events.emit(event);
     }
 
-    /// Logs `daemon.unhealthy` or `daemon.healthy` if that has changed. `all` is the result of [`State::problems`].
+    /// Logs `daemon.unhealthy` or `daemon.healthy` if the health has changed. `all` is the result of [`State::problems`].
     pub(crate) fn log_change(&self, all: &[Problem], events: &EventSink) {
         let mut inner = lock(&self.inner);
         // A task may have panicked since `all` was read.
@@ -210,7 +210,7 @@ fn unhealthy(problems: &[Problem]) -> LogEvent {
     LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; "))
 }
 
-/// The problems as findings of `chinwag doctor`, without the kinds for which it has checks of its own.
+/// Converts the problems to findings of `chinwag doctor`, except for the kinds that the doctor checks itself.
 pub(crate) async fn findings(state: &State) -> Vec<Finding> {
     let problems = state.problems().await.into_iter();
     problems
@@ -219,13 +219,13 @@ pub(crate) async fn findings(state: &State) -> Vec<Finding> {
         .collect()
 }
 
-/// The `health` tag of the most important problem: a full disk, which explains most others, or else the first.
+/// Returns the `health` tag of the most important problem: a full disk, which causes most other problems, or else the first.
 pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
     let disk_full = problems.iter().find(|problem| problem.kind == ProblemKind::Space);
     disk_full.into_iter().chain(problems).find_map(Problem::health_tag)
 }
 
-/// The faults that the driver has recorded.
+/// Converts the faults that the driver has recorded in `gauges` to problems.
 pub(super) fn faults(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
     let refused = |kind, subject: &str, fault: &Option<String>| {
         fault.as_ref().map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), FREE_SPACE))

@@ -43,8 +43,8 @@ pub(super) async fn start_transport(
     verifier: &Verifier,
 ) -> Result<(Network, transport::Inbox), Failure> {
     let candidates: Vec<Vec<Address>> = if config.listen.is_empty() {
-        // Prefer the previous port, so that the addresses which other members have stored stay valid; then the default;
-        // then any.
+        // Prefer the previous port, so that the addresses which other members have stored stay valid. Fall back to the default
+        // port, and then to any free port.
         let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
         ports.into_iter().map(all_interfaces).collect()
@@ -75,7 +75,7 @@ pub(super) async fn start_transport(
     Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
 }
 
-/// The addresses to bind for one `--listen`: TCP and QUIC on the same port, or one of them.
+/// Returns the addresses to bind for one `--listen`: TCP and QUIC on the same port, unless a multiaddr names one transport.
 pub(super) fn transports(listen: Listen) -> Vec<Address> {
     match listen {
         Listen::Socket(mut socket) => {

@@ -98,7 +98,7 @@ impl Engine {
         if let Some(credentials) = &credentials {
             recovery::check_grant(credentials, keypair.id())?;
         }
-        // A node that has just joined has no databases as a member yet.
+        // A node that has just joined (it has a `seed`) is not expected to have database files yet.
         let missing = crate::store::missing::at_start(data_dir, credentials.is_some() && seed.is_none());
         let opened = storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation } = opened;
@@ -243,7 +243,7 @@ impl Engine {
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(no_thread)?);
         let damage = quarantined(&bad_rows).collect();
-        // A driver that has stopped meanwhile reports that itself.
+        // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())
     }
@@ -269,7 +269,7 @@ impl Engine {
         self.generation
     }
 
-    /// `None` outside an overlay.
+    /// The transport to the peers; `None` outside an overlay.
     pub(crate) fn network(&self) -> Option<&Network> {
         self.network.as_ref()
     }
@@ -287,7 +287,7 @@ impl Engine {
         &self.records
     }
 
-    /// `None` without `--open`.
+    /// The Kademlia gateway; `None` without `--open`.
     pub(crate) fn kad_gateway(&self) -> Option<&kad::KadGateway> {
         self.kad_gateway.as_ref()
     }
@@ -323,7 +323,7 @@ impl Engine {
         .await
     }
 
-    /// Stores an invite durably, after which its secret may be handed out. Returns false if too many are open.
+    /// Stores an invite durably, after which its secret may be handed out. Returns false if too many invites are open.
     pub(crate) async fn add_invite(
         &self,
         secret: Secret,
@@ -338,7 +338,7 @@ impl Engine {
     /// Waits until the access list is durable, and the invites that an eviction revokes are deleted.
     ///
     /// # Errors
-    /// The disk's error. The write is retried.
+    /// The disk's error if the write fails. The daemon keeps retrying the write.
     pub(crate) async fn persist_access_list(&self) -> Result<(), String> {
         let is_stored = || self.query(|node, _, _| node.membership().is_stored());
         while !is_stored().await.map_err(|why| Failure::from(why).message)? {
@@ -381,7 +381,7 @@ impl Engine {
     /// Checks that this node still belongs to its overlay.
     ///
     /// # Errors
-    /// `not_member` if it is evicted, has left, or its grant has expired. Its writes would reach no other member.
+    /// `not_member` if the node was evicted or has left, or its grant has expired. Its writes would reach no other member.
     pub(crate) fn check_member(&self) -> Result<(), Failure> {
         let Some(credentials) = &self.credentials else { return Ok(()) };
         self.authorizer.check_member(credentials)
@@ -415,7 +415,8 @@ impl Engine {
             .collect()
     }
 
-    /// The driver detects the end of a store only if all its threads end, and the DHT's store has two.
+    /// Returns a problem if a storage thread has panicked. The driver can miss that, because it only notices when all threads of
+    /// a store have ended, and the DHT's store has two.
     fn dead_thread(&self) -> Option<Problem> {
         let threads = lock(&self.threads);
         let dead = threads.iter().find(|thread| thread.is_finished() && !self.has_stopped())?;
@@ -435,7 +436,7 @@ impl Engine {
     /// Checks that the driver runs. A request to a stuck driver would wait forever.
     ///
     /// # Errors
-    /// `timeout`, with the time for which it has not run.
+    /// `timeout` if the driver is stuck. The message says for how long.
     pub(crate) fn check_responsive(&self) -> Result<(), Failure> {
         self.driver_stuck()
             .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART)))
@@ -449,7 +450,7 @@ impl Engine {
         let _ = self.commands.send(Command::Stop(mode)).await;
         let reason = self.stopped().await;
         self.tasks.shutdown().await;
-        // The driver has done so already, unless it panicked.
+        // The driver has already closed the stores, unless it panicked.
         self.storage.close();
         self.records.close();
         let threads = std::mem::take(&mut *lock(&self.threads));

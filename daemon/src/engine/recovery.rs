@@ -41,7 +41,7 @@ pub(super) fn no_thread(error: std::io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
 }
 
-/// One event for each run of rows with the same damage: a lost journal has thousands.
+/// Returns one log event for each run of rows with the same damage, because a lost journal has thousands of bad rows.
 pub(super) fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
     bad_rows.chunk_by(BadRow::eq).map(|same| {
         let event = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);

@@ -5,7 +5,7 @@ use chinwag_os::lock;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-/// Empty for a daemon without an API, and after [`Registration::release`].
+/// The daemon's claim on its name. It is empty for a daemon without an API, and after [`Registration::release`].
 pub(crate) struct Registration(Mutex<Option<Claimed>>);
 
 struct Claimed {
@@ -24,12 +24,12 @@ impl Registration {
         lock(&self.0).as_ref().map(|claimed| claimed.claim.socket().to_owned()).unwrap_or_default()
     }
 
-    /// Takes a new claim, which has no entry yet.
+    /// Replaces the claim. The new claim has no runtime entry until the next `publish`.
     pub(crate) fn replace(&self, claim: Claim) {
         *lock(&self.0) = Some(Claimed { claim, published: None });
     }
 
-    /// Removes the entry and keeps the name.
+    /// Removes the runtime entry, but keeps the claim on the name.
     pub(crate) fn withdraw(&self) {
         lock(&self.0).iter().for_each(|claimed| claimed.claim.withdraw());
     }
@@ -59,7 +59,7 @@ impl Registration {
     }
 }
 
-/// False if the socket is deleted too: an entry would then mislead clients.
+/// Whether the entry's file is missing while the socket exists. Without the socket, a new entry would mislead clients.
 fn is_entry_deleted(claim: &Claim) -> bool {
     !claim.is_published() && claim.socket().exists()
 }

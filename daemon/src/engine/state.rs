@@ -36,20 +36,20 @@ pub(crate) struct State {
     events: EventSink,
     history: History,
     locks: OperationLocks,
-    /// Write-locked during a restart, and `None` after the shutdown.
+    /// The current engine. It is write-locked during a restart, and `None` after the shutdown.
     engine: RwLock<Option<Arc<Engine>>>,
     registration: Registration,
     /// The listen addresses of the current engine.
     addresses: watch::Sender<Vec<Address>>,
     stop: watch::Sender<Option<StopReason>>,
-    /// The operator's current tags; `config` has those of the start.
+    /// The operator's current tags. `config` keeps the tags from the daemon's start.
     tags: Mutex<Tags>,
     health_tag: Mutex<Option<&'static str>>,
     lan: Mutex<MdnsStatus>,
     reported: Arc<Problems>,
 }
 
-/// One lock for each operation that must not run twice at a time.
+/// One lock for each operation that must not run concurrently with itself.
 #[derive(Default)]
 pub(crate) struct OperationLocks {
     /// Held while an overlay is founded or joined.
@@ -62,10 +62,10 @@ pub(crate) struct OperationLocks {
     pub(crate) snapshot: tokio::sync::Mutex<()>,
 }
 
-/// The fate of a daemon's store when it enters an overlay.
+/// What happens to a daemon's existing store when the daemon founds or joins an overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExistingStore {
-    /// Its keys become the overlay's.
+    /// The store is kept, and its keys are replicated to the overlay.
     Keep,
     /// The next engine starts with an empty store.
     SetAside,
@@ -112,7 +112,7 @@ impl State {
         &self.data_dir
     }
 
-    /// The member's name, with a suffix if another daemon of this machine has the configured one.
+    /// The member's name. It has a suffix if another daemon on this machine has the configured name.
     pub(crate) fn name(&self) -> &Name {
         &self.name
     }
@@ -198,7 +198,7 @@ impl State {
         self.engine.write().await.take()
     }
 
-    /// Asks the daemon's owner to shut it down. The first reason wins.
+    /// Requests a shutdown, which the owner of the daemon's handle performs. Only the first reason is kept.
     pub(crate) fn stop(&self, reason: StopReason) {
         self.stop.send_if_modified(|stop| {
             let is_first = stop.is_none();
@@ -234,7 +234,7 @@ impl State {
         })
     }
 
-    /// Replaces the engine by one whose generation is higher than `floor`.
+    /// Replaces the engine by a new engine whose generation is higher than `floor`.
     pub(crate) async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
         // The store must be closed before its generation is raised.
         self.engine().await?.stop(StopMode::Restart).await;
@@ -278,7 +278,7 @@ impl State {
         Engine::start(self, &config, seed, self.addresses.clone()).await.map(Arc::new)
     }
 
-    /// Updates the daemon's entry in the runtime directory. A member has none until its addresses are known.
+    /// Updates the daemon's entry in the runtime directory. A member publishes no entry until its addresses are known.
     pub(crate) async fn publish(&self) {
         let Ok(engine) = self.engine().await else { return };
         let (credentials, addresses) = (engine.credentials(), self.addresses());
@@ -322,7 +322,8 @@ impl State {
         Ok(self.engine().await?.send(Command::Input(tags.into()))?)
     }
 
-    /// The operator's tags and the health tag. The latter replaces a tag of its name, and is omitted at [`TAGS_MAX`].
+    /// Returns the operator's tags plus the health tag. The health tag overrides an operator's tag of the same name, and is
+    /// omitted if it would exceed [`TAGS_MAX`].
     fn all_tags(&self) -> Tags {
         let mut tags = lock(&self.tags).clone();
         if let Some(health) = *lock(&self.health_tag)
@@ -343,7 +344,7 @@ impl State {
         self.addresses.subscribe()
     }
 
-    /// Waits until the sockets are open, and returns their addresses; none after [`LISTEN_TIMEOUT`].
+    /// Waits until the sockets are open, and returns their addresses. Returns an empty list after [`LISTEN_TIMEOUT`].
     pub(crate) async fn addresses_opened(&self) -> Vec<Address> {
         let mut addresses = self.addresses.subscribe();
         let opened = timeout(LISTEN_TIMEOUT, addresses.wait_for(|known| !known.is_empty())).await;

@@ -1,7 +1,8 @@
 //! Named tasks whose panics are reported.
 //!
 //! tokio ends a panicking task and nothing else, so the daemon would look healthy with a part of it dead. Here a panic becomes a
-//! health problem that lasts until the process ends. The panicked task itself reports it, so that depends on no other task.
+//! health problem that lasts until the process ends. The panicked task reports the panic itself, so the report depends on no
+//! other task.
 
 use super::health::Problems;
 use crate::events::EventSink;
@@ -17,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 /// Delay before a panicked task is restarted, so that a repeated panic is no busy loop.
 const RESTART_DELAY: Duration = Duration::from_millis(250);
-/// Time for aborted tasks to end. One that is blocked on a hung disk never does.
+/// The timeout for aborted tasks to end. A task that is blocked on a hung disk never ends.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A set of long-lived tasks. Dropping it detaches them, so that a driver can finish its shutdown.
@@ -31,7 +32,7 @@ pub(crate) struct Supervisor {
 struct Monitor {
     problems: Arc<Problems>,
     events: EventSink,
-    /// The name of a task that must panic.
+    /// The name of the task into which a test injects a panic.
     #[cfg(test)]
     injected: tokio::sync::watch::Sender<&'static str>,
 }
@@ -52,7 +53,7 @@ impl Supervisor {
         lock(&self.tasks).spawn(self.monitor.clone().run(name, Box::pin(task)).map(drop));
     }
 
-    /// Spawns the task that `start` returns, and another one after each panic.
+    /// Spawns the task that `start` returns, and calls `start` again after each panic.
     pub(crate) fn spawn_restarting<F: Future<Output = ()> + Send + 'static>(
         &self,
         name: &'static str,
@@ -109,7 +110,7 @@ impl Monitor {
                 }
             }
         };
-        // State that tasks share is behind locks, and valid between any two statements.
+        // Unwinding is safe: the state that tasks share is behind locks, and is valid between any two statements.
         let Err(panic) = AssertUnwindSafe(task).catch_unwind().await else { return Outcome::Returned };
         self.problems.report_panic(name, message(&*panic), &self.events);
         Outcome::Panicked

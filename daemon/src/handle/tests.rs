@@ -133,7 +133,7 @@ async fn the_library_stores_and_fetches_dht_records() {
     ada.stop().await;
 }
 
-/// The endpoints that a former member still serves. A new endpoint must refuse it, or be added here.
+/// The endpoints that a former member still serves. A new endpoint must fail on a former member, or be added here.
 const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 19] = [
     ("GET", paths::ROOT),
     ("GET", paths::V1),

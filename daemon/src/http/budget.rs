@@ -1,7 +1,7 @@
 //! Bounds the memory that clients can make the daemon hold: request bodies, and responses that they don't read.
 //!
-//! Each direction has one budget for all clients. A request beyond it fails with `busy` and doesn't wait, because a waiting
-//! request would hold on to its part of the budget.
+//! Requests and responses each have one budget for all clients. A request that exceeds a budget fails with `busy` instead of
+//! waiting, because a waiting request would keep its part of the budget reserved.
 
 use super::response::ApiError;
 use axum::body::{Bytes, HttpBody as _};
@@ -48,7 +48,7 @@ impl AsRef<[u8]> for ChargedBytes {
     }
 }
 
-/// Ties `permit` to `bytes`. It is released with their last clone, which for a response is when the client has read it.
+/// Ties `permit` to `bytes`. The permit is released with the last clone of the bytes, so once a client has read a response.
 pub(super) fn with_permit(bytes: Bytes, permit: Permit) -> Bytes {
     Bytes::from_owner(ChargedBytes { bytes, _permit: permit })
 }

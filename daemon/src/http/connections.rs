@@ -58,7 +58,7 @@ pub(super) async fn serve(listener: LocalListener, router: Router, events: Event
     }
 }
 
-/// Checks the peer credentials that the kernel reports.
+/// Whether the client runs as the daemon's user or as root, according to the socket's peer credentials.
 fn is_own_user(stream: &LocalStream) -> bool {
     stream.peer_user().is_ok_and(|user| user == User::current() || user.is_superuser())
 }

@@ -112,7 +112,7 @@ async fn leave(daemon: Daemon, body: Body) -> ApiResult {
 
 async fn write(daemon: Daemon, body: Body) -> ApiResult {
     let is_large = body.len() > LARGE_JSON_BYTES;
-    // The closure returns the body, so that it counts against the budget until the write has finished.
+    // The closure returns the body, so that the body counts against the budget until the write has finished.
     let (batch, _body) =
         offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
     let reply = ops::write::write(&daemon, batch?).await?;
@@ -121,7 +121,7 @@ async fn write(daemon: Daemon, body: Body) -> ApiResult {
 
 async fn cell(daemon: Daemon, headers: HeaderMap, uri: Uri, Query(query): Query<CellQuery>) -> ApiResult {
     let (key, field) = paths::cell_of(uri.path()).ok_or_else(invalid_path)?;
-    // Our own client always escapes slashes.
+    // chinwag's own client always escapes slashes in keys, so it needs no hint about unescaped slashes.
     let is_own_client =
         headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"chinwag/"));
     let cell =
@@ -190,7 +190,7 @@ async fn unknown_path(uri: Uri) -> ApiError {
     failure.hint(format!("GET {}    lists all paths", paths::V1)).into()
 }
 
-/// The router adds the header `Allow` to this response.
+/// Builds the error for an unsupported method. The router adds the header `Allow` to this response.
 async fn wrong_method(request: Request) -> ApiError {
     let (method, path) = (request.method(), request.uri().path());
     let failure = Failure::new(Kind::WrongMethod, format!("{} does not take {method}", printable(path)));

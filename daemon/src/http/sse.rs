@@ -39,7 +39,7 @@ pub(super) async fn watch(
     Query(query): Query<WatchQuery>,
 ) -> ApiResult {
     let pattern = parse_pattern(query.pattern.as_deref())?;
-    // A reconnecting client sends the last position that it has read. A browser puts it in this header.
+    // A reconnecting client sends the last position that it has read: in the query, or as a browser in `Last-Event-ID`.
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
     let after = query.after.or_else(|| header.map(|id| Position(id.to_owned())));
     let live = read::changes(&api.state).await?;
@@ -96,8 +96,8 @@ enum Phase {
     Changes { ready_at: Option<u64> },
     /// Sends `reset` with this reason, because the client has missed changes.
     Reset(String),
-    /// Sends all cells after a reset, page by page. Each page is followed by the changes up to the offset `changes_to` at
-    /// which it was read; a watcher that deferred them until the last page would fall behind again. These changes have no
+    /// Sends all cells after a reset, page by page. Each page is followed by the changes up to the offset `changes_to` at which
+    /// the page was read; deferring them until the last page would make the watcher fall behind again. These changes have no
     /// position, because a client can't resume before it has all cells.
     Cells { frames: VecDeque<Bytes>, changes_to: u64, after: Option<String>, is_last: bool },
 }
@@ -113,7 +113,8 @@ impl Watcher {
                     return Some(self.ready());
                 }
                 Phase::Changes { .. } => match timeout_at(keep_alive_at, self.changes.next()).await {
-                    // A former member receives no changes. The client reconnects, and gets the error.
+                    // End the stream if this node is no longer a member. The client then reconnects, and gets
+                    // the `not_member` error.
                     Err(_) => return self.api.state.member_engine().await.ok().map(|_| KEEP_ALIVE_FRAME),
                     Ok(event) => match event? {
                         Ok(event) if self.pattern.matches(event.subject()) => return Some(event.frame()),

@@ -1,4 +1,4 @@
-//! Waits until the members hold the same state.
+//! Waits until the members have converged on the same state.
 
 use crate::engine::{Command, State};
 use crate::events::Reporter;

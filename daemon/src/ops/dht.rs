@@ -20,7 +20,7 @@ use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp}
 use chinwag_os::clock;
 use request::{ask_owners, no_such_record};
 
-/// A hundred years. A longer time to live is a typing error.
+/// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
 const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
 
 /// Changes a cell, and returns once a quorum of its owners has stored the change.

@@ -7,7 +7,7 @@ use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
 use chinwag_node::Node;
 
-/// Keys that a reply lists. The others are only counted.
+/// The most keys that a reply lists. Further keys are only counted.
 const KEYS_MAX: usize = 1_000;
 
 /// Compares this node with the member `name`.
@@ -45,7 +45,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
     state.member_engine().await?.query(compare).await?
 }
 
-/// A node knows a peer's clock only while they are connected.
+/// The error for a member that is not connected. A node knows a peer's clock only while that peer is connected.
 fn not_connected(member: &ReachMember) -> Failure {
     Failure::new(
         Kind::Refused,

@@ -1,7 +1,7 @@
 //! Evicts a member.
 //!
-//! Evicting an admin also voids the grants and evictions that it has signed. The evicting node signs those again, unless the
-//! request excludes them.
+//! Evicting an admin also voids the grants and evictions that this admin has signed. The evicting node signs them again, unless
+//! the request excludes them.
 
 use super::grants::{announced_grants, not_admin};
 use super::member_name::{NamedNode, resolve_with_former};
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Signs, broadcasts and stores an eviction. With the root code it also works on a former member.
+/// Signs, broadcasts and stores an eviction. With the root code, even a node that is no longer a member can evict.
 pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicted, Failure> {
     let EvictRequest { member, root, renew, readmit, dry_run } = request;
     let engine = state.engine().await?;
@@ -133,7 +133,7 @@ fn sign_changes(
             renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
         }
     }
-    // Their eviction is void now, but so are their grants if the evicted admin had invited them.
+    // The evictions of the nodes in `readmit` are void now. So are their grants, if the evicted admin had invited them.
     let is_voided = |node: &&NodeId| before.eviction(node).is_some() && after.removal(node).is_none();
     for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
@@ -141,7 +141,7 @@ fn sign_changes(
             Some(announced) => {
                 changes.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
             }
-            // It was evicted before this node joined, so its role is unknown.
+            // The readmitted node was evicted before this node joined, so its role is unknown.
             None => changes.push(grant(*node, Role::Reader, None)?),
         }
     }

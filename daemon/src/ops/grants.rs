@@ -20,7 +20,8 @@ pub(super) async fn announced_grants(engine: &Engine) -> Result<Vec<(Name, Grant
     Ok(grants.await?)
 }
 
-/// Lists the admins by rank, then the other members, then the evicted nodes. A former member may call it before it uses the root code.
+/// Lists the admins by rank, then the other members, then the evicted nodes. It also works on a former member, whose user may
+/// need the list before an eviction with the root code.
 pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let engine = state.engine().await?;
     require_overlay(&engine)?;
@@ -55,7 +56,8 @@ pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     Ok(Grants { grants: rows })
 }
 
-/// Returns the grant that determines a node's rights: for an expired guest the one that expired last, for a removed node `None`.
+/// Returns the grant that determines a node's rights. For an expired guest that is the grant that expired
+/// last, and for a removed node `None`.
 fn effective_grant<'a>(
     access_list: &'a AccessList,
     announced: &'a Grant,
@@ -102,7 +104,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
     let (role, until) = new_terms(&name, &before, &request, now)?;
     let grant = engine.authorizer().issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
     let mut access_changes = vec![Arc::new(AccessChange::Grant(grant.clone()))];
-    // The member will announce the new grant. Its peers still need the old one if that lasts longer or has a higher role.
+    // The member will announce the new grant. Its peers still need the old grant if it lasts longer or has a higher role.
     if !covers(&grant, announced) {
         access_changes.insert(0, Arc::new(AccessChange::Grant(announced.clone())));
     }

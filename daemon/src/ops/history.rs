@@ -34,7 +34,7 @@ pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<Histor
     Ok(History::Whole(full))
 }
 
-/// Returns the writes that became visible most recently.
+/// Returns the writes that this node has applied most recently.
 pub(crate) async fn latest_writes(state: &State, query: WritesQuery) -> Result<Writes, Failure> {
     let limit = query.limit.map_or(LATEST_WRITES_MAX, |limit| limit as usize);
     let engine = state.member_engine().await?;

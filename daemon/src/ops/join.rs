@@ -46,7 +46,7 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
     }
     if engine.check_member().is_ok() {
         let reconnected = join.reconnect().await;
-        // The node may learn only from the inviter that it was evicted.
+        // If the reconnect failed because the inviter reported this node's eviction, continue with a rejoin.
         if reconnected.is_ok() || engine.check_member().is_ok() {
             return reconnected;
         }
@@ -69,7 +69,7 @@ impl Join<'_> {
         }
         let keypair = self.state.data_dir().keypair(clock::entropy)?;
         let Redeemed { grant, inviter, address } = redeem(&keypair, &self.invite, self.timeout).await?;
-        // A client may have written during the redemption.
+        // Check again, because a client may have written a key while the invite was being redeemed.
         if !set_keys_aside {
             self.check_no_keys().await?;
         }
@@ -98,7 +98,8 @@ impl Join<'_> {
         let writes = UnsentWrites::collect(&*state.engine().await?, data_dir.path()).await?;
         let Redeemed { grant, inviter, address } = redeem(&keypair, &self.invite, self.timeout).await?;
         writes.save()?;
-        // This precedes storing the new grant. Otherwise, after a crash in between, a member would send the old store's writes.
+        // Move the old databases aside before storing the new grant. In the other order, a crash in between would leave a member
+        // that replicates the old store's writes.
         data_dir.set_databases_aside()?;
         data_dir.change_key(&keypair)?;
         let credentials = Credentials { name: old.name.clone(), grant };
@@ -195,7 +196,7 @@ async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Fail
     }
 }
 
-/// The error for creating an overlay on a daemon that already belongs to one.
+/// The error for creating an overlay on a daemon that already belongs to an overlay.
 pub(crate) fn has_overlay(credentials: &Credentials) -> Failure {
     Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
         .hint("start a second daemon with its own data directory: --data DIR")

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 const FORCE_HINT: &str = "to leave without a hand-over: chinwag leave --force";
 
-/// Hands over and leaves, within `timeout` if there is one. After a success the driver stops.
+/// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given. On success the driver stops.
 ///
 /// # Errors
 /// If the daemon has no overlay, or the hand-over fails without `force`. The daemon then keeps running.

@@ -64,7 +64,7 @@ pub(super) async fn resolve_with_former(
         former.map(|record| (record.id(), record.statement().name.to_string())).collect::<Vec<_>>()
     });
     let former = former.await?.into_iter();
-    // Evicted nodes count too: evicting one again with the root code makes this node an admin.
+    // Evicted nodes are included, because repeating an eviction with the root code makes this node an admin.
     let access_list = engine.authorizer().access_list();
     let evicted = access_list.removals().map(|eviction| (eviction.node(), eviction.name().to_string()));
     let matching: BTreeMap<NodeId, String> =

@@ -111,11 +111,12 @@ pub(super) fn describe(
         address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
     }
     if matches!(node.membership().route(&m.id), Some(Route::Relay(_))) {
-        // Its private network isn't ours, even if both use the same addresses.
+        // List public addresses first: the member is on another private network, even if both networks use the same addresses.
         m.addresses.sort_by_key(|address| !address.is_public());
     }
     let health = m.tags.remove(tag::HEALTH).filter(|_| m.state.is_online());
-    // If the member is known only from the members file, a connected peer would have reported it alive by now.
+    // A member that is known only from the members file doesn't count as unverified once a peer is connected, because that peer
+    // would have reported the member alive.
     let unverified = m.unverified && (m.heard.is_some() || connections.is_empty());
     let (via, relay) = match node.membership().route(&m.id) {
         None => (None, None),

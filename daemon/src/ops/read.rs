@@ -78,7 +78,7 @@ pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Fai
     cells_of(&*state.engine().await?, query).await
 }
 
-/// [`cells`] for a caller that needs all pages from one engine.
+/// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
 pub(super) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
     let CellsQuery { prefix, siblings, limit, after, after_write, timeout_ms } = query;
     wait_until_visible(engine, after_write.as_ref(), timeout_ms).await?;
@@ -107,7 +107,7 @@ pub(super) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
         if page.next.is_none() || is_full(&page, bytes) {
             return Ok(page);
         }
-        // Otherwise this task and the driver wake each other, and no socket is polled.
+        // Without a yield, this task and the driver keep waking each other, and tokio polls no socket.
         yield_now().await;
     }
 }
@@ -150,7 +150,7 @@ fn kind_of(kinds: &[chinwag_crdt::Kind]) -> CellKind {
     }
 }
 
-/// Subscribes to the changes that become visible from now on.
+/// Subscribes to the changes that this node applies from now on.
 pub(crate) async fn changes(state: &State) -> Result<Subscription, Failure> {
     state.member_engine().await?;
     Ok(state.bus().changes())

@@ -7,8 +7,9 @@
 //! Retention keeps all snapshots of the last 24 hours, then one a day for seven days, then one a week for four weeks, up to
 //! 4 GiB in total. A snapshot is abandoned if less than 1 GiB of the disk is free.
 //!
-//! Retention counts the days that have a snapshot, so a clock that jumps ahead expires none. A snapshot that is dated in the
-//! future ranks after all others: either its clock was wrong, or the clock is wrong now and later snapshots look older.
+//! Retention counts the days that have a snapshot, so a clock that jumps ahead expires no snapshot. A snapshot that is dated in
+//! the future ranks after all other snapshots: either its clock was wrong, or the clock is wrong now and later snapshots look
+//! older.
 
 use crate::engine::State;
 use crate::events::LogEvent;
@@ -38,7 +39,7 @@ const PAGE_DELAY: Duration = Duration::from_millis(2);
 const RECENT_MAX: usize = 24;
 /// Number of daily snapshots kept.
 const DAYS: usize = 7;
-/// Number of weekly snapshots kept, before the daily ones.
+/// Number of weekly snapshots kept, in addition to the newer daily snapshots.
 const WEEKS: usize = 4;
 
 /// Tolerance for snapshots dated in the future. Names run slightly ahead if several snapshots are taken in one second.
@@ -47,7 +48,7 @@ const AHEAD_MS_MAX: u64 = 3_600_000;
 const DIR: &str = "snapshots";
 const SUFFIX: &str = ".jsonl";
 const NAME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
-/// A snapshot that is being written, or that a crash has interrupted.
+/// The file name of a snapshot that is being written, or that a crash has interrupted.
 const TEMP_FILE: &str = "unfinished";
 
 /// A snapshot on the disk.
@@ -122,7 +123,7 @@ fn timestamp(at: WallTime) -> Timestamp {
     Timestamp::from_millisecond(at.unix_ms() as i64).unwrap_or_default()
 }
 
-/// Takes a snapshot, unless the newest one has the same content. Dropping the future doesn't interrupt it.
+/// Takes a snapshot, unless the newest snapshot has the same content. Dropping the future doesn't interrupt the work.
 ///
 /// # Errors
 /// `storage` if the disk has too little space or fails. No partial file remains.
@@ -137,7 +138,7 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
     let dir = state.data_dir().path().join(DIR);
     let temp = dir.join(TEMP_FILE);
     let taken = write(&state, &dir, &temp).await;
-    // The file has been renamed, or is incomplete or a duplicate.
+    // If the temporary file still exists, it is incomplete or a duplicate of the newest snapshot.
     let _ = fs::remove_file(&temp);
     let taken = taken?;
     if !taken.unchanged {
@@ -212,7 +213,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
     Ok(SnapshotTaken { name, keys, bytes, unchanged })
 }
 
-/// The time of a new snapshot: `now`, or just after the newest that isn't dated in the future.
+/// Returns the time for a new snapshot: `now`, but later than every snapshot that isn't dated in the future.
 fn next_time(snapshots: &[Snapshot], now: WallTime) -> WallTime {
     let present = snapshots.iter().map(|snapshot| snapshot.at).filter(|at| *at <= now.plus_ms(AHEAD_MS_MAX));
     present.map(|at| at.plus_ms(1_000)).fold(now, WallTime::max)
@@ -226,10 +227,10 @@ fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
     Ok(blake3::Hasher::new().update_reader(File::open(path)?)?.finalize())
 }
 
-/// Selects the snapshots to delete from a list that is sorted newest first. The newest is always kept. Within the size limit,
-/// daily snapshots have priority over weekly ones, and those over further ones of the last 24 hours.
+/// Selects the snapshots to delete from a list that is sorted newest first; the newest is always kept. Under the size limit,
+/// daily snapshots are kept first, then weekly snapshots, then further snapshots of the last 24 hours.
 fn expired(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
-    // The last day ends with the second newest, because the newest may have a wrong date.
+    // The last 24 hours are counted back from the second newest snapshot, because the newest may have a wrong date.
     let end = snapshots.get(1).map(|snapshot| snapshot.at).unwrap_or_default();
     let (mut days, mut weeks, mut kept) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for (index, snapshot) in snapshots.iter().enumerate() {

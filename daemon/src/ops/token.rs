@@ -16,7 +16,7 @@ use std::time::Duration;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size limit of a decoded token, which holds one [`DotRange`].
 const TOKEN_BYTES_MAX: usize = 64;
-/// Missing writes that a timeout error lists.
+/// The most missing writes that a timeout error lists.
 const LISTED_MAX: usize = 4;
 
 /// The dots of one write: its replica, and the first and last counter.
@@ -56,7 +56,7 @@ fn dots_of(&(replica, first, last): &DotRange) -> impl Iterator<Item = Dot> + us
     (first..=last).map(move |counter| Dot { replica, counter })
 }
 
-/// Waits until the writes in `token` are visible on this node.
+/// Waits until this node has applied the writes in `token`.
 pub(super) async fn wait_until_visible(
     engine: &Engine,
     token: Option<&Token>,
@@ -91,7 +91,7 @@ pub(super) async fn wait_until_visible(
     Err(missing.into_iter().fold(failure, Failure::because).hint("chinwag members"))
 }
 
-/// Returns one line for each of the first few writes that aren't visible.
+/// Returns one line for each of the first few writes that this node has not applied.
 async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<String>, Failure> {
     let lines = engine.query(move |node, reporter, _| {
         let clock = node.gossip().replica().clock();

@@ -25,7 +25,7 @@ const UNPUBLISHED_TIMEOUT: Duration = Duration::from_secs(7);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Bytes of the log that are searched for the error of a failed start.
 const ERROR_BYTES_MAX: u64 = 16 * 1024;
-/// Flags that [`check_compatible`] covers or that need no restart. A running daemon ignores all others.
+/// Flags that [`check_compatible`] covers or that need no restart. A running daemon ignores all other flags.
 const CHECKED_FLAGS: [&str; 6] = ["data", "name", "join", "init", "detach", "lab"];
 
 /// The log file of a background daemon.
@@ -57,7 +57,7 @@ pub(super) fn start(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
             return report_running(config, &entry, "is running");
         }
         if let Ok(Some(status)) = child.try_wait() {
-            // A concurrent start may have won the lock.
+            // The child may have failed because a concurrently started daemon locked the data directory first.
             if let Ok(Some(entry)) = find_running(&runtime, &config.data) {
                 return report_already_running(args, config, &entry);
             }
@@ -69,7 +69,7 @@ pub(super) fn start(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
         .because(format!("see {}", path.display())))
 }
 
-/// The daemon that runs on the data directory. After `None`, the directory exists and is unlocked.
+/// Returns the entry of the daemon that runs on the data directory. After `None`, the directory exists and is unlocked.
 fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let deadline = Instant::now() + UNPUBLISHED_TIMEOUT;
     loop {
@@ -151,7 +151,7 @@ fn ignored_flags() -> Vec<String> {
 /// Prints that the daemon runs, and whether it is a member.
 ///
 /// # Errors
-/// If `--join` was given to a former member: it would need a new key.
+/// If `--join` was given to a former member, which can only rejoin with a new key.
 fn report_running(config: &Config, entry: &Entry, state: &str) -> Result<(), Failure> {
     let exclusion = stored_exclusion(&DataDir::read_only(&config.data));
     let summary = format!("{} {state} (pid {})", entry.name, entry.pid);

@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
-/// The variable of `--join`.
+/// The environment variable that stands for `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
 /// The flags that [`Launch`] rewrites.
 const REPLACED: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
@@ -27,8 +27,8 @@ pub(super) struct Launch {
 }
 
 impl Launch {
-    /// The command of this process, whose parsed flags are `flags`. Call it early: the working directory may be deleted
-    /// later, and the program replaced.
+    /// Captures the command of this process, whose parsed flags are `flags`. Call it early, because the working directory may be
+    /// deleted later, and the program replaced.
     ///
     /// # Errors
     /// If the program is not found, or a path is relative and the working directory was deleted.
@@ -62,7 +62,7 @@ impl Launch {
         command
     }
 
-    /// The command for the background. It runs in the data directory, so it keeps no other disk busy.
+    /// The command that starts a background daemon. Its working directory is the data directory, so it keeps no other disk busy.
     pub(super) fn detached(&self) -> Command {
         let mut command = self.command();
         chinwag_os::process::detach(command.current_dir(&self.data));
@@ -95,8 +95,8 @@ fn flag_name(arg: &OsStr) -> &[u8] {
     arg.as_encoded_bytes().split(|byte| *byte == b'=').next().unwrap_or_default()
 }
 
-/// The arguments without the [`REPLACED`] flags and their values, and without `--`, after which no flag could be added. A value
-/// of another flag is never mistaken for one: clap accepts values that start with `--` only after `=`.
+/// Removes the [`REPLACED`] flags with their values, and `--`, after which no flag could be appended. Another flag's value is
+/// never mistaken for a flag, because clap accepts values that start with `--` only after `=`.
 fn without_replaced(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     while let Some(arg) = args.next() {

@@ -21,7 +21,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// The wait for blocking tasks at exit. The store is closed by then, so abandoning them loses nothing.
+/// The timeout for blocking tasks at exit. The store is closed by then, so abandoning the tasks loses nothing.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A member of a peer-to-peer overlay: agrees with the others on who is alive and on a shared, replicated state
@@ -55,7 +55,7 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     })
 }
 
-/// Re-executes this process with the invite in its environment. All users can read a command line.
+/// Re-executes this process with the invite moved to its environment, because all users can read a command line.
 fn hide_invite(args: &DaemonArgs) {
     if launch::is_invite_in_args(args)
         && !args.detach

@@ -1,6 +1,6 @@
 //! The main task of the process: starts the daemon, handles signals, and shuts it down.
 //!
-//! TERM and INT stop the daemon gracefully, and a second one exits at once. HUP reloads the configuration, except on a
+//! TERM and INT stop the daemon gracefully, and a second signal exits at once. HUP reloads the configuration, except on a
 //! terminal, where it means that the terminal was closed and stops the daemon.
 
 use super::reload::Reloader;
@@ -31,7 +31,7 @@ pub(super) async fn serve(
     notify(Notification::Starting(&startup_status(&config)));
     let daemon = tokio::select! {
         daemon = Daemon::start(config) => daemon?,
-        // The wait for an invite file has no timeout.
+        // A signal must be able to interrupt the start, because the wait for an invite file has no timeout.
         _ = stop.recv() => return Ok(StopMode::Stop),
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
@@ -60,7 +60,7 @@ pub(super) async fn serve(
         () = handle_hangups => Ok(StopMode::Stop),
     };
     if let Err(failure) = &stopped {
-        // The error also goes to standard error, which `chinwag logs` can't read.
+        // Log the error as an event too, because `chinwag logs` can't read standard error.
         daemon
             .event_sink()
             .emit(LogEvent::new(Level::Error, "daemon.failed").with("why", failure.to_string()));

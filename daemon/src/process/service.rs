@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// The shortest interval of keep-alives, whatever the watchdog's timeout is.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// Keep-alives per watchdog timeout: if one is late, the next is still in time.
+/// Keep-alives per watchdog timeout, so that one late keep-alive doesn't trigger the watchdog.
 const KEEP_ALIVES_PER_TIMEOUT: u32 = 3;
 /// The delay before a status query that timed out is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ pub(super) async fn report_status(daemon: &Handle) {
     keep_alive(interval, query, |status| service::notify(Notification::Alive(status))).await;
 }
 
-/// Queries the status in a loop, and sends each one that arrives within `interval`.
+/// Queries the status in a loop, and sends each status that arrives within `interval`.
 async fn keep_alive(
     interval: Duration,
     mut query: impl AsyncFnMut() -> Option<String>,
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(keep_alive_interval(Some(Duration::ZERO)), INTERVAL_MIN);
     }
 
-    /// The keep-alives of the first ten seconds.
+    /// Runs the keep-alive loop for almost ten seconds, and returns the status lines that it sent.
     async fn keep_alives(query: impl AsyncFnMut() -> Option<String>) -> Vec<String> {
         let mut sent = Vec::new();
         let task = keep_alive(Duration::from_secs(1), query, |status| sent.push(status.to_owned()));

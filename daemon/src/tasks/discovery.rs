@@ -8,7 +8,7 @@ use chinwag_base::{Address, NodeId};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Runs as long as the daemon, on each of its engines in turn.
+/// Runs mDNS discovery for the daemon's lifetime, and restarts it for each new engine.
 pub(crate) async fn run(state: Arc<State>) {
     if !state.config().mdns {
         return;
@@ -31,7 +31,7 @@ pub(crate) async fn run(state: Arc<State>) {
     }
 }
 
-/// Returns when no usable address is left.
+/// Passes discovered members to the engine. Returns when no listen address is usable for mDNS any more.
 async fn discover(
     mut discovery: Discovery<'_>,
     engine: &Engine,
@@ -58,7 +58,7 @@ async fn discover(
     }
 }
 
-/// `None` if the driver is busy. The peer will announce itself again.
+/// Returns whether `peer` is connected, a member or unknown. `None` if the driver is busy; the peer will announce itself again.
 async fn peer_status(engine: &Engine, peer: NodeId) -> Option<PeerStatus> {
     let status = engine.query(move |node, _, now| match node.membership().member(now, &peer) {
         _ if node.membership().is_connected(&peer) => PeerStatus::Connected,

@@ -25,7 +25,7 @@ pub(super) async fn watch(state: Arc<State>) {
             Err(_) => return,
         }
         if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
-            // `Handle::stopped` reports a marker that couldn't be written.
+            // If the marker file can't be written, `Handle::stopped` reports that.
             let _ = state.data_dir().mark_superseded();
         }
         return state.stop(reason);

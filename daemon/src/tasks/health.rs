@@ -44,7 +44,7 @@ pub(super) async fn update_tag(state: Arc<State>) {
     }
 }
 
-/// Whether the clocks of all other members differ from ours. The daemon still works then, so this is no [`Problem`].
+/// Whether the local clock differs from all other members' clocks. The daemon still works then, so this is not a [`Problem`].
 fn is_clock_off(state: &State) -> bool {
     state.try_engine().is_some_and(|engine| {
         let differences = engine.clocks().offsets(clock::now(), clock::wall());

@@ -1,8 +1,8 @@
 //! `--on-member`: runs a shell command for each membership event, like serf's event handlers.
 //!
 //! The command gets the event in its environment (`CHINWAG_EVENT`, `CHINWAG_MEMBER`) and as JSON on standard input.
-//! `CHINWAG_NAME` points a `chinwag` within it at this daemon. Commands run one at a time, in the order of the events. The
-//! daemon never waits for one: events beyond a bounded queue are dropped and logged.
+//! `CHINWAG_NAME` is set, so that `chinwag` in the command selects this daemon. Commands run one at a time, in the order of the
+//! events. The daemon never waits for a command: events beyond a bounded queue are dropped and logged.
 
 use crate::events::EventSink;
 use crate::events::LogEvent;
@@ -122,7 +122,7 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
 struct Group(Option<u32>);
 
 impl Group {
-    /// Lets the group's remaining processes run on.
+    /// Drops the guard without killing the group's remaining processes.
     fn detach(mut self) {
         self.0 = None;
     }

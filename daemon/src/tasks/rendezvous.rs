@@ -1,8 +1,8 @@
 //! Rendezvous: members that have all moved exchange their addresses through the BitTorrent DHT. Off by default.
 //!
-//! For each missing member, this node publishes an [item](crate::net::nat::rendezvous) and looks up that member's
-//! item, at growing intervals. No member can forward a hole-punch request then, so both dial when Unix time is a
-//! multiple of [`DIAL_INTERVAL_MS`].
+//! For each missing member, this node publishes an [item](crate::net::nat::rendezvous) and looks up that member's item, at
+//! growing intervals. No third member can forward a hole-punch request, so both nodes dial when Unix time is a multiple of
+//! [`DIAL_INTERVAL_MS`].
 
 use crate::config::RendezvousDht;
 use crate::engine::{Command, Engine, State};
@@ -22,16 +22,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Interval of the simultaneous dials. A NAT stays open for about 30 s after one, so clocks may differ by that much.
+/// Interval of the simultaneous dials. A NAT mapping stays open for about 30 s after a dial, so clocks may differ by that much.
 const DIAL_INTERVAL_MS: u64 = 10_000;
-/// Seconds before each lookup of one member; the last interval repeats. The second is short, because two members that
-/// start together both look before the other's item is stored.
+/// Seconds before each lookup of one member; the last interval repeats. The second interval is short, because two members that
+/// start together both do their first lookup before the other member's item is stored.
 const LOOKUP_INTERVALS_S: [u64; 6] = [15, 15, 60, 120, 300, 600];
-/// Members that are looked up in one round.
+/// The most members that are looked up in one round.
 const MEMBERS_PER_ROUND_MAX: usize = 8;
 /// Timeout of a round, including the bootstrap.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(45);
-/// The DHT keeps an item for two hours.
+/// The interval at which an item is published again. The BitTorrent DHT keeps an item for two hours.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The search for one member.
@@ -41,9 +41,9 @@ struct Search {
     lookups: usize,
     /// The time of the last lookup, or the start of the search.
     last_lookup: Moment,
-    /// The addresses in our item, and when it was put.
+    /// The addresses in this node's item for the member, and when that item was published.
     put: Option<(Vec<Address>, Moment)>,
-    /// The addresses in its item.
+    /// The addresses in the missing member's item, once a lookup has found it.
     found: Option<Vec<Address>>,
 }
 
@@ -81,7 +81,7 @@ impl Rendezvous {
             let before =
                 std::mem::replace(&mut listening, self.engine.external_addresses().listening().to_vec());
             has_warned &= !missing.is_empty() && before == listening;
-            // A move restarts all searches.
+            // A change of this node's listen addresses restarts all searches.
             searches.retain(|peer, _| missing.contains_key(peer) && before == listening);
             for (peer, name) in missing {
                 let search =
@@ -99,7 +99,7 @@ impl Rendezvous {
                 let result = timeout(ROUND_TIMEOUT, self.run_round(due)).await;
                 if let Err(why) =
                     result.unwrap_or_else(|_| Err("the BitTorrent DHT answers too slowly".into()))
-                    // A member may be missing for a year, with a lookup every few minutes.
+                    // Warn only once: a member may be missing for a year, with a lookup every few minutes.
                     && !std::mem::replace(&mut has_warned, true)
                 {
                     self.events.emit(LogEvent::new(Level::Warn, "rendezvous.failed").with("why", why));
@@ -109,7 +109,7 @@ impl Rendezvous {
         }
     }
 
-    /// The members that are down or stopped, with their names. A stopped daemon may start elsewhere.
+    /// Returns the members that are down or stopped, since a stopped daemon may restart at another address.
     /// `None` if the driver has ended.
     async fn missing(&self) -> Option<BTreeMap<NodeId, String>> {
         let missing = self.engine.query(|node, reporter, _| {
@@ -123,10 +123,11 @@ impl Rendezvous {
         missing.await.ok()
     }
 
-    /// Joins the DHT for one round. A client that stayed would become a public DHT server after 15 minutes.
+    /// Runs one round of lookups with a temporary DHT client. A client that kept running would become a
+    /// public DHT server after 15 minutes.
     async fn run_round(&self, searches: Vec<(&NodeId, &mut Search)>) -> Result<(), String> {
         let target = self.target.clone();
-        // Blocks, because it resolves host names.
+        // Building the client blocks, because it resolves host names.
         let dht = tokio::task::spawn_blocking(move || match target {
             RendezvousDht::Mainline => Dht::builder().port(0).build(),
             RendezvousDht::Bootstrap(nodes) => Dht::builder().port(0).bootstrap(&nodes).build(),
@@ -148,7 +149,7 @@ impl Rendezvous {
         join_all(exchanges.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    /// Publishes our item for `peer` unless it is current, and looks up the peer's.
+    /// Publishes this node's item for `peer` unless that item is current, and looks up the peer's item.
     async fn exchange(
         &self,
         dht: &AsyncDht,

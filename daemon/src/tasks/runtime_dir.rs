@@ -27,7 +27,7 @@ pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
             state.publish().await;
         }
         let runtime = Runtime::at(&dir);
-        // Listing reads files and connects to sockets.
+        // Listing the runtime directory blocks, because it reads files and connects to sockets.
         let listing = tokio::task::spawn_blocking(move || runtime.list()).await;
         if let (Ok(Ok(listing)), Ok(engine)) = (listing, state.engine().await)
             && let Some(credentials) = engine.credentials()

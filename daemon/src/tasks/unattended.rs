@@ -1,8 +1,8 @@
 //! Unattended setup of an overlay, for containers and scripted machines.
 //!
-//! One daemon founds the overlay (`--init`) and maintains a valid invite in a file (`--invite-to`). The others wait for
-//! that file (`--join @FILE`) and keep polling it, because an invite has the inviter's current addresses. If all members
-//! restart with new addresses, they find each other only through the file.
+//! One daemon founds the overlay (`--init`) and maintains a valid invite in a file (`--invite-to`). The other daemons wait for
+//! that file (`--join @FILE`) and keep polling it, because an invite has the inviter's current addresses. If all members restart
+//! with new addresses, they find each other only through the file.
 
 use crate::config::{Config, InviteSource, parse_invite};
 use crate::engine::Engine;
@@ -30,7 +30,7 @@ use tokio::time::{sleep, timeout};
 
 /// The lifetime of an invite in a file, which limits the use of a leaked copy.
 const INVITE_TTL: Duration = Duration::from_secs(3_600);
-/// Half of [`INVITE_TTL`], so that each reader has at least the other half.
+/// The interval at which the invite is renewed: half of [`INVITE_TTL`], so that the file's invite is valid for 30 more minutes.
 const RENEW_INTERVAL: Duration = Duration::from_secs(1_800);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Addresses change one by one, so the invite is written this long after a change.
@@ -190,7 +190,7 @@ impl Follower {
                 (Instant::now() + self.backoff, (2 * self.backoff).min(BACKOFF_MAX));
         }
         if let Some(inviter) = self.inviter.filter(|inviter| *inviter != engine.id()) {
-            // Membership dials it, unless it is connected.
+            // The membership protocol dials the inviter, unless the inviter is already connected.
             engine.seed(inviter, invite.addresses.clone());
         }
     }

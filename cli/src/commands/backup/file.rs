@@ -14,9 +14,9 @@ pub(crate) enum Completeness {
     Partial,
 }
 
-/// The wanted cells of a file or of standard input, each with the number of its line.
+/// Reads the cells that `is_wanted` selects from a file or from standard input, each with its line number.
 ///
-/// They are held in memory, so that a damaged file is refused before its first key is written, also if it is a pipe.
+/// All cells are buffered in memory, so that a damaged file or pipe is refused before its first key is written.
 ///
 /// # Errors
 /// `check_failed` if the file has changed since it was written; `bad_request` if it can't be read or parsed.

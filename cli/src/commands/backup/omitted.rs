@@ -34,7 +34,7 @@ impl Reason {
 /// The values that were not written.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Omitted {
-    /// Number of values whose ttl has passed. They would be gone anyway, so they don't count as skipped.
+    /// Number of values whose ttl has passed. Expired values don't count as skipped.
     expired: u64,
     /// The keys that were skipped entirely or in part, by reason.
     skipped: BTreeMap<Reason, BTreeSet<String>>,
@@ -65,7 +65,7 @@ impl Omitted {
         *self == Omitted::default()
     }
 
-    /// The end of a summary line: ` · 2 values expired · 1 key incomplete`.
+    /// Formats the counts for the end of a summary line: ` · 2 values expired · 1 key incomplete`.
     pub(crate) fn summary(&self) -> String {
         let incomplete = self.skipped.values().flatten().collect::<BTreeSet<_>>().len() as u64;
         let counts = [(self.expired, "value", "expired"), (incomplete, "key", "incomplete")];
@@ -73,7 +73,7 @@ impl Omitted {
         counts.map(|(count, noun, state)| format!(" · {} {state}", text::count(count, noun))).collect()
     }
 
-    /// Names the skipped keys on standard error. Returns the exit code, which is 1 if there are any.
+    /// Prints the skipped keys to standard error. Returns the exit code, which is 1 if any key was skipped.
     pub(crate) fn report(&self, out: &mut Output) -> std::io::Result<Exit> {
         for (reason, keys) in &self.skipped {
             let keys: Vec<String> = keys.iter().cloned().collect();

@@ -1,8 +1,8 @@
-//! The operations that give a key the content that a line of an export has.
+//! Plans the writes that restore a key to its content in an export.
 //!
 //! Both the wanted and the present content are flattened into single values: a register's value, a counter's sum, one element of
-//! a set, a flag. Each has its own expiry. Values that are equal on both sides are left alone, the other present ones are
-//! removed, and the other wanted ones are written. So a plan that was interrupted can be made again, and continues.
+//! a set, a flag. Each value has its own expiry. The plan keeps values that are equal on both sides, removes the other present
+//! values, and writes the other wanted values. So planning again after an interruption continues the restore.
 
 use super::omitted::{Omitted, Reason};
 use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
@@ -13,20 +13,20 @@ use std::ops::Add;
 /// The writes that restore one key.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// The operations, in order. Each fits a batch.
+    /// The operations, in order. Each operation fits into one batch.
     pub(crate) ops: Vec<Operation>,
-    /// The wanted values that they don't write.
+    /// The wanted values that `ops` doesn't write.
     pub(crate) omitted: Omitted,
 }
 
-/// A key or field with one of its types. A field sorts directly before the fields beneath it.
+/// A field path (empty for the key itself) with one of its types. A field sorts directly before its subfields.
 type Place = (Vec<String>, CellKind);
-/// The values at each place: a set has one for each element, other types have one under `None`.
+/// The values of each field and type. A set has one value per element; other types have a single value under `None`.
 type Values = BTreeMap<Place, BTreeMap<Option<Bytes>, (Value, Lifetime)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Value {
-    /// The value that readers see, and the concurrent ones.
+    /// The value that readers see, and the concurrent values.
     Register(Bytes, Vec<Bytes>),
     Counter(i128),
     Element(Bytes),
@@ -41,7 +41,7 @@ enum Lifetime {
 }
 
 impl Plan {
-    /// The plan for a key that holds `present`, at this wall-clock time.
+    /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at `now_unix_ms` are omitted.
     pub(crate) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
         let (wanted, present) = (values(wanted), present.map(values).unwrap_or_default());
@@ -65,13 +65,13 @@ impl Plan {
         plan
     }
 
-    /// Removes the present values that aren't wanted, or are in the way.
+    /// Appends operations that remove the present values which aren't wanted, or which conflict with a wanted value.
     fn remove(&mut self, key: &str, wanted: &Values, present: &Values, outcome: &Sizes, written: &Values) {
         let key = || key.to_owned();
         for (place @ (field, kind), values) in present {
             let stays = match wanted.get(place) {
                 None => false,
-                // An increment adds to the sum, while other writes replace.
+                // An increment adds to the present sum, so a counter is deleted before it is written.
                 Some(_) if *kind == CellKind::Counter && written.contains_key(place) => false,
                 Some(_) => outcome.contains_key(place) || !conflicts(place, outcome),
             };
@@ -86,7 +86,7 @@ impl Plan {
         }
     }
 
-    /// Appends an operation. Its elements join those of the previous one if both still fit a batch.
+    /// Appends an operation. An add or remove is merged into the previous operation if the result still fits into a batch.
     fn push(&mut self, op: WriteOp, field: &[String], ttl_ms: Option<u64>) {
         let last = self.ops.last_mut().filter(|last| last.field == field && last.ttl_ms == ttl_ms);
         let last = last.filter(|last| (BatchSize::of(&last.op) + BatchSize::of(&op)).fits_batch());
@@ -100,10 +100,11 @@ impl Plan {
     }
 }
 
-/// The number of values at each place.
+/// The number of values of each field and type.
 type Sizes = BTreeMap<Place, usize>;
 
-/// Decides about each wanted value. Returns how many each place will have, and those that have to be written.
+/// Decides whether each wanted value is kept, written or omitted. Returns the number of values that each
+/// field will have, and the values to write.
 fn choose(
     key: &str,
     wanted: &Values,
@@ -146,7 +147,7 @@ fn choose(
     (outcome, written)
 }
 
-/// Whether another type is at this place, above it or beneath it. A daemon refuses to write there.
+/// Whether `others` has another type at this field, at a parent or at a subfield. A daemon refuses to write such a field.
 fn conflicts(place @ (field, _): &Place, others: &Sizes) -> bool {
     let from =
         |field: &[String]| others.range((field.to_vec(), CellKind::Register)..).map(|(other, _)| other);
@@ -173,7 +174,7 @@ fn writes(key: &str, value: Value) -> Vec<WriteOp> {
     }
 }
 
-/// The values of a cell. An empty set and a flag that is off have none.
+/// Flattens a cell into its values. An empty set and a disabled flag have no values.
 fn values(cell: &Cell) -> Values {
     let lifetime = |expires_unix_ms, is_ephemeral| match expires_unix_ms {
         _ if is_ephemeral => Lifetime::Ephemeral,
@@ -227,7 +228,7 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
 /// The approximate size of operations in a request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct BatchSize {
-    /// Each element of a set counts.
+    /// The number of writes. Each element of a set counts as one write.
     writes: usize,
     bytes: usize,
 }

@@ -75,7 +75,7 @@ impl AddArgs {
     }
 }
 
-/// A reader of the file, and its length if it has one.
+/// Opens a file, or standard input for `-`. Returns a reader, and the length if it is known.
 async fn open(path: &Path) -> Result<(Box<dyn AsyncRead + Unpin>, Option<u64>), Failure> {
     if path == Path::new("-") {
         let input = chinwag_os::stdio::stdin_file().map_err(|e| {
@@ -92,7 +92,7 @@ async fn open(path: &Path) -> Result<(Box<dyn AsyncRead + Unpin>, Option<u64>), 
     if about.is_dir() {
         return Err(failed("it is a directory".into()).hint("tar -c DIR | chinwag dht add -"));
     }
-    // Files of /proc say that they are empty.
+    // Files in /proc report a length of zero, so zero counts as unknown.
     match about.len() {
         len if about.is_file() && len > 0 => Ok((Box::new(file.take(len)), Some(len))),
         _ => Ok((Box::new(file), None)),

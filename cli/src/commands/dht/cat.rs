@@ -87,7 +87,7 @@ impl CatArgs {
         }
     }
 
-    /// `None` if it was interrupted.
+    /// Downloads the bytes to `path`. Returns `None` if the download was interrupted.
     async fn to_file(
         &self,
         client: &Client,
@@ -130,7 +130,7 @@ struct Escaper {
 }
 
 impl Escaper {
-    /// The text of the next chunk, or `InvalidData` if it is not UTF-8.
+    /// Returns the escaped text of the next chunk, or `InvalidData` if the chunk is not UTF-8.
     fn escape(&mut self, chunk: &[u8]) -> io::Result<String> {
         let mut bytes = [&self.rest, chunk].concat();
         let whole = match std::str::from_utf8(&bytes) {

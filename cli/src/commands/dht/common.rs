@@ -24,7 +24,7 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
     Ok(Exit::Yes)
 }
 
-/// Adds a search as a hint to a missing key.
+/// Adds the hint `chinwag dht find` to a `no_such_key` error.
 pub(super) fn with_find_hint(failure: Failure, key: &str) -> Failure {
     with_key_hint(failure, &format!("chinwag dht find {key} --trace"))
 }
@@ -39,7 +39,7 @@ impl Expires {
     }
 }
 
-/// A duration up to a year, or `never`.
+/// Parses `--expires`: a duration up to a year, or `never`.
 pub(super) fn expires(text: &str) -> Result<Expires, String> {
     match text {
         "never" => Ok(Expires(None)),

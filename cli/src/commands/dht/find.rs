@@ -71,7 +71,7 @@ impl FindArgs {
     }
 }
 
-/// `greeting is on 3 of 5 owners: alpha, beta and gamma · after 1.2 ms`.
+/// Formats the holders of a record: `greeting is on 3 of 5 owners: alpha, beta and gamma · after 1.2 ms`.
 fn summary(target: &str, found: &DhtFound) -> String {
     let holds = found.asked.iter().filter(|asked| asked.response.holds());
     let names: Vec<String> = holds.map(|asked| printable(&asked.name).into_owned()).collect();

@@ -37,7 +37,7 @@ impl LsArgs {
             query.limit = u32::try_from(left).ok();
             let page = client.dht_records(&query).await?;
             all.records.extend(page.records.into_iter().take(left));
-            // A repeated position would make this loop endless.
+            // A daemon that returns the same `next` cursor again would make this loop endless.
             let is_stuck = page.next == query.after;
             (all.next, all.unasked) = (page.next, page.unasked);
             if all.next.is_none() || is_stuck || all.records.len() >= self.limit as usize {

@@ -1,10 +1,10 @@
-//! The members that a request asked, each with a bar of the time that it took.
+//! Renders the trace of a DHT request: a row for each queried member, with a bar for its response time.
 
 use crate::render::text::{self, Align, UNKNOWN};
 use chinwag_api::{DhtTraceEntry, human};
 use chinwag_base::key::printable;
 
-/// Columns of the time line.
+/// The width of the bars' time axis, in terminal columns.
 const WIDTH: usize = 32;
 
 const COLUMNS: [(&str, Align); 5] = [
@@ -15,7 +15,7 @@ const COLUMNS: [(&str, Align); 5] = [
     ("RESPONSE", Align::Left),
 ];
 
-/// A table with its heading; empty if no member was asked.
+/// Renders the trace as a table with a heading. Returns no lines if no member was queried.
 pub(super) fn lines(asked: &[DhtTraceEntry]) -> Vec<String> {
     if asked.is_empty() {
         return Vec::new();
@@ -42,12 +42,12 @@ pub(super) fn lines(asked: &[DhtTraceEntry]) -> Vec<String> {
     text::table(&COLUMNS, &rows)
 }
 
-/// `85 µs`, `1.2 ms`.
+/// Formats a round-trip time: `85 µs`, `1.2 ms`.
 fn rtt(us: u64) -> String {
     if us < 950 { format!("{us} µs") } else { human::duration_ms(us as f64 / 1_000.0) }
 }
 
-/// `   ├─────●` from the request to the answer; without an answer the bar has no end.
+/// Draws a bar from the request to the response: `   ├─────●`. Without a response, the bar is dashed up to the right edge.
 fn bar(after_us: u64, took_us: Option<u64>, whole_us: u64) -> String {
     let column = |us: u64| (us.min(whole_us) as u128 * (WIDTH - 2) as u128 / whole_us as u128) as usize;
     let from = column(after_us);

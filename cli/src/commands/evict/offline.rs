@@ -1,4 +1,4 @@
-//! `chinwag evict --offline-for`: removes the members that have been offline for long.
+//! `chinwag evict --offline-for`: evicts the members that have been offline for at least the given time.
 
 use crate::context::Context;
 use crate::duration;

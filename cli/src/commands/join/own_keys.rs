@@ -1,7 +1,7 @@
-//! The keys that a daemon holds before it joins an overlay.
+//! Saves and merges the keys that a daemon stored before it joins an overlay.
 //!
-//! Whether the overlay has other values for them is known only after the join. So they are saved to a file, the daemon
-//! joins without them, and they are compared and brought in as ordinary writes. A key that has another value in the
+//! Whether the overlay has other values for these keys is known only after the join. So the keys are saved to a file, the daemon
+//! joins with an empty store, and the keys are then compared and imported as ordinary writes. A key that has another value in the
 //! overlay stays in the file, because overwriting it for all members needs an explicit import.
 
 use crate::commands::backup::Reason;
@@ -19,21 +19,21 @@ use std::fs;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The daemon's own keys, saved.
+/// The keys that the daemon stored before the join, and the file to which they were saved.
 pub(super) struct OwnKeys {
     file: PathBuf,
     cells: Vec<Cell>,
     is_merged: bool,
 }
 
-/// The outcome for the daemon's own keys.
+/// The result of merging the daemon's own keys into the overlay.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct MergeOutcome {
     /// The number of keys that the overlay now has with the same value.
     brought: u64,
     /// The keys that stay in the file.
     left_behind: Vec<String>,
-    /// The file, if any were left behind.
+    /// The path of the file, if any keys stay in it.
     #[serde(skip_serializing_if = "Option::is_none")]
     saved_to: Option<PathBuf>,
     #[serde(skip)]
@@ -50,7 +50,7 @@ enum LeftReason {
 }
 
 impl OwnKeys {
-    /// Saves the keys to a file in the data directory. Without `is_merged`, it asks whether to bring them along.
+    /// Saves the daemon's keys to a file in the data directory. If `is_merged` is `None`, asks the user whether to merge them.
     pub(super) async fn save(
         context: &mut Context,
         client: &Client,
@@ -62,7 +62,7 @@ impl OwnKeys {
             Some(is_merged) => is_merged,
             None => confirm_merge(context, &names(&all(client).await?), overlay)?,
         };
-        // After the answer: other clients write while the question waits.
+        // Read the cells after the user has answered, because other clients may write during the prompt.
         let cells = all(client).await?;
         let stamp = jiff::Zoned::now().strftime("%Y-%m-%d-%H%M%S").to_string();
         let file = status.data.join(format!("before-join-{stamp}.jsonl"));
@@ -70,12 +70,12 @@ impl OwnKeys {
         Ok(OwnKeys { file, cells, is_merged })
     }
 
-    /// The failure, with the path of the file.
+    /// Adds the path of the saved keys to `failure`.
     pub(super) fn named_in(&self, failure: Failure) -> Failure {
         failure.because(format!("a copy of this daemon's own keys is in {}", self.file.display()))
     }
 
-    /// Imports the keys if they are to be merged, and leaves the others in the file.
+    /// Imports the saved keys if the user chose to merge. Keys that are not imported stay in the file.
     pub(super) async fn merge_or_leave(
         self,
         client: &Client,
@@ -102,7 +102,7 @@ impl OwnKeys {
         import.flush().await.map_err(saved)?;
         // Another member can write a key between the comparison and the import.
         differ.extend(import.existing_lines().iter().map(|number| self.cells[*number as usize].clone()));
-        // Ephemeral values have ended with the generation that wrote them.
+        // Skipped ephemeral values don't count: they expired when the daemon restarted its node for the join.
         let is_incomplete = |cell: &&Cell| {
             [Reason::Concurrent, Reason::TooLarge]
                 .iter()
@@ -111,7 +111,7 @@ impl OwnKeys {
         differ.extend(self.cells.iter().filter(is_incomplete).cloned());
         let brought = import.imported() + same;
         if differ.is_empty() {
-            // A file that stays does no harm.
+            // All keys are merged, so a failure to delete the file is harmless.
             let _ = fs::remove_file(&self.file);
             return Ok(MergeOutcome { brought, ..MergeOutcome::default() });
         }
@@ -147,7 +147,7 @@ impl MergeOutcome {
     }
 }
 
-/// Asks whether to merge the keys; an error without a terminal.
+/// Asks the user whether to merge the keys. Fails if there is no terminal.
 fn confirm_merge(context: &mut Context, keys: &[String], overlay: &str) -> Result<bool, Abort> {
     let count = text::count(keys.len() as u64, "key");
     if context.out.is_json() || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
@@ -167,7 +167,7 @@ fn confirm_merge(context: &mut Context, keys: &[String], overlay: &str) -> Resul
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
-/// All cells of a daemon. For few keys: they are held in memory.
+/// Reads all cells of a daemon into memory, so it is only suitable for a small store.
 async fn all(client: &Client) -> Result<Vec<Cell>, Abort> {
     let mut all = Vec::new();
     let take = |cells| {
@@ -213,7 +213,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let is_written = AtomicBool::new(false);
         let fake = Fake::listen(&dir.path().join("s"), move |asked| match asked.method.as_str() {
-            // The other member's write comes just before the import's.
+            // Simulate another member that writes the key just before the import does.
             "POST" => {
                 is_written.store(true, Ordering::Relaxed);
                 FakeResponse::error(&Failure::new(Kind::ConditionFailed, "it exists").at(0))

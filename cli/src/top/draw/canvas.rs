@@ -10,16 +10,16 @@ use ratatui::widgets::Widget as _;
 /// The colours that a terminal has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Palette {
-    /// None: glyphs and words are enough.
+    /// No colours: only glyphs and words show the states.
     None,
-    /// The sixteen of the terminal.
+    /// The terminal's sixteen ANSI colours.
     Terminal,
-    /// Any, so that bars have the colours of the web page.
+    /// 24-bit colours, so that bars have the same colours as on the web page.
     True,
 }
 
 impl Palette {
-    /// The colours of standard output.
+    /// Detects the palette of the terminal on standard output.
     pub(crate) fn of_terminal(has_color: bool) -> Palette {
         let is_true =
             || std::env::var("COLORTERM").is_ok_and(|term| ["truecolor", "24bit"].contains(&term.as_str()));
@@ -30,7 +30,7 @@ impl Palette {
         }
     }
 
-    /// The style of a word about a state. Being in sync has no colour, so that the rest stands out.
+    /// Returns the text style for a member's state. In sync has no colour, so that the other states stand out.
     pub(crate) fn word(self, kind: HealthKind) -> Style {
         let color = match kind {
             _ if self == Palette::None => return Style::new(),
@@ -115,7 +115,7 @@ impl<'a> Canvas<'a> {
         self.area.height.into()
     }
 
-    /// Text at a place of the frame, at most so wide.
+    /// Draws `text` at column `x` of line `y`, clipped to `width` columns.
     pub(crate) fn put<'t>(&mut self, x: usize, y: usize, width: usize, text: impl Into<Line<'t>>) {
         self.draw(x, y, width, text.into());
     }
@@ -136,10 +136,10 @@ impl<'a> Canvas<'a> {
     }
 }
 
-/// The beginning of a text, at most `width` columns wide, with dots if something is missing.
+/// Truncates `text` to `width` columns, and ends it with an ellipsis if it was truncated.
 pub(crate) fn cut(text: &str, width: usize) -> String {
     let (mut used, mut kept) = (0, String::new());
-    // Marks that combine with a letter have no width, and a letter can have thousands.
+    // The number of characters is limited too: combining marks have no width, and a letter can have thousands of them.
     for (n, letter) in text.chars().enumerate() {
         used += Span::raw(letter.encode_utf8(&mut [0; 4]) as &str).width();
         if used > width || n > 4 * width {
@@ -167,10 +167,10 @@ pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Lines that a sentence may have.
+/// The most lines for a wrapped heading, and also for the details below it.
 const SENTENCE_LINES_MAX: usize = 4;
 
-/// The sentence and the line below it, from line `y`. Returns the first free line.
+/// Draws a bold heading and a faint line of details, wrapped, from line `y`. Returns the first free line.
 pub(super) fn sentence(canvas: &mut Canvas<'_>, y: usize, heading: &str, line: &str) -> usize {
     let width = canvas.width();
     let heading = wrap(heading, width).into_iter().map(|text| Line::styled(text, BOLD));

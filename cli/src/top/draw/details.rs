@@ -1,4 +1,4 @@
-//! The other screens: the evidence about a member, the keys, the connectivity, and the help.
+//! The detail screens of `chinwag top`: the evidence about a member, the keys, the connectivity, and the help.
 
 use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
 use super::overview;
@@ -13,7 +13,7 @@ use chinwag_base::key::printable;
 use ratatui::style::{Modifier, Style};
 use ratatui::text::Span;
 
-/// Draws the answer of the daemon, or why there is none yet.
+/// Returns the daemon's reply for the detail screen. Without a reply, draws the error or the placeholder `asked`.
 fn answer<'m>(canvas: &mut Canvas<'_>, model: &'m Model, y: usize, asked: &str) -> Option<&'m Detail> {
     match &model.detail {
         Some(Ok(detail)) => return Some(detail),
@@ -26,7 +26,7 @@ fn answer<'m>(canvas: &mut Canvas<'_>, model: &'m Model, y: usize, asked: &str) 
     None
 }
 
-/// The state of a member, its strip, and the evidence, the latest first.
+/// Draws a member's state, its health strip, and the failure detector's evidence, latest first.
 pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let Some(Detail::Evidence(explained)) = answer(canvas, model, first, "Asking for the evidence…") else {
         return;
@@ -40,7 +40,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
         MemberState::Stopped => format!("{name} has stopped."),
     };
     let rest = conclusion(explained);
-    // The conclusion begins with the same words.
+    // Strip the heading from the conclusion, which begins with the same words.
     let rest = rest
         .strip_prefix(heading.trim_end_matches('.'))
         .unwrap_or(&rest)
@@ -74,7 +74,7 @@ fn capitalised(text: &str) -> String {
     letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
 }
 
-/// All keys, those with several values first; or one key with its values, and the command that replaces them.
+/// Draws the list of keys, conflicts first. If `is_open`, draws the selected key's values instead.
 pub(super) fn keys(
     canvas: &mut Canvas<'_>,
     model: &Model,
@@ -167,7 +167,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     for (n, answer) in answers.iter().enumerate() {
         for unreachable in answer.unreachable.iter().filter(|unreachable| has_answered(unreachable.id)) {
             let other = answers.iter().position(|a| a.id == unreachable.id).unwrap_or_default();
-            // One that both report is one pair.
+            // If both members report each other as unreachable, list the pair only once.
             if n < other || !cannot_reach(other, n) {
                 pairs.push([short(&answer.name), short(&unreachable.name)]);
             }

@@ -14,7 +14,7 @@ use ratatui::text::Span;
 /// Frames with fewer lines omit the title bar and the key hints.
 const COMPACT_HEIGHT: usize = 8;
 
-/// Draws the screen. The return value is the seconds that one column of the strip covers.
+/// Draws the current screen. Returns the number of seconds that one column of the health strip covers.
 pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect, buffer: &mut Buffer) -> u64 {
     let mut canvas = Canvas::new(buffer, area, palette);
     let is_compact = canvas.height() < COMPACT_HEIGHT;
@@ -32,7 +32,7 @@ pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect,
     model.column_s
 }
 
-/// The overlay, the observer, the traffic and the time. Returns the first free line.
+/// Draws the title bar: the overlay, the daemon's name, the traffic and the time. Returns the first free line.
 fn bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
     let width = canvas.width();
     let name = short(&model.status.name);
@@ -55,7 +55,7 @@ fn bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
     2
 }
 
-/// The keys that do something here, in the last line. Returns the end of the free lines.
+/// Draws the key bindings of the current screen in the last line. Returns the index of that line.
 fn keys(canvas: &mut Canvas<'_>, model: &Model) -> usize {
     let last = canvas.height() - 1;
     let text = match &model.screen {

@@ -14,25 +14,25 @@ use ratatui::text::{Line, Span};
 const WIDE: usize = 110;
 /// The width from which the last minute has a strip of its own.
 const MIDDLE: usize = 80;
-/// The widths from which the last answer and the state in words are shown.
+/// The terminal widths from which the time since a member's last response, and its state in words, are shown.
 const WITH_HEARD: usize = 56;
 const WITH_STATE: usize = 44;
-/// `suspected, down in 12 s`.
+/// The width of the state column, which fits `suspected, down in 12 s`.
 const STATE: usize = 23;
 const GAP: usize = 2;
 const NAME: usize = 8;
 const NAME_MAX: usize = 20;
 
-/// The columns of the table.
+/// The column widths of the member table.
 struct Columns {
     name: usize,
-    /// The last 15 minutes.
+    /// The width of the strip for the last 15 minutes.
     long: usize,
-    /// The last minute; zero if it is not shown.
+    /// The width of the strip for the last minute; zero if that strip is hidden.
     short: usize,
     state: usize,
     heard: usize,
-    /// The round trip and φ.
+    /// The combined width of the columns for the round-trip time and φ.
     more: usize,
 }
 
@@ -71,8 +71,8 @@ impl Columns {
     }
 }
 
-/// A strip: `columns` columns of `step` seconds each. The last one ends at or after the last second. Columns begin at
-/// multiples of `step`, so that they don't change as time passes.
+/// The time axis of a health strip: `columns` columns of `step` seconds each, the last of which contains the second `end`.
+/// Columns begin at multiples of `step`, so that they don't change as time passes.
 #[derive(Clone, Copy)]
 struct Scale {
     columns: u64,
@@ -98,7 +98,7 @@ impl Scale {
         (self.first()..self.first() + self.columns).map(column).collect()
     }
 
-    /// The column of a second.
+    /// Returns the column that contains `second`; `None` if the second is outside the strip.
     fn column(self, second: u64) -> Option<usize> {
         usize::try_from((second / self.step).checked_sub(self.first())?)
             .ok()
@@ -106,7 +106,7 @@ impl Scale {
     }
 }
 
-/// Draws from line `first` to before line `last`. Where lines are few, the lists go first and the sentence last.
+/// Draws the overview in the lines `first..last`. If space is short, the lists are dropped first and the summary last.
 pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) -> u64 {
     let summary = model.summary();
     let y = sentence(canvas, first, &summary.heading, &summary.line);
@@ -114,7 +114,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     let all = rows.len() + usize::from(!healthy.is_empty());
     let left = last.saturating_sub(y);
     let has_heading = left > 3;
-    // A blank line, the heading and the axis.
+    // Reserve three lines: a blank line, the table's heading and the time axis.
     let available = if has_heading { left - 3 } else { left };
     let y = if has_heading { y + 1 } else { y };
     let width = rows.iter().map(|row| row.name.chars().count() + 2 * usize::from(row.member.is_self)).max();
@@ -122,7 +122,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     let long = Scale::new(SPAN_S, columns.long, model.end());
     let minute = Scale::new(60, columns.short, model.end());
 
-    // The chosen member stays in sight.
+    // Scroll so that the selected member stays visible.
     let selected = rows.iter().position(|row| Some(row.member.id) == model.selected).unwrap_or_default();
     let shown = all.min(available);
     let from = (selected + 1).saturating_sub(shown);
@@ -205,7 +205,7 @@ fn member(
         let text = Span::styled(state(model, row), canvas.palette.word(row.health.kind()));
         canvas.put(columns.state_x(), y, STATE, text);
     }
-    // These are measured now, so they say nothing of the past.
+    // The remaining columns are live measurements, so they are not shown for a past moment.
     if row.member.is_self || model.past().is_some() {
         return;
     }
@@ -239,7 +239,7 @@ fn state(model: &Model, row: &Row<'_>) -> String {
     }
 }
 
-/// The times below the strips, and the second that is shown.
+/// Draws the time labels below the strips, and a cursor at the displayed second.
 fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: Scale) {
     let now = if model.is_lost() { model.clock(model.end(), "%H:%M") } else { "now".into() };
     let begin = model.clock(long.first() * long.step, "%H:%M");
@@ -298,7 +298,7 @@ fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     }
     let x = half + 4;
     canvas.put(x, first, half, Span::styled("LATEST WRITES", FAINT));
-    // Of the present all are shown: a new write is younger than the last second of the history.
+    // The live view shows all writes, including writes that are newer than the history's last second.
     let writes = model.writes.iter().filter(|write| model.at.is_none_or(|at| write.at_unix_ms / 1_000 <= at));
     for (n, write) in writes.take(rows).enumerate() {
         let at = model.clock(write.at_unix_ms / 1_000, "%H:%M:%S");
@@ -306,7 +306,7 @@ fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     }
 }
 
-/// A time, a text, and a value at the right edge. The text is cut where they meet.
+/// Draws a list row: a time, a text, and a right-aligned value. The text is truncated before it reaches the value.
 pub(super) fn item(
     canvas: &mut Canvas<'_>,
     (x, width): (usize, usize),
@@ -329,7 +329,7 @@ pub(super) fn item(
     canvas.put_right(x, y, width, value);
 }
 
-/// `attic, pi and vps were down`.
+/// Formats an incident: `attic, pi and vps were down`.
 fn describe_incident(model: &Model, incident: &Incident) -> String {
     let names: Vec<String> = incident.names.iter().map(|name| short(name)).collect();
     let who = if names.len() <= 3 { list(&names) } else { count(names.len() as u64, "member") };
@@ -350,7 +350,7 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
     }
 }
 
-/// `visits + 4 by pi`.
+/// Formats a write and its writer: `visits + 4 by pi`.
 fn change(write: &LatestWrite) -> Vec<Span<'static>> {
     let key = short(&key_path(&write.key, &write.field));
     let value = match &write.what {
@@ -367,7 +367,7 @@ fn change(write: &LatestWrite) -> Vec<Span<'static>> {
     vec![Span::raw(key), Span::styled(format!("{value} by {}", short(&write.origin)), FAINT)]
 }
 
-/// The number of members that have a write, or the one that lacks it.
+/// Formats how many members have a write, or which members lack it.
 fn replication(write: &LatestWrite) -> String {
     match (&write.lacked_by[..], write.after_ms) {
         (_, Some(ms)) => format!("on {} after {}", thousands(write.on), human::duration_ms(ms as f64)),

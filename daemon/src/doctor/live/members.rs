@@ -9,10 +9,10 @@ use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use std::collections::BTreeMap;
 
-/// Consecutive timeouts of anti-entropy exchanges that make a finding. A single one may be caused by a pause of the peer.
+/// The consecutive anti-entropy timeouts with a peer that make a finding. A single timeout may just be a pause of the peer.
 const TIMEOUTS_MIN: u32 = 2;
 
-/// Adds a hint to the problem that no member on another machine responds.
+/// Converts the problem that no member on another machine responds to a finding with a hint.
 pub(super) fn isolated(isolation: Problem) -> Finding {
     if isolation.kind == OFFLINE {
         return Finding::bad(

@@ -1,15 +1,15 @@
-//! The time that the driver spends on each peer's requests for entries and cells, and on its copies of known entries.
+//! Limits the driver's time for each peer's requests for entries and cells, and for duplicate entries that the peer sends.
 //!
-//! Both cost the peer nothing, and take up to a millisecond here. So each lane of a peer has a token bucket of time: it holds
-//! [`ANSWER_BURST_MS_MAX`], and refills at [`ANSWER_PERCENT_MAX`] of the time that passes. While it is empty, the lane's
-//! frames wait in the inbox. A new connection doesn't refill it.
+//! Such frames are cheap for the peer to send, but take up to a millisecond to handle. So each lane of a peer has a token bucket
+//! of time, with a capacity of [`ANSWER_BURST_MS_MAX`] and a refill rate of [`ANSWER_PERCENT_MAX`] of real time. While a bucket
+//! is empty, the lane's frames wait in the inbox. A new connection doesn't refill the bucket.
 
 use chinwag_base::limits::{ANSWER_BURST_MS_MAX, ANSWER_PERCENT_MAX};
 use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most that one frame is charged. If it took longer, this process was paused.
+/// The most time that one frame is charged. A longer handling time means that this process was paused.
 const CHARGE_MAX: Duration = Duration::from_millis(20);
 
 /// A lane of a peer.

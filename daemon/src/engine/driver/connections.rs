@@ -1,4 +1,4 @@
-//! The driver's side of the network: turns its events into inputs of the node, and carries out the node's sends and dials.
+//! The driver's side of the network: turns network events into inputs of the node, and performs the node's sends and dials.
 
 use super::budgets::Budgets;
 use crate::engine::gauges::Gauges;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
 pub(in crate::engine) struct Connections {
-    /// `None` outside an overlay.
+    /// The network and its queue of events; `None` outside an overlay.
     transport: Option<(Network, Inbox)>,
     mapper: Option<Mapper>,
     budgets: Budgets,
@@ -67,7 +67,7 @@ impl Connections {
         }
     }
 
-    /// Resumes the lanes whose budget has refilled. Returns when the next one will have.
+    /// Resumes the lanes whose budget has refilled. Returns the time at which the next paused lane can resume.
     pub(super) fn resume_lanes(&mut self, now: Moment) -> Option<Moment> {
         let (_, inbox) = self.transport.as_mut()?;
         while let Some((peer, lane)) = self.budgets.pop_refilled(now) {
@@ -98,7 +98,7 @@ impl Connections {
                 let closed =
                     LogEvent::new(Level::Debug, "connection.closed").with("peer", reporter.name(&peer));
                 reporter.emit(closed.with("reason", reason.to_string()));
-                // The end of a circuit is no evidence against the peer: the relay may have closed it.
+                // A closed relay circuit is no evidence against the peer, because the relay may have closed it.
                 let reason = if path.is_some_and(|path| path.is_direct()) {
                     lost(&reason)
                 } else {
@@ -164,18 +164,18 @@ impl Connections {
         self.listen_addresses.send_modify(|_| {});
     }
 
-    /// Queues a frame. Returns the input that reports a refusal.
+    /// Queues a frame for sending. If the transport refuses the frame, returns the input that reports this to the node.
     pub(super) fn send(&self, to: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Option<Input> {
         let network = self.network()?;
         lock(&self.gauges).out_bytes += bytes.len() as u64;
         match network.send(to, lane, slot, bytes) {
-            // A lost connection has its own event.
+            // The node learns of a lost connection through a separate `Disconnected` input.
             Ok(()) | Err(SendError::NotConnected) => None,
             Err(SendError::Length | SendError::BulkFull) => Some(Input::SendRefused { to, lane, slot }),
         }
     }
 
-    /// Starts a dial. Returns the input that reports a refusal.
+    /// Starts a dial. If the dial can't start, returns the input that reports the failure to the node.
     pub(super) fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> Option<Input> {
         let has_started = self.network().is_some_and(|network| network.dial(peer, addresses));
         let why = chinwag_membership::DialFailure::Other;

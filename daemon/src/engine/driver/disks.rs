@@ -23,7 +23,7 @@ pub(in crate::engine) struct Disks {
     records: RecordStorage,
     record_results: UnboundedReceiver<RecordStorageEvent>,
     ages: AgesFile,
-    /// `None` until the node has its replicated state.
+    /// Stores the clocks that members have acknowledged; `None` until the node has its replicated state.
     acknowledged: Option<AcknowledgedClocks>,
     snapshots: VecDeque<Client<(Snapshot, ReplicaSummary)>>,
     /// Compactions that wait for a checkpoint.
@@ -80,7 +80,7 @@ impl Disks {
         state.or_else(|_| self.record_results.try_recv().map(DiskEvent::Records)).ok()
     }
 
-    /// Returns the node's input for a result.
+    /// Converts a result of a storage thread to an input of the node, if the node needs to know it.
     ///
     /// # Errors
     /// If the outcome of a write is unknown. The node must stop then.
@@ -129,7 +129,7 @@ impl Disks {
                 }
                 None
             }
-            // A successful probe doesn't clear a fault: its row is smaller than the write that failed.
+            // A successful disk probe doesn't clear a fault, because the probe's row is smaller than the write that failed.
             StorageEvent::Probed(Ok(())) => None,
             StorageEvent::Probed(Err(why)) => {
                 lock(&self.gauges).storage_fault = Some(why);
@@ -158,7 +158,7 @@ impl Disks {
         }
     }
 
-    /// Call it when the node has received its replicated state.
+    /// Starts tracking the members' acknowledged clocks. Call it once the node has received its replicated state.
     pub(super) fn on_recovered(&mut self, now: Moment, node: &Node) {
         self.acknowledged = Some(AcknowledgedClocks::new(node.gossip(), now));
     }
@@ -191,7 +191,7 @@ impl Disks {
         }
     }
 
-    /// Stores both a last time, and lets the threads finish.
+    /// Stores the acknowledged clocks and the ages of expiring values a last time, and closes both stores.
     pub(super) async fn close(mut self, node: Node) {
         if let Some(acknowledged) = &mut self.acknowledged {
             acknowledged.store(node.gossip(), &self.state);

@@ -32,7 +32,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The shortest pause that counts as a stall: well above a scheduler's delay, well below a probe's timeout.
 const STALL_MIN: Duration = Duration::from_millis(100);
-/// Frames, and commands, that one turn handles at most.
+/// The most frames, and the most commands, that one turn of the driver's loop handles.
 const BATCH_MAX: usize = 256;
 /// A turn's time slice for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes are exempt.
 const FRAME_SLICE: Duration = Duration::from_micros(100);
@@ -41,12 +41,12 @@ const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of [`Driver::housekeeping`].
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The node and its surroundings, as [`Engine::start`](super::Engine::start) has set them up.
+/// The node and the resources that the driver owns, as [`Engine::start`](super::Engine::start) has set them up.
 pub(super) struct Parts {
     pub(super) node: Node,
     pub(super) connections: Connections,
     pub(super) disks: Disks,
-    /// `None` outside an overlay.
+    /// The writer of the members file; `None` outside an overlay.
     pub(super) members: Option<MembersWriter>,
     pub(super) authorizer: Authorizer,
     pub(super) commands: mpsc::Receiver<Command>,
@@ -112,12 +112,12 @@ struct Driver {
     exit: Exit,
 }
 
-/// The reasons to stop that have come up.
+/// The pending reasons for the driver to stop.
 #[derive(Default)]
 struct Exit {
     is_superseded: bool,
     failure: Option<String>,
-    /// The requested shutdown, and the deadline for its goodbye.
+    /// The requested shutdown, and the deadline for announcing it to the peers.
     requested: Option<(StopMode, Moment)>,
     has_left: bool,
     has_said_goodbye: bool,
@@ -125,7 +125,7 @@ struct Exit {
 }
 
 impl Exit {
-    /// The most urgent reason to stop now.
+    /// Returns the most urgent reason to stop now; `None` if the driver should keep running.
     fn reason(&self, now: Moment) -> Option<StopReason> {
         if self.is_superseded {
             return Some(StopReason::Superseded);
@@ -141,7 +141,7 @@ impl Exit {
     }
 }
 
-/// The cause of a wake-up. It holds `None` if its source has ended.
+/// The event that woke the driver. A variant contains `None` if its channel has closed.
 enum Wakeup {
     Network(Option<NetEvent>),
     Disk(Option<DiskEvent>),
@@ -195,13 +195,13 @@ impl Driver {
                 return reason;
             }
             if is_busy {
-                // The tasks that this turn has woken may be waiting for this thread.
+                // Yield, because the tasks that this turn has woken may be queued on the same worker thread.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Passes the wall clock to the node, samples it for the API, and does the other periodic work.
+    /// Passes the wall clock to the node, samples gauges and history for the API, and does the other periodic work.
     async fn housekeeping(&mut self, now: Moment) {
         self.handle(now, Input::Wall(clock::wall()));
         self.update_gauges(now);
@@ -252,7 +252,7 @@ impl Driver {
         };
         tokio::select! {
             biased;
-            // Rare, and first, so that a flood of frames can't delay it.
+            // Results of the members file are rare, and polled first so that a flood of frames can't delay them.
             result = members => Wakeup::Members(result),
             event = self.connections.next() => Wakeup::Network(event),
             event = self.disks.next() => Wakeup::Disk(event),
@@ -286,7 +286,8 @@ impl Driver {
         let slice = if std::mem::take(&mut self.was_stalled) {
             STALL_MIN
         } else {
-            // Many waiting clients make the rest of a turn long, and their replies depend on these frames.
+            // With many waiting clients, frames get as much time as the rest of the turn took: the replies
+            // depend on these frames.
             began.since(self.frames_ended).min(FRAME_SLICE * self.clients.len() as u32)
         };
         let until = began + slice.clamp(FRAME_SLICE, STALL_MIN / 2);
@@ -440,7 +441,7 @@ impl Driver {
                         && !change.is_leave()
                         && access_list.eviction(&change.node()).is_some()
                 };
-                // The evicted node may have an invite.
+                // An eviction revokes all open invites, because the evicted node may know one of them.
                 let ends_invites = access_changes.iter().any(evicts);
                 self.authorizer.update(access_list.clone());
                 if ends_invites {
@@ -451,7 +452,7 @@ impl Driver {
             Output::PersistRecords { batch, changes } => self.disks.records().commit(batch, changes),
             Output::LoadBlob { load, id } => self.disks.records().load(load, id),
             Output::Reply { request, reply } => {
-                // Even if the client has disconnected: the leave has taken effect.
+                // Record a successful leave even if its client has disconnected, because the leave has taken effect.
                 self.exit.has_left |= matches!(reply, Reply::Left(Ok(_)));
                 if let Some(client) = self.clients.remove(&request) {
                     let _ = client.send(reply);

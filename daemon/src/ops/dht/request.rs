@@ -19,7 +19,7 @@ pub(super) struct OwnerReplies {
     pub(super) key: RecordKey,
     pub(super) result: Result<Outcome, DhtError>,
     pub(super) trace: Vec<DhtTraceEntry>,
-    /// After a miss: the names of possible holders that could not be asked.
+    /// If the record was not found: the names of the members that may store it but could not be queried.
     pub(super) unasked: Vec<String>,
     pub(super) owners: usize,
     pub(super) took_ms: f64,
@@ -72,7 +72,8 @@ impl OwnerReplies {
     }
 }
 
-/// Returns the sorted names of `members`, and one more entry if the member list is incomplete: no miss is conclusive then.
+/// Returns the sorted names of `members`. If the member list is incomplete, adds a placeholder for the
+/// unknown members, which may store the record too.
 pub(super) fn unasked_names(
     node: &Node,
     reporter: &Reporter,

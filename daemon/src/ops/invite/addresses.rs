@@ -1,5 +1,5 @@
-//! Selects the addresses for an invite. A person may have to type the token, and one working address is enough, because members
-//! learn the others once they are connected.
+//! Selects the addresses for an invite. A person may have to type the token, and one working address is enough, because a new
+//! member learns the other addresses once it is connected.
 //!
 //! Addresses keep the order of [`Host::to_announce`], so the default route's address is first. Docker's bridge is
 //! left out, since no other machine reaches it. IPv6 addresses are 26 characters long in a token, so they are listed only if
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 /// Maximum number of IP addresses in one invite.
 const IPS_MAX: usize = 3;
 
-/// Selects among the daemon's listen addresses.
+/// Selects the listen addresses that go into an invite.
 pub(super) fn select(listening: &[Address]) -> Vec<Address> {
     select_on(listening, &Host::read())
 }
@@ -27,7 +27,7 @@ fn select_on(listening: &[Address], host: &Host) -> Vec<Address> {
         }
     }
     let has_default_v4 = ips.iter().any(|ip| ip.is_ipv4() && host.is_default(*ip));
-    // Each rule applies only if it leaves an address.
+    // Each filter rule applies only if at least one address passes it.
     let rules: [&dyn Fn(&IpAddr) -> bool; 3] = [
         // Only this machine reaches its loopback.
         &|ip| !ip.is_loopback(),

@@ -1,4 +1,4 @@
-//! Contacts the inviter, and explains why that failed.
+//! Contacts the inviter to redeem an invite, and converts failures to errors with hints.
 
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{self, DialFailure, RedeemError, Redeemed};
@@ -64,7 +64,7 @@ fn redeem_failure(error: &RedeemError, tried: &[Address]) -> Failure {
     }
 }
 
-/// Formats as `port 7171`.
+/// Formats the distinct ports of `addresses`, as in `port 7171`.
 fn format_ports(addresses: &[Address]) -> String {
     let ports: BTreeSet<u16> = addresses.iter().map(|address| address.socket.port()).collect();
     let ports: Vec<String> = ports.iter().map(|port| format!("port {port}")).collect();

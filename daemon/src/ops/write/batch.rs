@@ -71,7 +71,7 @@ fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
         ops = ops.into_iter().map(|op| Op::Leased { term, op: Box::new(op) }).collect();
     }
     if let Some(condition) = condition.as_ref().map(condition_of).transpose()? {
-        // Only the first operation is conditional, because the others would see its effect.
+        // Only the first CRDT operation gets the condition, because later operations would see the first one's effect.
         ops[0] = Op::If { condition, op: Box::new(ops[0].clone()) };
     }
     Ok(ops)

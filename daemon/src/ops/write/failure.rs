@@ -5,7 +5,7 @@ use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_crdt::{Found, OpError};
 use chinwag_gossip::WriteError;
 
-/// Adds the error kind, the index of the failed operation, and hints.
+/// Converts a write error to an API error, with its kind, the index of the failed operation, and hints.
 pub(super) fn write_failure(error: WriteError) -> Failure {
     let (op, error) = match error {
         WriteError::Op(error) => {
@@ -15,7 +15,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
         error => (None, error),
     };
     let message = match &error {
-        // A read of a missing key has this message too.
+        // Use the same message as a read of a missing key.
         WriteError::Op(OpError::NoSuchKey { key }) => format!("no such key: {key}"),
         WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} does not hold"),
         other => other.to_string(),

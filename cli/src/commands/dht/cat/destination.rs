@@ -1,7 +1,7 @@
-//! The file of `dht cat --output`. It changes as with `> FILE`, but only once all bytes have arrived.
+//! The output file of `dht cat --output`. The file changes as with `> FILE`, but only once all bytes have arrived.
 //!
-//! The bytes go to a temporary file first. A new file is made by renaming that. An existing one is overwritten in place, because a
-//! rename would lose its mode, its owner and the links to it. A device or a pipe gets the bytes directly.
+//! The bytes are written to a temporary file first, which is renamed if the destination is new. An existing file is overwritten
+//! in place, because a rename would lose its mode, owner and links. A device or a pipe is written directly.
 
 use chinwag_os::fs::private_options;
 use std::fs::{self, File, OpenOptions};
@@ -19,9 +19,9 @@ pub(super) struct Destination {
 enum Finish {
     /// `file` is the destination.
     Direct,
-    /// `file` has this temporary name.
+    /// `file` is a temporary file at this path, and is renamed to the destination.
     Rename(PathBuf),
-    /// `file` has no name.
+    /// `file` is an unlinked temporary file, and is copied over the destination.
     Copy,
 }
 
@@ -58,7 +58,7 @@ impl Destination {
         self.file.try_clone().map(tokio::fs::File::from_std)
     }
 
-    /// Puts the bytes at the path, durably.
+    /// Moves or copies the received bytes to the destination, and syncs them to disk.
     ///
     /// # Errors
     /// I/O errors. An existing file may be incomplete then.
