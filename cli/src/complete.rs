@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_line_selects_the_daemon() {
+    fn completion_selects_the_daemon_from_an_incomplete_command_line() {
         let name = |text: &str| selector(&line(text)).name.map(|name| name.to_string());
         for text in [
             "chinwag -n ada get",

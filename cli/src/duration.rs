@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn every_duration_that_is_printed_can_be_typed() {
+    fn every_printed_duration_can_be_parsed_again() {
         for ms in [0.4, 9.96, 210.0, 999.6, 2_900.0, 59_951.0, 252_000.0, 11_100_000.0, 187_200_000.0, 9e11] {
             let printed = human::duration_ms(ms);
             let read = parse(&printed).unwrap_or_else(|e| panic!("{printed}: {e}"));

@@ -72,7 +72,7 @@ impl Invocation {
     }
 
     /// Returns the directory to add to `PATH`; `None` if a shell already finds the program by its name.
-    pub(crate) fn dir_to_add(&self) -> Option<PathBuf> {
+    pub(crate) fn dir_missing_from_path(&self) -> Option<PathBuf> {
         let program = std::env::current_exe().ok().filter(|_| self.program != PROGRAM)?;
         program.parent().map(Path::to_owned)
     }

@@ -5,24 +5,24 @@ use chinwag_base::key::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use std::io::IsTerminal as _;
 
-const BYTES: &str = "{bar:30} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {eta} left";
-const COUNT: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec}";
-const MESSAGE: &str = "{spinner} {msg}";
-const CELLS: &str = "{bar:30} {human_pos}/{human_len} cells from {msg}";
+const BYTES_TEMPLATE: &str = "{bar:30} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {eta} left";
+const BYTE_COUNTER_TEMPLATE: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec}";
+const MESSAGE_TEMPLATE: &str = "{spinner} {msg}";
+const CELLS_TEMPLATE: &str = "{bar:30} {human_pos}/{human_len} cells from {msg}";
 
 /// Creates a progress bar for `bytes` bytes, or a counter if the total is unknown. It is hidden without a terminal.
-pub(crate) fn of_bytes(context: &Context, bytes: Option<u64>) -> ProgressBar {
-    bar(context, bytes, if bytes.is_some() { BYTES } else { COUNT })
+pub(crate) fn bytes_bar(context: &Context, bytes: Option<u64>) -> ProgressBar {
+    bar(context, bytes, if bytes.is_some() { BYTES_TEMPLATE } else { BYTE_COUNTER_TEMPLATE })
 }
 
 /// Creates a progress bar for a state transfer from the member `from`.
-pub(crate) fn of_cells(context: &Context, from: &str) -> ProgressBar {
-    bar(context, Some(0), CELLS).with_message(printable(from).into_owned())
+pub(crate) fn cells_bar(context: &Context, from: &str) -> ProgressBar {
+    bar(context, Some(0), CELLS_TEMPLATE).with_message(printable(from).into_owned())
 }
 
 /// A spinner with a message.
-pub(crate) fn of_message(context: &Context) -> ProgressBar {
-    bar(context, None, MESSAGE)
+pub(crate) fn spinner_with_message(context: &Context) -> ProgressBar {
+    bar(context, None, MESSAGE_TEMPLATE)
 }
 
 fn bar(context: &Context, len: Option<u64>, template: &str) -> ProgressBar {
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn every_progress_template_parses() {
-        for template in [BYTES, COUNT, CELLS, MESSAGE] {
+        for template in [BYTES_TEMPLATE, BYTE_COUNTER_TEMPLATE, CELLS_TEMPLATE, MESSAGE_TEMPLATE] {
             assert!(ProgressStyle::with_template(template).is_ok(), "{template}");
         }
     }

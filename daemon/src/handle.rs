@@ -132,7 +132,7 @@ impl Handle {
     /// Only if the daemon is stopping.
     pub(crate) async fn opened(&self) -> Result<(), Failure> {
         if self.state.engine().await?.credentials().is_some() {
-            self.state.addresses_opened().await;
+            self.state.wait_for_listen_addresses().await;
         }
         self.state.publish().await;
         Ok(())
@@ -220,7 +220,7 @@ impl Handle {
     }
 
     /// Records the result of reloading the settings. A refusal is a health problem until a reload succeeds.
-    pub(crate) fn settings_read(&self, refused: Option<&Failure>) {
+    pub(crate) fn record_reload_result(&self, refused: Option<&Failure>) {
         match refused {
             None => self.state.reported().clear(ProblemKind::Config),
             Some(why) => self.state.reported().report(Problem::new(

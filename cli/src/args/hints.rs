@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_subcommand_suggests_the_right_one() {
+    fn an_unknown_subcommand_suggests_the_equivalent_chinwag_command() {
         for (line, hint) in [
             ("chinwag events", "tip: chinwag logs -f"),
             ("chinwag ps", "tip: chinwag status"),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_replace_only_unknown_subcommands_and_name_real_ones() {
+    fn subcommand_hints_cover_only_unknown_names_and_suggest_existing_commands() {
         let command = Cli::grouped();
         for (names, hint) in SUBCOMMANDS {
             for name in names {

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_is_in_one_group_and_has_a_help() {
+    fn every_command_is_in_one_help_group_and_has_a_help_text() {
         let command = Cli::command();
         let grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         let shown = command.get_subcommands().filter(|sub| !sub.is_hide_set());
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_errors_exit_with_2_and_suggest() {
+    fn a_usage_error_exits_with_2_and_suggests_a_similar_command() {
         let error = parse("chinwag stauts").unwrap_err();
         assert_eq!(error.exit_code(), 2);
         assert!(error.to_string().contains("'status'"), "{error}");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_daemon_is_chosen_before_or_after_the_command() {
+    fn the_name_flag_is_accepted_before_or_after_the_subcommand() {
         for line in ["chinwag -n beta status", "chinwag status -n beta", "chinwag status --name=beta"] {
             assert_eq!(parse(line).unwrap().global.name.unwrap().as_str(), "beta", "{line}");
         }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn up_takes_its_own_name_flag() {
+    fn up_parses_the_name_flag_as_the_new_daemons_name() {
         let cli = parse("chinwag up --name ada --data /tmp/x --detach").unwrap();
         let Command::Up(up) = cli.command else { panic!("{:?}", cli.command) };
         assert_eq!(up.daemon.settings.name().unwrap().as_str(), "ada");
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_may_be_negative() {
+    fn a_negative_number_parses_as_an_argument_and_not_as_a_flag() {
         let cli = parse("chinwag incr visits -3").unwrap();
         let Command::Incr(incr) = cli.command else { panic!("{:?}", cli.command) };
         assert_eq!(incr.by, -3);

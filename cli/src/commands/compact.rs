@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_summary_has_freed_bytes_and_retained_log_entries() {
+    fn the_compaction_summary_shows_freed_bytes_and_retained_log_entries() {
         let of = |before_bytes, after_bytes, log_entries, log_for: &[&str]| {
             let log_for = log_for.iter().map(|name| (*name).to_owned()).collect();
             summary(&Compacted { before_bytes, after_bytes, log_entries, log_for })

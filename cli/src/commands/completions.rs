@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_in_the_path_is_called_by_its_name() {
+    fn the_completion_script_uses_an_absolute_path_only_if_invoked_by_a_path() {
         assert_eq!(program("chinwag"), "chinwag");
         assert_eq!(program("/opt/chinwag"), "/opt/chinwag");
         assert!(program("target/release/chinwag").starts_with('/'));

@@ -38,7 +38,7 @@ impl DoctorArgs {
     async fn examine(&self, context: &Context) -> Result<Doctor, Failure> {
         let mut findings = vec![runtime(&context.runtime)];
         let listing = context.runtime.list().unwrap_or_default();
-        findings.extend(running(&listing).await);
+        findings.extend(check_running_daemons(&listing).await);
         // `runtime` above has already reported a runtime directory that cannot be used.
         let usable = context.runtime.check().is_ok();
         let client = match &self.data {
@@ -145,7 +145,7 @@ fn runtime(runtime: &Runtime) -> Finding {
 }
 
 /// Checks that each running daemon of this user responds.
-async fn running(listing: &Listing) -> Vec<Finding> {
+async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
     let mut answer = Vec::new();
     let mut findings = Vec::new();
     for entry in &listing.live {

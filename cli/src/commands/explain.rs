@@ -31,7 +31,8 @@ impl ExplainArgs {
         context.out.line(&conclusion(&explained))?;
         let evidence: &[EvidenceEntry] =
             if self.all { &explained.evidence } else { latest_incident(&explained.evidence) };
-        let rows: Vec<Vec<String>> = evidence.iter().map(|entry| vec![age(entry), what(entry)]).collect();
+        let rows: Vec<Vec<String>> =
+            evidence.iter().map(|entry| vec![age(entry), describe_entry(entry)]).collect();
         if rows.is_empty() {
             context.out.note("There is no recent evidence for or against it.")?;
             return Ok(Exit::Yes);
@@ -51,7 +52,7 @@ fn age(entry: &EvidenceEntry) -> String {
     if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }
 
-fn what(entry: &EvidenceEntry) -> String {
+fn describe_entry(entry: &EvidenceEntry) -> String {
     let text = describe_evidence(&entry.what);
     if entry.times < 2 { text } else { format!("{text}, {} times", text::thousands(entry.times.into())) }
 }

@@ -74,7 +74,7 @@ pub(crate) fn print(
     with_siblings: bool,
     raw: bool,
 ) -> Result<(), Abort> {
-    let (named, typed) = (key_path(key, field), typed(key, field));
+    let (named, typed) = (key_path(key, field), key_arguments(key, field));
     if let Content::Register { siblings, .. } = content
         && siblings.len() > 1
     {
@@ -154,7 +154,7 @@ fn rows_of(fields: &BTreeMap<String, Content>, above: &str, rows: &mut Vec<Vec<S
 }
 
 /// Formats a key and its field path as command-line arguments: `user --field address`.
-fn typed(key: &str, field: &[String]) -> String {
+fn key_arguments(key: &str, field: &[String]) -> String {
     let fields: String = field.iter().map(|name| format!(" --field {}", printable(name))).collect();
     format!("{}{fields}", printable(key))
 }

@@ -138,8 +138,8 @@ struct Part {
 
 /// The state of a key when it was last read.
 enum KeyState {
-    Nothing,
-    Something { kinds: Vec<CellKind>, condition: Option<Condition> },
+    Absent,
+    Present { kinds: Vec<CellKind>, condition: Option<Condition> },
 }
 
 impl Part {
@@ -190,7 +190,7 @@ impl Import {
                 op,
                 at,
                 is_first,
-                found: KeyState::Nothing,
+                found: KeyState::Absent,
                 has_replaced: false,
                 omitted,
             });
@@ -225,7 +225,7 @@ impl Import {
             self.read_keys(part).await?;
             // The field does not exist, and its parent is not a map, so a retry can't succeed.
             let part_at = self.batch.get(part).filter(|_| failure.kind == Kind::WrongKind);
-            if part_at.is_some_and(|part| !part.at.is_empty() && matches!(part.found, KeyState::Nothing)) {
+            if part_at.is_some_and(|part| !part.at.is_empty() && matches!(part.found, KeyState::Absent)) {
                 return Err(self.refused(part, failure));
             }
         }
@@ -254,10 +254,10 @@ impl Import {
         for (number, part) in self.batch.iter().enumerate() {
             if part.is_first {
                 match &part.found {
-                    KeyState::Nothing => {
+                    KeyState::Absent => {
                         ops.push(Operation { condition: Some(Condition::Absent), ..part.op.clone() });
                     }
-                    KeyState::Something { kinds, condition } => {
+                    KeyState::Present { kinds, condition } => {
                         let mut condition = condition.clone();
                         for kind in kinds {
                             let op = WriteOp::Del { key: part.op.op.key().to_owned(), kind: Some(*kind) };
@@ -343,15 +343,15 @@ impl Import {
                 }
             }
             self.batch[number].found = match cell {
-                Some(Cell { content, version, .. }) => KeyState::Something {
+                Some(Cell { content, version, .. }) => KeyState::Present {
                     kinds: kinds_of(&content),
                     condition: version.map(Condition::Version),
                 },
-                None => KeyState::Nothing,
+                None => KeyState::Absent,
             };
         }
         if self.existing == Existing::Skip {
-            let exists = |part: &&Part| matches!(part.found, KeyState::Something { .. });
+            let exists = |part: &&Part| matches!(part.found, KeyState::Present { .. });
             let lines: Vec<u64> = self.batch.iter().filter(exists).map(|part| part.line).collect();
             self.done.kept += lines.len() as u64;
             self.batch.retain(|part| !lines.contains(&part.line));
@@ -363,7 +363,7 @@ impl Import {
     fn written(&mut self, reply: WriteReply) -> Result<(), Failure> {
         for part in self.batch.drain(..).filter(|part| part.is_first) {
             self.done.imported += 1;
-            let has_replaced = part.has_replaced || matches!(part.found, KeyState::Something { .. });
+            let has_replaced = part.has_replaced || matches!(part.found, KeyState::Present { .. });
             self.done.overwritten += u64::from(has_replaced);
             self.done.omitted.append(part.omitted);
         }

@@ -135,7 +135,7 @@ impl JoinArgs {
             Ok(joined) => joined,
             // Keep the file of saved keys: a join can fail after the daemon has moved its store aside.
             Err(failure) => {
-                return Err(own.iter().fold(failure, |failure, own| own.named_in(failure)).into());
+                return Err(own.iter().fold(failure, |failure, own| own.add_file_to_error(failure)).into());
             }
         };
         let own_keys = match own {
@@ -200,7 +200,7 @@ impl TransferBar {
     /// Updates the bar, and returns whether more cells have arrived.
     fn update(&mut self, context: &Context, status: &Status) -> bool {
         let Some(transfer) = &status.transfer else { return false };
-        let bar = self.bar.get_or_insert_with(|| progress::of_cells(context, &transfer.from));
+        let bar = self.bar.get_or_insert_with(|| progress::cells_bar(context, &transfer.from));
         bar.set_length(transfer.of.unwrap_or(0).max(transfer.cells));
         bar.set_position(transfer.cells);
         std::mem::replace(&mut self.cells, transfer.cells) != transfer.cells

@@ -34,7 +34,7 @@ impl LeaveArgs {
                 return Ok(Exit::No);
             }
         }
-        let bar = progress::of_message(context);
+        let bar = progress::spinner_with_message(context);
         let reply = tokio::select! {
             reply = client.leave(LeaveRequest { force: self.force }) => reply?,
             never = show_progress(&client, &bar) => match never {},
@@ -58,13 +58,13 @@ async fn show_progress(client: &Client, bar: &ProgressBar) -> Infallible {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         if let Ok(HandOver { writes, records, .. }) = client.hand_over().await {
-            bar.set_message(format!("handing over {}", amount(writes, records)));
+            bar.set_message(format!("handing over {}", format_hand_over_counts(writes, records)));
             bar.tick();
         }
     }
 }
 
-fn amount(writes: u64, records: u64) -> String {
+fn format_hand_over_counts(writes: u64, records: u64) -> String {
     format!("{} and {}", text::count(writes, "write"), text::count(records, "DHT record"))
 }
 
@@ -72,9 +72,10 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
     let (name, took) = (printable(&reply.name), human::duration(context.started.elapsed()));
     context.out.done(&format!("{name} has left and ended after {took}"))?;
     if reply.lost_writes + reply.lost_records > 0 {
-        context
-            .out
-            .note(&format!("! Not handed over: {}.", amount(reply.lost_writes, reply.lost_records)))?;
+        context.out.note(&format!(
+            "! Not handed over: {}.",
+            format_hand_over_counts(reply.lost_writes, reply.lost_records)
+        ))?;
     }
     if !reply.confirmed {
         context.out.note(&format!("! No other member knows of the leave. An admin has to evict {name}."))?;

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_cannot_be_made_is_an_error() {
+    fn writing_manual_pages_fails_if_the_directory_cannot_be_created() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();

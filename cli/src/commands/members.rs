@@ -96,7 +96,7 @@ impl MembersArgs {
         let mut members = if self.all { client.all_members().await? } else { client.members().await? };
         members.members.retain(|member| self.is_selected(member));
         if self.first {
-            return first(context, members);
+            return print_first_live_member(context, members);
         }
         members.members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
         let exit = if members.members.is_empty() { Exit::No } else { Exit::Yes };
@@ -171,7 +171,7 @@ fn warn(context: &mut Context, members: &Members) -> std::io::Result<()> {
 
 /// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A suspect counts as
 /// live, because it may still be running the job that `--first` guards.
-fn first(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
+fn print_first_live_member(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
     members.members.retain(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
     members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
     members.members.truncate(1);

@@ -20,7 +20,7 @@ pub(crate) struct ReachArgs {}
 impl ReachArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let reach = context.client()?.reach().await?;
-        let (silent, pairs) = (silent(&reach), pairs(&reach));
+        let (silent, pairs) = (silent_member_rows(&reach), unreachable_pair_rows(&reach));
         let exit = if silent.is_empty() && pairs.is_empty() { Exit::Yes } else { Exit::No };
         if context.out.json(&reach)? {
             return Ok(exit);
@@ -62,7 +62,7 @@ fn summary(reach: &Reach, exit: Exit) -> String {
 }
 
 /// Returns a table row for each member that did not answer.
-fn silent(reach: &Reach) -> Vec<Vec<String>> {
+fn silent_member_rows(reach: &Reach) -> Vec<Vec<String>> {
     let line = |member: &ReachMember| {
         let failing =
             |id: NodeId| reach.answers.iter().filter(|a| a.unreachable.iter().any(|u| u.id == id)).count();
@@ -81,7 +81,7 @@ fn silent(reach: &Reach) -> Vec<Vec<String>> {
 }
 
 /// Returns a table row for each pair of responding members in which one member can't reach the other.
-fn pairs(reach: &Reach) -> Vec<Vec<String>> {
+fn unreachable_pair_rows(reach: &Reach) -> Vec<Vec<String>> {
     let has_answered = |id: &NodeId| reach.answers.iter().any(|answer| answer.id == *id);
     let mut rows = Vec::new();
     for answer in &reach.answers {

@@ -22,7 +22,7 @@ impl RestartArgs {
         let before = client.status().await?;
         let log = daemon::log_len(&before.data);
         let reply = client.stop(StopRequest { restart: true }).await?;
-        let status = started(context, &client, &before, &reply, log).await?;
+        let status = wait_until_restarted(context, &client, &before, &reply, log).await?;
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }
@@ -39,7 +39,7 @@ impl RestartArgs {
 }
 
 /// Waits until the daemon answers with a new generation.
-async fn started(
+async fn wait_until_restarted(
     context: &Context,
     client: &Client,
     before: &Status,

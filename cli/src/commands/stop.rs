@@ -15,7 +15,7 @@ impl StopArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let status = client.status().await?;
-        let up = up(context, &status);
+        let up = up_command(context, &status);
         let reply = client.stop(StopRequest { restart: false }).await?;
         process::wait_for_exit(&reply).await?;
         if context.out.json(&reply)? {
@@ -30,7 +30,7 @@ impl StopArgs {
 }
 
 /// Builds the `chinwag up` command that starts this daemon again, with its data directory and its network flags.
-pub(super) fn up(context: &Context, status: &Status) -> String {
+pub(super) fn up_command(context: &Context, status: &Status) -> String {
     let mut command = "chinwag up -d".to_owned();
     let is_default =
         daemon::default_dir().is_ok_and(|default| default.canonicalize().is_ok_and(|dir| dir == status.data));

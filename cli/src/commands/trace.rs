@@ -74,7 +74,11 @@ fn draw(
     if !shown.insert(member.id) {
         return;
     }
-    rows.push(vec![format!("{first}{}", printable(&member.name)), after(trace, member), how(member)]);
+    rows.push(vec![
+        format!("{first}{}", printable(&member.name)),
+        format_delay(trace, member),
+        describe_path(member),
+    ]);
     let below: Vec<&TraceMember> =
         trace.members.iter().filter(|m| m.from_id == Some(member.id) && !shown.contains(&m.id)).collect();
     for (n, child) in below.iter().enumerate() {
@@ -85,7 +89,7 @@ fn draw(
 }
 
 /// Formats the delay from the write until it was durable at `member`. Clock skew between the two can make it negative.
-fn after(trace: &Trace, member: &TraceMember) -> String {
+fn format_delay(trace: &Trace, member: &TraceMember) -> String {
     let Some(durable) = member.durable_unix_ms else { return UNKNOWN.to_owned() };
     let ms = i128::from(durable) - i128::from(trace.written_unix_ms);
     match u64::try_from(ms) {
@@ -94,7 +98,7 @@ fn after(trace: &Trace, member: &TraceMember) -> String {
     }
 }
 
-fn how(member: &TraceMember) -> String {
+fn describe_path(member: &TraceMember) -> String {
     let from = member
         .from
         .as_deref()
@@ -137,7 +141,7 @@ mod tests {
         }
     }
 
-    fn of(members: Vec<TraceMember>) -> Vec<String> {
+    fn tree_rows(members: Vec<TraceMember>) -> Vec<String> {
         let trace = Trace {
             key: "k".into(),
             dot: "x".into(),
@@ -150,8 +154,8 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_follows_the_route_of_the_write() {
-        let rows = of(vec![
+    fn the_trace_tree_lists_each_member_below_the_member_that_sent_it_the_write() {
+        let rows = tree_rows(vec![
             member(1, TracePath::Local, None, Some(2)),
             member(2, TracePath::Pushed, Some(1), Some(41)),
             member(3, TracePath::Synced, Some(2), Some(94)),
@@ -173,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_source_and_a_cycle_of_sources_are_shown() {
-        let gone = of(vec![member(3, TracePath::Transferred, Some(9), Some(5))]);
+    fn the_trace_tree_includes_members_whose_sender_is_unlisted_or_in_a_cycle() {
+        let gone = tree_rows(vec![member(3, TracePath::Transferred, Some(9), Some(5))]);
         assert_eq!(gone, ["m3 | 5 ms | by state transfer from m9"]);
-        let circle = of(vec![
+        let circle = tree_rows(vec![
             member(2, TracePath::Synced, Some(3), Some(5)),
             member(3, TracePath::Synced, Some(2), Some(6)),
         ]);

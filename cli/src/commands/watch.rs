@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_one_line_with_columns() {
+    fn a_watched_change_prints_as_one_line_with_aligned_columns() {
         let mut widths = Widths::default();
         let change = |what, was: &[&str], concurrent, age_ms| Change {
             age_ms,

@@ -105,7 +105,7 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     #[tokio::test]
-    async fn the_page_follows_its_daemon_and_never_shows_another() {
+    async fn the_web_page_follows_its_daemon_to_a_new_socket_and_ignores_other_daemons() {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("r"));
         runtime.create().unwrap();

@@ -102,7 +102,7 @@ impl WaitArgs {
     /// Fails if the write did not reach the members that `--wait` requires.
     pub(crate) fn check_met(&self, reply: &WriteReply) -> Result<(), Failure> {
         match self.wait {
-            Some(wait) if !reply.met => Err(not_met(wait, reply)),
+            Some(wait) if !reply.met => Err(wait_not_met_failure(wait, reply)),
             _ => Ok(()),
         }
     }
@@ -117,12 +117,12 @@ pub(crate) async fn send(client: &Client, request: &WriteRequest) -> Result<Writ
     let interrupted = chinwag_os::signal::ctrl_c();
     tokio::select! {
         reply = client.write(request) => reply,
-        () = interrupted => Err(interruption(client, request, begun_unix_ms).await),
+        () = interrupted => Err(interrupted_write_failure(client, request, begun_unix_ms).await),
     }
 }
 
 /// Looks up whether the last operation of an interrupted write is durable on this machine, and on how many members.
-async fn interruption(client: &Client, request: &WriteRequest, begun_unix_ms: u64) -> Failure {
+async fn interrupted_write_failure(client: &Client, request: &WriteRequest, begun_unix_ms: u64) -> Failure {
     let Some(last) = request.ops.last() else {
         return Failure::new(Kind::Interrupted, "interrupted");
     };
@@ -188,12 +188,16 @@ pub(crate) fn with_key_hint(failure: Failure, hint: &str) -> Failure {
 }
 
 /// Builds the error for an unmet `--wait`: `saved here, but on 1 of 3 members (bob, cleo stopped)`.
-fn not_met(wait: Wait, reply: &WriteReply) -> Failure {
+fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
     let message = match &reply.lacking[..] {
         [] => "saved here, but this daemon has not received the list of members yet".to_owned(),
         lacking => {
             let members = text::count(reply.of, "member");
-            format!("saved here, but on {} of {members} ({})", reply.holders, by_state(lacking))
+            format!(
+                "saved here, but on {} of {members} ({})",
+                reply.holders,
+                format_members_by_state(lacking)
+            )
         }
     };
     let failure = Failure::new(Kind::WaitNotMet, message).because(format!(
@@ -203,7 +207,7 @@ fn not_met(wait: Wait, reply: &WriteReply) -> Failure {
 }
 
 /// Formats the members that lack a write, grouped by state: `bob, cleo stopped; dan did not confirm`.
-fn by_state(lacking: &[ReachMember]) -> String {
+fn format_members_by_state(lacking: &[ReachMember]) -> String {
     const NAMED_MAX: usize = 8;
     let mut groups: BTreeMap<MemberState, Vec<String>> = BTreeMap::new();
     for member in lacking {

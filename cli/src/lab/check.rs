@@ -28,7 +28,7 @@ const STOP_BUDGET: Duration = Duration::from_millis(2_000);
 
 /// The key of the DHT record that the check writes.
 const RECORD_KEY: &str = "check/record";
-const RECORD: &str = "held by its owners";
+const RECORD_VALUE: &str = "held by its owners";
 
 /// The result of one step.
 #[derive(Debug, Serialize)]
@@ -127,7 +127,7 @@ fn failed(what: String, because: String) -> Failure {
 /// Reads the record through a daemon.
 async fn find_record(through: &Child) -> Result<(), Failure> {
     let cell = through.client()?.dht_cell(RECORD_KEY, &DhtCellQuery::default()).await?;
-    let expected = Content::Register { value: RECORD.into(), siblings: Vec::new() };
+    let expected = Content::Register { value: RECORD_VALUE.into(), siblings: Vec::new() };
     if cell.content == expected {
         return Ok(());
     }
@@ -203,8 +203,8 @@ impl Check<'_> {
     async fn write(&mut self) -> Result<(), Abort> {
         let [(from, writes), (to, reads)] = self.writer_and_reader()?;
         let key = |kind: &str| format!("check/{kind}");
-        type Holds = fn(&Content) -> bool;
-        let ops: [(&str, WriteOp, Holds); 3] = [
+        type ContentCheck = fn(&Content) -> bool;
+        let ops: [(&str, WriteOp, ContentCheck); 3] = [
             (
                 "register",
                 WriteOp::Set { key: key("register"), value: "hello".into() },
@@ -245,7 +245,7 @@ impl Check<'_> {
     async fn record(&mut self) -> Result<(), Abort> {
         let [(from, writes), (to, _)] = self.writer_and_reader()?;
         let begun = Instant::now();
-        let op = DhtOp::Set { value: RECORD.into() };
+        let op = DhtOp::Set { value: RECORD_VALUE.into() };
         writes.dht_write(&DhtWrite::new(RECORD_KEY, op)).await?;
         self.pass(format!("a record put through {from}"), begun.elapsed(), None)?;
         let begun = Instant::now();

@@ -86,7 +86,7 @@ impl Child {
 
     /// Copies the runtime entry of the `ended` process, so that a restarted daemon keeps its name, id and socket.
     #[must_use]
-    pub(super) fn after(mut self, ended: &Child) -> Self {
+    pub(super) fn with_entry_of(mut self, ended: &Child) -> Self {
         self.entry.clone_from(&ended.entry);
         self
     }
@@ -148,22 +148,22 @@ impl Child {
 
     /// Looks up the daemon's runtime entry unless it is known, and returns whether the entry exists.
     fn is_up(&mut self, runtime: &Runtime) -> Result<bool, Failure> {
-        if !self.listens()
+        if !self.has_runtime_entry()
             && let Some(entry) = runtime.entry_of(self.pid)?
         {
             self.entry = Some(entry);
         }
-        Ok(self.listens())
+        Ok(self.has_runtime_entry())
     }
 
     /// Whether this process's own runtime entry has been found. Until then, a restarted daemon has its previous process's entry.
-    pub(super) fn listens(&self) -> bool {
+    pub(super) fn has_runtime_entry(&self) -> bool {
         self.entry.as_ref().is_some_and(|entry| entry.pid == self.pid)
     }
 
     /// Returns whether the daemon has come up since the last call.
     pub(super) fn poll_started(&mut self, runtime: &Runtime) -> bool {
-        !self.listens() && self.is_running() && self.is_up(runtime).unwrap_or(false)
+        !self.has_runtime_entry() && self.is_running() && self.is_up(runtime).unwrap_or(false)
     }
 
     /// Waits until the daemon belongs to the overlay and knows another member. Returns the time since the daemon's start.
@@ -188,14 +188,14 @@ impl Child {
     }
 
     fn check_running(&mut self) -> Result<(), Failure> {
-        match self.has_ended() {
+        match self.poll_exit() {
             Some(how) => Err(Failure::new(Kind::Gone, format!("{} has ended: {how}", self.name))),
             None => Ok(()),
         }
     }
 
     /// Polls the process. Returns its exit status the first time that it is found to have exited, and otherwise `None`.
-    pub(super) fn has_ended(&mut self) -> Option<ExitStatus> {
+    pub(super) fn poll_exit(&mut self) -> Option<ExitStatus> {
         if self.ended.is_some() {
             return None;
         }

@@ -32,7 +32,7 @@ impl LabHandle {
     }
 
     /// Runs `work` in the lab's task.
-    async fn with<T: Send + 'static>(
+    async fn run_job<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Lab) -> T + Send + 'static,
     ) -> Result<T, Failure> {
@@ -49,7 +49,7 @@ impl LabHandle {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         loop {
             let name = name.to_owned();
-            let is_met = self.with(move |lab| lab.member(&name).map(|child| is_met(child))).await??;
+            let is_met = self.run_job(move |lab| lab.member(&name).map(|child| is_met(child))).await??;
             if is_met || Instant::now() > deadline {
                 return Ok(());
             }
@@ -59,7 +59,7 @@ impl LabHandle {
 
     /// Sends the current partition to all daemons, or to the daemon `only`. Each daemon then ignores the other side.
     async fn apply_cut(&self, only: Option<String>) -> Result<(), Failure> {
-        let requests = self.with(move |lab| lab.cut_requests(only.as_deref())).await?;
+        let requests = self.run_job(move |lab| lab.cut_requests(only.as_deref())).await?;
         send_cuts(requests).await
     }
 }
@@ -67,7 +67,7 @@ impl LabHandle {
 impl Daemons for LabHandle {
     async fn find(&self, name: Option<&str>) -> Result<Client, Failure> {
         let name = name.map(str::to_owned);
-        self.with(move |lab| match name {
+        self.run_job(move |lab| match name {
             Some(name) => lab.member(&name)?.client(),
             None => lab.children[0].client(),
         })
@@ -77,38 +77,39 @@ impl Daemons for LabHandle {
 
 impl LabControl for LabHandle {
     async fn state(&self) -> Result<LabState, Failure> {
-        self.with(|lab| lab.state()).await
+        self.run_job(|lab| lab.state()).await
     }
 
     async fn perform(&self, action: LabAction) -> Result<(), Failure> {
         match action {
             LabAction::Cut(side) => {
-                self.with(move |lab| lab.cut(side)).await??;
+                self.run_job(move |lab| lab.cut(side)).await??;
                 self.apply_cut(None).await
             }
             LabAction::Heal => {
-                self.with(|lab| lab.cut.clear()).await?;
+                self.run_job(|lab| lab.cut.clear()).await?;
                 self.apply_cut(None).await
             }
             LabAction::Write(name) => {
                 // The daemon may have been started a moment ago.
-                self.wait_for(&name, |child| child.listens() || !child.is_running()).await?;
+                self.wait_for(&name, |child| child.has_runtime_entry() || !child.is_running()).await?;
                 let client = self.find(Some(&name)).await?.with_timeout(ANSWER_TIMEOUT);
                 client.write(&greeting(&name)).await.map(drop)
             }
-            LabAction::Pause(name) => self.with(move |lab| lab.member(&name).map(Child::pause)).await?,
+            LabAction::Pause(name) => self.run_job(move |lab| lab.member(&name).map(Child::pause)).await?,
             LabAction::Resume(name) => {
                 let member = name.clone();
-                self.with(move |lab| lab.member(&member).map(Child::resume)).await??;
+                self.run_job(move |lab| lab.member(&member).map(Child::resume)).await??;
                 // The cut may have changed while the daemon was paused.
                 self.apply_cut(Some(name)).await
             }
             LabAction::Kill(name) => {
                 let member = name.clone();
-                self.with(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill))).await??;
+                self.run_job(move |lab| lab.member(&member).map(|child| child.signal(Signal::Kill)))
+                    .await??;
                 self.wait_for(&name, |child| !child.is_running()).await
             }
-            LabAction::Start(name) => self.with(move |lab| lab.start_again(&name)).await?,
+            LabAction::Start(name) => self.run_job(move |lab| lab.start_again(&name)).await?,
         }
     }
 }
@@ -192,7 +193,7 @@ impl Lab {
         let label = child.label().to_owned();
         let started = self.spawn(&label, None)?;
         let child = self.member(name)?;
-        *child = started.after(child);
+        *child = started.with_entry_of(child);
         Ok(())
     }
 }

@@ -175,7 +175,7 @@ impl Lab {
         let all = match self.count {
             1 => "it".to_owned(),
             2 => "both".to_owned(),
-            n => format!("all {}", word(n)),
+            n => format!("all {}", number_as_word(n)),
         };
         context.out.done(&format!(
             "{agree} (digest {digest:#}) after {}. Ctrl-C stops {all}.",
@@ -190,8 +190,8 @@ impl Lab {
             }
             None => context.out.line("Next, in another terminal:")?,
         }
-        if let Some(dir) = context.global.invocation.dir_to_add() {
-            context.out.line(&format!("  {}", export(&dir)))?;
+        if let Some(dir) = context.global.invocation.dir_missing_from_path() {
+            context.out.line(&format!("  {}", path_export_command(&dir)))?;
         }
         context.out.line(&format!("  chinwag -n {first} set greeting hello"))?;
         context.out.line(&format!("  chinwag -n {last} get greeting"))?;
@@ -229,7 +229,7 @@ impl Lab {
                         }
                     }
                     for child in &mut self.children {
-                        if let Some(how) = child.has_ended() {
+                        if let Some(how) = child.poll_exit() {
                             context.out.message(&format!("{} has ended: {how}", child.name()))?;
                         }
                     }
@@ -298,7 +298,7 @@ fn member(status: &Status) -> LabMember {
 }
 
 /// Returns the shell command that adds `dir` to `PATH`.
-fn export(dir: &Path) -> String {
+fn path_export_command(dir: &Path) -> String {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     let short = home.and_then(|home| dir.strip_prefix(home).ok());
     let dir = short.map_or_else(|| dir.display().to_string(), |rest| format!("$HOME/{}", rest.display()));
@@ -318,7 +318,7 @@ fn name(number: usize) -> String {
     NAMES.get(number).map_or_else(|| format!("node{}", number + 1), |name| (*name).to_owned())
 }
 
-fn word(n: usize) -> String {
+fn number_as_word(n: usize) -> String {
     const WORDS: [&str; 11] =
         ["none", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
     WORDS.get(n).map_or_else(|| n.to_string(), |word| (*word).to_owned())
@@ -334,7 +334,7 @@ mod tests {
         assert_eq!(names.len(), usize::from(DAEMONS_MAX));
         assert_eq!((name(0), name(9), name(10)), ("alpha".into(), "kappa".into(), "node11".into()));
         assert!(names.iter().all(|n| n.parse::<chinwag_base::Name>().is_ok()));
-        assert_eq!((word(3), word(11)), ("three".into(), "11".into()));
+        assert_eq!((number_as_word(3), number_as_word(11)), ("three".into(), "11".into()));
     }
 
     #[test]
@@ -349,6 +349,6 @@ mod tests {
 
     #[test]
     fn the_export_line_adds_the_directory_to_path() {
-        assert_eq!(export(Path::new("/opt/x/debug")), "export PATH=\"/opt/x/debug:$PATH\"");
+        assert_eq!(path_export_command(Path::new("/opt/x/debug")), "export PATH=\"/opt/x/debug:$PATH\"");
     }
 }

@@ -7,7 +7,7 @@ use chinwag_base::key::printable;
 /// Returns a sentence with the member's state, and with its cause as far as the evidence shows it.
 pub(crate) fn conclusion(explained: &Explanation) -> String {
     let Explanation { member, phi_down, problems, evidence } = explained;
-    let (name, heard) = (printable(&member.name), heard(member));
+    let (name, heard) = (printable(&member.name), format_last_heard(member));
     let phi = member.phi.map_or_else(String::new, |phi| format!(" φ is {phi:.1}; at {phi_down} it is down."));
     let is_offline = problems.iter().any(|problem| problem.kind == "offline");
     match member.state {
@@ -22,7 +22,9 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             let last = last.unwrap_or_default();
             format!("This machine seems to be offline, so it is not known whether {name} runs{last}.")
         }
-        MemberState::Alive if !is_over(evidence) && cause(latest_incident(evidence)) == Cause::NoDaemon => {
+        MemberState::Alive
+            if !has_recovered(evidence) && cause(latest_incident(evidence)) == Cause::NoDaemon =>
+        {
             format!(
                 "{name} does not answer{heard}: its machine answers, but no daemon runs there (stopped or crashed). It is not declared down yet."
             )
@@ -68,7 +70,7 @@ fn is_recovery(entry: &EvidenceEntry) -> bool {
 }
 
 /// Whether the member has answered since its last outage.
-fn is_over(evidence: &[EvidenceEntry]) -> bool {
+fn has_recovered(evidence: &[EvidenceEntry]) -> bool {
     evidence.last().is_none_or(is_recovery)
 }
 
@@ -106,7 +108,7 @@ fn cause(incident: &[EvidenceEntry]) -> Cause {
     }
 }
 
-fn heard(member: &Member) -> String {
+fn format_last_heard(member: &Member) -> String {
     let ago = member.heard_ms.map(|ms| format!(", heard {} ago", human::duration_ms(ms as f64)));
     ago.unwrap_or_else(|| ", according to other members".into())
 }
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cause_follows_from_the_latest_valid_evidence() {
+    fn the_cause_of_an_outage_is_derived_from_the_latest_valid_evidence() {
         assert_eq!(
             cause(&[entry(9, EvidenceKind::Broken), not_reached(8, "refused"), down(7)]),
             Cause::NoDaemon
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_incident_begins_after_the_recovery_before_it() {
+    fn the_latest_incident_begins_after_the_members_previous_recovery() {
         let alive = |last_ms| entry(last_ms, EvidenceKind::Alive { incarnation: 1 });
         let of = |evidence: &[EvidenceEntry]| latest_incident(evidence).first().map(|entry| entry.last_ms);
         assert_eq!(of(&[]), None);

@@ -72,7 +72,7 @@ async fn a_failed_batch_names_the_failing_line() {
 }
 
 #[tokio::test]
-async fn conditions_are_sent_and_a_failed_one_exits_with_6() {
+async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let env = TestEnv::with_daemon(|_| {
         let failure = Failure::new(Kind::ConditionFailed, "the condition on lock does not hold");
         FakeResponse::error(&failure.because("it is \"bob\"").hint("chinwag get lock --siblings"))

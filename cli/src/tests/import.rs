@@ -99,7 +99,7 @@ fn lines() -> Vec<Cell> {
     ]
 }
 
-const FRESH: &str = r#"{"ops":[{"op":"set","key":"a","value":"1","if":"absent"},{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807,"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807},{"op":"incr","key":"d","by":1}]}"#;
+const NEW_KEYS_REQUEST: &str = r#"{"ops":[{"op":"set","key":"a","value":"1","if":"absent"},{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807,"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807},{"op":"incr","key":"d","by":1}]}"#;
 
 #[tokio::test]
 async fn new_keys_are_imported_in_one_batch() {
@@ -107,13 +107,13 @@ async fn new_keys_are_imported_in_one_batch() {
         let env = daemon_with(&[]);
         let result = env.chinwag(&["import", &file(&env, &lines()), "--existing", existing]).await;
         assert_eq!(result, output(0, "4 keys imported · on 2 of 3 members after 94 ms\n", ""));
-        assert_eq!(writes(&env), [FRESH], "{existing}");
+        assert_eq!(writes(&env), [NEW_KEYS_REQUEST], "{existing}");
         assert_eq!(env.fakes[0].requests().len(), 1, "no key is read first");
     }
 }
 
 #[tokio::test]
-async fn an_existing_key_fails_or_is_skipped_or_overwritten() {
+async fn the_existing_flag_makes_import_fail_skip_or_overwrite_an_existing_key() {
     let stored: &[StoredKey] = &[
         ("b", || value("in the way")),
         ("c", || Content::Conflict { contents: vec![value("1"), Content::Counter { count: Count(1) }] }),
@@ -124,8 +124,8 @@ async fn an_existing_key_fails_or_is_skipped_or_overwritten() {
 
     let (result, asked) = import(stored, &lines(), "skip").await;
     assert_eq!(result, output(0, "2 keys imported · 2 kept · on 2 of 3 members after 94 ms\n", ""));
-    let rest = FRESH.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},"#, "");
-    assert_eq!(asked, [FRESH, &rest]);
+    let rest = NEW_KEYS_REQUEST.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},"#, "");
+    assert_eq!(asked, [NEW_KEYS_REQUEST, &rest]);
 
     let (result, asked) = import(stored, &lines(), "overwrite").await;
     assert_eq!(result, output(0, "4 keys imported (2 overwritten) · on 2 of 3 members after 94 ms\n", ""));
@@ -135,14 +135,14 @@ async fn an_existing_key_fails_or_is_skipped_or_overwritten() {
     let c = format!(
         r#"{{"op":"del","key":"c","kind":"register",{version}}},{{"op":"del","key":"c","kind":"counter"}},{{"op":"add","key":"c","elements":["x"]}}"#
     );
-    let over = FRESH
+    let over = NEW_KEYS_REQUEST
         .replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"}"#, &b)
         .replace(r#"{"op":"add","key":"c","elements":["x"],"if":"absent"}"#, &c);
-    assert_eq!(asked, [FRESH, &over]);
+    assert_eq!(asked, [NEW_KEYS_REQUEST, &over]);
 }
 
 #[tokio::test]
-async fn a_skipped_set_is_skipped_in_all_its_batches() {
+async fn import_skips_all_batches_of_a_large_set_whose_key_exists() {
     let env = daemon_with(&[("s", || Content::Set { elements: vec!["x".into()] })]);
     let elements = (0..600).map(|n| Bytes::from(format!("{n}").as_str())).collect();
     let lines = [cell("a", value("1")), cell("s", Content::Set { elements }), cell("t", value("2"))];
@@ -155,7 +155,7 @@ async fn a_skipped_set_is_skipped_in_all_its_batches() {
 }
 
 #[tokio::test]
-async fn an_import_with_an_unmet_wait_reports_the_written_keys() {
+async fn an_import_whose_wait_times_out_reports_the_keys_already_written() {
     let env = TestEnv::with_daemon(|request| {
         let met = request.body.contains("\"k0\"");
         FakeResponse::ok(&written(met, Outcome::Del { key: String::new() }))

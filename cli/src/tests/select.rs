@@ -20,7 +20,7 @@ async fn a_command_without_a_daemon_exits_with_3_and_a_hint() {
 }
 
 #[tokio::test]
-async fn several_daemons_need_a_selector_and_one_does_not() {
+async fn a_selector_flag_is_required_only_if_several_daemons_run() {
     let mut env = TestEnv::new();
     let version = || Version { version: "0.1.0".into(), protocol: 1, protocol_min: 1 };
     env.daemon("alpha", move |_| FakeResponse::ok(&keys(&["a"])));

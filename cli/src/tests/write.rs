@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_write_prints_its_replication_and_an_unmet_wait_exits_with_1() {
+async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_confirm() {
     let env = TestEnv::with_daemon(|request| {
         let met = !request.body.contains(r#""wait":"all""#);
         FakeResponse::ok(&written(met, Outcome::Set { key: "greeting".into(), value: "hello".into() }))

@@ -33,7 +33,7 @@ use tokio::time::{MissedTickBehavior, interval};
 /// The refresh interval.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a frame that goes to a file or a pipe.
-const SIZE: (u16, u16) = (120, 40);
+const DEFAULT_FRAME_SIZE: (u16, u16) = (120, 40);
 /// The lines that `--once` reserves for the lists of incidents and writes.
 const LIST_LINES: u16 = 12;
 
@@ -44,7 +44,7 @@ enum LoopEvent {
     Detail(DetailRequest, Box<Result<Detail, Failure>>),
 }
 
-async fn first(context: &Context) -> Result<(Client, Model), Failure> {
+async fn fetch_initial_model(context: &Context) -> Result<(Client, Model), Failure> {
     let client = context.client()?;
     let first = replies(&client, None).await?;
     Ok((client, Model::new(first, now_unix_ms() / 1_000, TimeZone::system())))
@@ -52,11 +52,11 @@ async fn first(context: &Context) -> Result<(Client, Model), Failure> {
 
 /// Prints a single frame. The exit code is 0 if all members agree, and 1 otherwise.
 pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
-    let (_, model) = first(context).await?;
+    let (_, model) = fetch_initial_model(context).await?;
     let exit = if model.summary().is_agreed { Exit::Yes } else { Exit::No };
     let (width, height) = match context.out.is_terminal() {
-        true => ratatui::crossterm::terminal::size().unwrap_or(SIZE),
-        false => SIZE,
+        true => ratatui::crossterm::terminal::size().unwrap_or(DEFAULT_FRAME_SIZE),
+        false => DEFAULT_FRAME_SIZE,
     };
     // All members are shown, whatever the height of the terminal.
     let rows = u16::try_from(model.rows().0.len()).unwrap_or(u16::MAX);
@@ -74,7 +74,7 @@ pub(crate) async fn run(context: &mut Context) -> Result<Exit, Abort> {
         let failure = Failure::new(Kind::BadRequest, "standard output is not a terminal");
         return Err(failure.hint("chinwag top --once").into());
     }
-    let (client, model) = first(context).await?;
+    let (client, model) = fetch_initial_model(context).await?;
     let palette = Palette::of_terminal(context.out.has_color());
     // This also restores the terminal when the program panics.
     let mut terminal = ratatui::try_init()?;
@@ -125,7 +125,7 @@ async fn watch(
             _ = tick.tick() => {
                 if !is_fetching && !model.is_paused {
                     is_fetching = true;
-                    let (client, after, sender) = (client.clone(), model.timeline.after(), sender.clone());
+                    let (client, after, sender) = (client.clone(), model.timeline.history_cursor(), sender.clone());
                     tokio::spawn(async move {
                         let replies = Box::new(replies(&client, after).await);
                         let _ = sender.send(LoopEvent::Replies(replies)).await;

@@ -136,7 +136,7 @@ impl Model {
     }
 
     /// Whether the daemon is unresponsive.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub(crate) fn is_daemon_unresponsive(&self) -> bool {
         self.lost.is_some()
     }
 

@@ -74,7 +74,7 @@ impl Timeline {
     }
 
     /// Returns the cursor for the next history request: the last recorded second, and the revision of the rows.
-    pub(super) fn after(&self) -> Option<(u64, u64)> {
+    pub(super) fn history_cursor(&self) -> Option<(u64, u64)> {
         Some((self.last()?, self.rows_rev))
     }
 

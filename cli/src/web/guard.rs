@@ -22,7 +22,7 @@ impl Token {
     }
 
     /// Compares in constant time, so timing doesn't leak a matching prefix.
-    fn is(&self, guess: &str) -> bool {
+    fn matches(&self, guess: &str) -> bool {
         let token = self.to_string();
         let differ = token.bytes().zip(guess.bytes()).fold(0, |differ, (a, b)| differ | (a ^ b));
         token.len() == guess.len() && differ == 0
@@ -37,13 +37,13 @@ impl fmt::Display for Token {
 
 /// Refuses requests that another website can cause.
 pub(super) async fn origin(request: Request, next: Next) -> Response {
-    let host = one(request.headers(), header::HOST).filter(|host| is_loopback_host(host));
+    let host = single_header(request.headers(), header::HOST).filter(|host| is_loopback_host(host));
     let Some(host) = host else {
         let failure = Failure::new(Kind::Refused, "this server is only for 127.0.0.1 and localhost");
         return Refused { status: StatusCode::MISDIRECTED_REQUEST, failure }.into_response();
     };
     let is_safe = matches!(*request.method(), Method::GET | Method::HEAD);
-    if !is_safe && one(request.headers(), header::ORIGIN) != Some(&format!("http://{host}")) {
+    if !is_safe && single_header(request.headers(), header::ORIGIN) != Some(&format!("http://{host}")) {
         let failure = Failure::new(Kind::Permission, "another website must not change anything here");
         return Refused::from(failure).into_response();
     }
@@ -52,9 +52,9 @@ pub(super) async fn origin(request: Request, next: Next) -> Response {
 
 /// Refuses requests without the token.
 pub(super) async fn token(State(token): State<Arc<Token>>, request: Request, next: Next) -> Response {
-    let bearer =
-        one(request.headers(), header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
-    if !bearer.is_some_and(|guess| token.is(guess)) {
+    let bearer = single_header(request.headers(), header::AUTHORIZATION)
+        .and_then(|value| value.strip_prefix("Bearer "));
+    if !bearer.is_some_and(|guess| token.matches(guess)) {
         let failure = Failure::new(Kind::Permission, "this request has no valid token")
             .hint("open the whole address that chinwag printed, including the part after #");
         return Refused { status: StatusCode::UNAUTHORIZED, failure }.into_response();
@@ -63,7 +63,7 @@ pub(super) async fn token(State(token): State<Arc<Token>>, request: Request, nex
 }
 
 /// Returns a header's value if the header occurs exactly once.
-fn one(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
+fn single_header(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
     let mut values = headers.get_all(name).iter();
     let value = values.next()?.to_str().ok()?;
     values.next().is_none().then_some(value)
@@ -107,13 +107,13 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_long_random_and_compared_as_a_whole() {
+    fn a_web_token_is_long_and_random_and_only_an_exact_guess_matches() {
         let (token, other) = (Token::random(), Token::random());
         let text = token.to_string();
         assert_eq!(text.len(), 32);
-        assert!(token.is(&text) && !other.is(&text));
+        assert!(token.matches(&text) && !other.matches(&text));
         for wrong in ["", &text[..31], &format!("{text}0"), &text.replace(&text[..1], "x")] {
-            assert!(!token.is(wrong), "{wrong}");
+            assert!(!token.matches(wrong), "{wrong}");
         }
     }
 }

@@ -24,7 +24,7 @@ const WRITE_BYTES_MAX: usize = 512 * 1024;
 const READS: [&str; 6] =
     [paths::STATUS, paths::MEMBERS, paths::HISTORY, paths::WRITES, paths::CELLS, paths::REACH];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
-const READS_BENEATH: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
+const READS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
 
 /// The daemons that the page can ask.
 pub(crate) trait Daemons: Clone + Send + Sync + 'static {
@@ -38,7 +38,7 @@ pub(crate) fn proxy<D: Daemons>(daemons: D, may_write: bool) -> Router {
     for path in READS {
         router = router.route(path, get(read::<D>));
     }
-    for path in READS_BENEATH {
+    for path in READS_WITH_NAME {
         router = router.route(&format!("{path}/{{*name}}"), get(read::<D>));
     }
     let write = if may_write { post(write::<D>) } else { post(read_only) };
@@ -50,7 +50,7 @@ async fn read<D: Daemons>(
     RawQuery(query): RawQuery,
     uri: Uri,
 ) -> Result<impl IntoResponse, Refused> {
-    let (name, query) = observer(query.as_deref().unwrap_or_default())?;
+    let (name, query) = split_daemon_name(query.as_deref().unwrap_or_default())?;
     let waits = [paths::REACH, paths::TRACE].iter().any(|path| uri.path().starts_with(path));
     let timeout = if waits { MEMBERS_TIMEOUT } else { ANSWER_TIMEOUT };
     let client = daemons.find(name.as_deref()).await?.with_timeout(timeout);
@@ -63,7 +63,7 @@ async fn write<D: Daemons>(
     RawQuery(query): RawQuery,
     body: Bytes,
 ) -> Result<Reply<WriteReply>, Refused> {
-    let (name, _) = observer(query.as_deref().unwrap_or_default())?;
+    let (name, _) = split_daemon_name(query.as_deref().unwrap_or_default())?;
     let request = json::parse(&body)?;
     let client = daemons.find(name.as_deref()).await?.with_timeout(ANSWER_TIMEOUT);
     Ok(Reply(client.write(&request).await?))
@@ -74,7 +74,7 @@ async fn read_only() -> Refused {
 }
 
 /// Splits a query into the daemon name from `as=NAME`, and the remaining query to forward, including its `?`.
-fn observer(query: &str) -> Result<(Option<String>, String), Failure> {
+fn split_daemon_name(query: &str) -> Result<(Option<String>, String), Failure> {
     let (mut name, mut rest) = (None, String::new());
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         match pair.strip_prefix("as=") {
@@ -96,11 +96,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_observer_is_split_off_a_query() {
-        let split = |query| observer(query).unwrap();
+    fn the_daemon_name_in_the_as_parameter_is_split_off_the_forwarded_query() {
+        let split = |query| split_daemon_name(query).unwrap();
         assert_eq!(split(""), (None, String::new()));
         assert_eq!(split("siblings&limit=3"), (None, "?siblings&limit=3".into()));
         assert_eq!(split("limit=3&as=b%20c&after=x"), (Some("b c".into()), "?limit=3&after=x".into()));
-        assert!(observer("as=%ff").is_err());
+        assert!(split_daemon_name("as=%ff").is_err());
     }
 }

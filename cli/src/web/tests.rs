@@ -9,9 +9,9 @@ use tokio::net::TcpStream;
 
 /// The socket of the only daemon that the test server forwards to.
 #[derive(Clone)]
-struct One(PathBuf);
+struct SingleDaemon(PathBuf);
 
-impl Daemons for One {
+impl Daemons for SingleDaemon {
     async fn find(&self, _: Option<&str>) -> Result<Client, Failure> {
         Ok(Client::new(&self.0))
     }
@@ -41,7 +41,7 @@ impl TestServer {
         let server = Server::bind(0).await.unwrap();
         let url = server.url();
         let (address, token) = (server.address, url.split_once("/#").unwrap().1.to_owned());
-        tokio::spawn(server.serve(proxy(One(daemon.socket().to_owned()), may_write)));
+        tokio::spawn(server.serve(proxy(SingleDaemon(daemon.socket().to_owned()), may_write)));
         TestServer { address, token, daemon, _dir: dir }
     }
 
@@ -77,7 +77,7 @@ fn echo(asked: &FakeRequest) -> FakeResponse {
 const WRITE: &str = r#"{"ops":[{"op":"incr","key":"visits","by":1}]}"#;
 
 #[tokio::test]
-async fn the_page_needs_no_token_and_has_a_strict_policy() {
+async fn the_page_files_need_no_token_and_have_a_strict_content_security_policy() {
     let server = TestServer::open(false, echo).await;
     let host = format!("host: {}", server.address);
     for (name, text) in FILES {
@@ -160,7 +160,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
 
 /// Lists whether each endpoint of the daemon is forwarded, so a new endpoint fails this test until it is added.
 #[tokio::test]
-async fn only_listed_reads_reach_the_daemon() {
+async fn the_proxy_forwards_only_allowed_read_endpoints() {
     let server = TestServer::open(false, echo).await;
     let stale = [
         "/v1/status",
@@ -221,7 +221,7 @@ async fn writes_need_the_write_flag() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_hanging_daemon_yields_504_and_a_missing_one_503() {
+async fn the_proxy_returns_504_for_a_hanging_daemon_and_503_for_a_missing_daemon() {
     let server = TestServer::open(true, |_| FakeResponse::Hang).await;
     for (method, path) in [("GET", paths::STATUS), ("POST", paths::WRITE)] {
         let answer = server.ask(method, path, WRITE).await;

@@ -262,18 +262,18 @@ mod tests {
         (check.healthy, check.findings.into_iter().map(|f| (f.check, f.status)).collect())
     }
 
-    fn finding(name: &str, verdict: CheckStatus) -> (String, CheckStatus) {
-        (name.to_owned(), verdict)
+    fn finding(name: &str, status: CheckStatus) -> (String, CheckStatus) {
+        (name.to_owned(), status)
     }
 
     #[test]
-    fn a_store_that_matches_is_healthy() {
+    fn a_store_that_matches_the_replica_in_memory_is_healthy() {
         let good = ["rows", "log", "cells", "live", "records"].map(|check| finding(check, CheckStatus::Good));
         assert_eq!(check(healthy_store(), live()), (true, good.to_vec()));
     }
 
     #[test]
-    fn each_mismatch_is_reported() {
+    fn each_kind_of_store_damage_or_mismatch_makes_the_check_unhealthy() {
         let bad = |examined: ExaminedStore, live: ReplicaSummary, finding: (String, CheckStatus)| {
             let (healthy, findings) = check(examined, live);
             assert!(!healthy && findings.contains(&finding), "{findings:?}");
@@ -309,16 +309,16 @@ mod tests {
 
     #[test]
     fn damaged_records_are_reported() {
-        let verdict = |dht: RecordsResult| records_finding(&dht).status;
+        let status_of = |dht: RecordsResult| records_finding(&dht).status;
         let bad = ExaminedRecords { bad: vec!["a blob".into()], ..ExaminedRecords::default() };
-        assert_eq!((verdict(Ok(bad)), verdict(Err("no".into()))), (CheckStatus::Bad, CheckStatus::Bad));
+        assert_eq!((status_of(Ok(bad)), status_of(Err("no".into()))), (CheckStatus::Bad, CheckStatus::Bad));
         let counts = CheckedRecords { rows: 2, blobs: 1, blobs_read: true, ..Default::default() };
         let finding = records_finding(&Ok(ExaminedRecords { counts, ..Default::default() }));
         assert!(finding.message.ends_with("each blob matches its hash"), "{finding:?}");
     }
 
     #[test]
-    fn long_lists_are_truncated() {
+    fn a_finding_truncates_a_long_list_and_counts_the_rest() {
         let items: Vec<String> = (0..6).map(|n| n.to_string()).collect();
         assert_eq!(list_first(&items, 10), "0; 1; 2; 3; and 12 more");
         assert_eq!(list_first(&items[..2], 0), "0; 1");

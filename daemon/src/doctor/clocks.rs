@@ -33,7 +33,7 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
         return Finding::good("clock", message);
     };
     let offsets: Vec<ClockOffset> = readings.iter().map(|(_, offset)| *offset).collect();
-    let (message, machine) = if is_ours_off(&offsets) {
+    let (message, machine) = if is_local_clock_off(&offsets) {
         let by = human::duration(Duration::from_millis(worst.ahead_ms.unsigned_abs()));
         let direction = if worst.ahead_ms > 0 { "behind" } else { "ahead of" };
         (
@@ -59,13 +59,13 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
             n => (format!("{clocks}; {n} other members agree with it"), first.as_str()),
         }
     };
-    let verdict =
+    let status =
         if min_offset_ms(worst) > SEVERE_OFFSET_MS { CheckStatus::Bad } else { CheckStatus::Warning };
-    Finding::new("clock", verdict, message).hint(format!("timedatectl set-ntp true, on {machine}"))
+    Finding::new("clock", status, message).hint(format!("timedatectl set-ntp true, on {machine}"))
 }
 
 /// Whether the local clock is wrong: there are at least two other clocks, and all differ from it in the same direction.
-pub(crate) fn is_ours_off(offsets: &[ClockOffset]) -> bool {
+pub(crate) fn is_local_clock_off(offsets: &[ClockOffset]) -> bool {
     let ahead = offsets.iter().filter(|offset| offset.ahead_ms > 0).count();
     offsets.len() > 1 && (ahead == 0 || ahead == offsets.len()) && offsets.iter().all(is_off)
 }
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_within_the_error_of_the_measurement_is_no_problem() {
+    fn a_clock_offset_within_the_measurement_error_is_not_a_problem() {
         assert_eq!(summarize(&[]).0, CheckStatus::Unknown);
         assert_eq!(summarize(&[("beta", -120, Some(3))]).0, CheckStatus::Good);
         assert_eq!(summarize(&[("beta", 900, Some(600))]).0, CheckStatus::Good);
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn the_finding_names_the_wrong_clock_and_its_offset() {
         let ntp = "timedatectl set-ntp true, on";
-        for (readings, verdict, expected) in [
+        for (readings, status, expected) in [
             (
                 &[("beta", 7_200_000, Some(3))][..],
                 CheckStatus::Bad,
@@ -144,7 +144,7 @@ mod tests {
                 ),
             ),
         ] {
-            assert_eq!(summarize(readings), (verdict, expected));
+            assert_eq!(summarize(readings), (status, expected));
         }
         assert_eq!(summarize(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0, CheckStatus::Bad);
     }

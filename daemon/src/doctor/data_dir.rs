@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_data_dir_passes_and_is_not_modified() {
+    fn a_new_data_dir_passes_the_doctor_checks_and_is_not_modified() {
         let (_dir, at) = data_dir_with_overlay();
         let names = || {
             let mut names: Vec<_> = fs::read_dir(&at).unwrap().map(|f| f.unwrap().file_name()).collect();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_others_can_read_are_reported_with_a_chmod_hint() {
+    fn key_files_that_other_users_can_read_are_reported_with_a_chmod_hint() {
         let (_dir, at) = data_dir_with_overlay();
         let chmod = |file: &str, mode| {
             fs::set_permissions(at.join(file), fs::Permissions::from_mode(mode)).unwrap();
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_directory_is_unknown_and_a_file_is_an_error() {
+    fn a_missing_data_dir_is_reported_as_unknown_and_a_file_in_its_place_as_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let missing = examine_data_dir(&dir.path().join("missing"));
         assert_eq!((missing.len(), missing[0].status), (1, CheckStatus::Unknown));

@@ -98,8 +98,8 @@ mod tests {
     #[test]
     fn a_database_that_other_users_can_read_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let verdicts = || examine(dir.path()).iter().map(|f| f.status).collect::<Vec<_>>();
-        assert_eq!(verdicts(), [CheckStatus::Unknown; 2]);
+        let statuses = || examine(dir.path()).iter().map(|f| f.status).collect::<Vec<_>>();
+        assert_eq!(statuses(), [CheckStatus::Unknown; 2]);
         for database in &DATABASES {
             let path = dir.path().join(database.file);
             fs::write(&path, "x").unwrap();
@@ -110,7 +110,7 @@ mod tests {
             assert_eq!(finding.tries, [format!("chmod 600 {}", path.display())]);
             fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         }
-        assert_eq!(verdicts(), [CheckStatus::Good; 3]);
+        assert_eq!(statuses(), [CheckStatus::Good; 3]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ mod tests {
     use chinwag_api::CheckStatus;
 
     #[test]
-    fn a_low_file_limit_is_a_warning_with_a_sufficient_value() {
+    fn a_low_open_file_limit_is_a_warning_that_suggests_a_sufficient_limit() {
         let few = file_limit(Some(256), Some(30));
         assert_eq!(few.status, CheckStatus::Warning);
         assert!(few.message.contains("up to 256 files can be open, 30 are open"), "{few:?}");

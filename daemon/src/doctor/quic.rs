@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_probe_accepts_only_version_negotiation_for_its_own_id() {
+    async fn a_quic_probe_accepts_only_a_version_negotiation_with_its_connection_id() {
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let to = server.local_addr().unwrap();
         let serve = async {

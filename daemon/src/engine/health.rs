@@ -17,12 +17,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// The hint for a hung disk.
-pub(crate) const CHECK_DISK: &str =
+pub(crate) const CHECK_DISK_HINT: &str =
     "dmesg    shows errors of the disk; a network disk may have lost its server";
 /// The hint for a full disk.
-pub(crate) const FREE_SPACE: &str = "free space on the disk; the daemon needs no restart";
+pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon needs no restart";
 /// The hint for a bug.
-pub(super) const RESTART: &str = "restart the daemon, and report this with its log";
+pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
 /// How long a refused state transfer counts as a problem. Transfers are retried within seconds, so a lasting cause renews it.
 const TRANSFER_FAULT_TTL: Duration = Duration::from_secs(60);
@@ -171,7 +171,7 @@ impl Problems {
     /// Adds the problem of a panicked task. Logs `daemon.unhealthy` at once, because the health task itself may have panicked.
     pub(super) fn report_panic(&self, task: &'static str, message: &str, events: &EventSink) {
         let problem =
-            Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART);
+            Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART_HINT);
         let (event, mut inner) = (unhealthy(std::slice::from_ref(&problem)), lock(&self.inner));
         inner.panics.insert(task, problem);
         inner.is_logged_unhealthy = true;
@@ -199,7 +199,7 @@ impl Problems {
 
     pub(super) fn list(&self) -> Vec<Problem> {
         let message = "the disk of the data directory has not answered";
-        let disk = Problem::if_stuck(ProblemKind::Disk, &self.disk_probe, message, CHECK_DISK);
+        let disk = Problem::if_stuck(ProblemKind::Disk, &self.disk_probe, message, CHECK_DISK_HINT);
         let inner = lock(&self.inner);
         disk.into_iter().chain(inner.panics.values().chain(inner.reported.values()).cloned()).collect()
     }
@@ -228,7 +228,7 @@ pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
 /// Converts the faults that the driver has recorded in `gauges` to problems.
 pub(super) fn faults(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
     let refused = |kind, subject: &str, fault: &Option<String>| {
-        fault.as_ref().map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), FREE_SPACE))
+        fault.as_ref().map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), FREE_SPACE_HINT))
     };
     let transfer = gauges.transfer_fault.as_ref().filter(|(at, _)| now.since(*at) < TRANSFER_FAULT_TTL);
     let partial = gauges.members_partial_since.filter(|since| now.since(*since) >= MEMBER_LIST_TIMEOUT);
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_replaces_the_problem_of_its_kind_until_cleared() {
+    fn a_reported_problem_replaces_an_earlier_problem_of_its_kind_and_can_be_cleared() {
         let problems = Problems::default();
         assert_eq!(problems.list(), []);
         problems.report(Problem::new(Invite, "no directory", "mkdir"));

@@ -46,8 +46,8 @@ use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
 use driver::{Connections, Disks, Parts};
 use gauges::Gauges;
-use health::{CHECK_DISK, Problem, ProblemKind, RESTART};
-use recovery::{no_thread, quarantined};
+use health::{CHECK_DISK_HINT, Problem, ProblemKind, RESTART_HINT};
+use recovery::{quarantined, thread_start_failure};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -121,7 +121,7 @@ impl Engine {
         let (storage, jobs) = Storage::new(report);
         let (report, records_stored) = mpsc::unbounded_channel();
         let (records, record_threads) =
-            RecordStorage::start(record_store.store, report).map_err(no_thread)?;
+            RecordStorage::start(record_store.store, report).map_err(thread_start_failure)?;
         let grant = credentials.as_ref().map(|credentials| credentials.grant.clone());
         // Without an overlay, a node is its own root and the only member.
         let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
@@ -241,7 +241,7 @@ impl Engine {
         let (store, gossip, bad_rows) = tokio::task::spawn_blocking(load).await.map_err(|e| {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
-        lock(&self.threads).push(jobs.start(store).map_err(no_thread)?);
+        lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
         let damage = quarantined(&bad_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
@@ -391,7 +391,7 @@ impl Engine {
     fn problems(&self) -> Vec<Problem> {
         use ProblemKind::{Evicted, Network, Records, Storage};
         let evicted = self.check_member().err();
-        let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, CHECK_DISK);
+        let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, CHECK_DISK_HINT);
         let [writing, reading] = self.records.progress();
         let problems = [
             evicted
@@ -402,7 +402,7 @@ impl Engine {
         ];
         let network = self.network.as_ref().and_then(|network| {
             let message = "the task that owns the connections has not run";
-            Problem::if_stuck(Network, network.progress(), message, RESTART)
+            Problem::if_stuck(Network, network.progress(), message, RESTART_HINT)
         });
         let faults = health::faults(&lock(&self.gauges), clock::now());
         problems
@@ -421,7 +421,7 @@ impl Engine {
         let threads = lock(&self.threads);
         let dead = threads.iter().find(|thread| thread.is_finished() && !self.has_stopped())?;
         let message = format!("the thread `{}` panicked", dead.thread().name().unwrap_or_default());
-        Some(Problem::new(ProblemKind::Task, message, RESTART))
+        Some(Problem::new(ProblemKind::Task, message, RESTART_HINT))
     }
 
     fn driver_stuck(&self) -> Option<Problem> {
@@ -429,7 +429,7 @@ impl Engine {
             ProblemKind::Node,
             &self.driver_progress,
             "the task that owns the node has not run",
-            RESTART,
+            RESTART_HINT,
         )
     }
 
@@ -439,7 +439,7 @@ impl Engine {
     /// `timeout` if the driver is stuck. The message says for how long.
     pub(crate) fn check_responsive(&self) -> Result<(), Failure> {
         self.driver_stuck()
-            .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART)))
+            .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART_HINT)))
     }
 
     /// Stops the node, and returns when the stores are closed.

@@ -37,7 +37,7 @@ pub(super) fn stored_members(
     Ok(members)
 }
 
-pub(super) fn no_thread(error: std::io::Error) -> Failure {
+pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
     Failure::new(Kind::Storage, "cannot start the storage thread").because(error.to_string())
 }
 

@@ -345,7 +345,7 @@ impl State {
     }
 
     /// Waits until the sockets are open, and returns their addresses. Returns an empty list after [`LISTEN_TIMEOUT`].
-    pub(crate) async fn addresses_opened(&self) -> Vec<Address> {
+    pub(crate) async fn wait_for_listen_addresses(&self) -> Vec<Address> {
         let mut addresses = self.addresses.subscribe();
         let opened = timeout(LISTEN_TIMEOUT, addresses.wait_for(|known| !known.is_empty())).await;
         opened.ok().and_then(Result::ok).map(|known| known.clone()).unwrap_or_default()

@@ -48,7 +48,7 @@ pub(super) async fn metrics(state: Daemon) -> ApiResult {
 }
 
 /// A family of gauges with one label.
-type Labelled = Family<[(&'static str, String); 1], Gauge<f64, AtomicU64>>;
+type GaugeFamily = Family<[(&'static str, String); 1], Gauge<f64, AtomicU64>>;
 
 fn register_process(registry: &mut Registry, uptime: Duration) {
     let build = Info::new([("version", env!("CARGO_PKG_VERSION"))]);
@@ -76,7 +76,7 @@ fn register_health(registry: &mut Registry, problems: &[ProblemKind]) {
 
 fn register_members(registry: &mut Registry, node: &Node, reporter: &Reporter, now: Moment) {
     let membership = node.membership();
-    let [states, up, silence, phi, rtt, rto, stall, behind] = std::array::from_fn(|_| Labelled::default());
+    let [states, up, silence, phi, rtt, rto, stall, behind] = std::array::from_fn(|_| GaugeFamily::default());
     for state in ["alive", "suspect", "down", "stopped"] {
         drop(states.get_or_create(&[("state", state.to_owned())]));
     }

@@ -57,7 +57,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
             .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
     })?;
     check_may_invite(&engine, credentials).await?;
-    let mut addresses = state.addresses_opened().await;
+    let mut addresses = state.wait_for_listen_addresses().await;
     if addresses.is_empty() {
         return Err(Failure::new(Kind::Busy, "this daemon does not listen on any address yet")
             .hint("try again in a moment"));

@@ -203,7 +203,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         let name = timestamp(at).strftime(NAME_FORMAT).to_string();
         fs::rename(&temp, dir.join(format!("{name}{SUFFIX}")))?;
         sync_dir(&dir)?;
-        for old in expired(&list(&data)?) {
+        for old in select_for_deletion(&list(&data)?) {
             fs::remove_file(&old.path)?;
         }
         Ok((name, false))
@@ -229,7 +229,7 @@ fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
 
 /// Selects the snapshots to delete from a list that is sorted newest first; the newest is always kept. Under the size limit,
 /// daily snapshots are kept first, then weekly snapshots, then further snapshots of the last 24 hours.
-fn expired(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
+fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
     // The last 24 hours are counted back from the second newest snapshot, because the newest may have a wrong date.
     let end = snapshots.get(1).map(|snapshot| snapshot.at).unwrap_or_default();
     let (mut days, mut weeks, mut kept) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
@@ -271,7 +271,7 @@ mod tests {
     }
 
     fn kept(snapshots: &[Snapshot]) -> Vec<u64> {
-        let removed = expired(snapshots);
+        let removed = select_for_deletion(snapshots);
         let kept = snapshots.iter().filter(|snapshot| !removed.contains(snapshot));
         kept.map(|snapshot| (NOON - snapshot.at.unix_ms()) / HOUR_MS).collect()
     }
@@ -289,7 +289,7 @@ mod tests {
         let mut all = Vec::new();
         for hours_ago in (0..100).map(|day| 24 * day).rev() {
             all.insert(0, snapshot(hours_ago, 1));
-            let removed: Vec<Snapshot> = expired(&all).into_iter().cloned().collect();
+            let removed: Vec<Snapshot> = select_for_deletion(&all).into_iter().cloned().collect();
             all.retain(|snapshot| !removed.contains(snapshot));
         }
         let days: Vec<u64> =
@@ -308,11 +308,11 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_under_a_wrong_clock_removes_none_and_does_not_affect_later_names() {
+    fn a_future_dated_snapshot_neither_expires_older_snapshots_nor_shifts_later_names() {
         let noon = WallTime::from_unix_ms(NOON);
         let ahead = Snapshot { at: noon.plus_ms(9_000 * HOUR_MS), ..snapshot(0, 2) };
         let mut all = vec![ahead.clone(), snapshot(1, 1), snapshot(2, 1), snapshot(30, 1)];
-        assert_eq!(expired(&all).len(), 0);
+        assert_eq!(select_for_deletion(&all).len(), 0);
         sort(&mut all, noon);
         assert_eq!((all.last(), next_time(&all, noon)), (Some(&ahead), noon));
         assert_eq!(next_time(&[snapshot(0, 1)], noon), noon.plus_ms(1_000));

@@ -16,7 +16,7 @@ use std::process::Command;
 /// The environment variable that stands for `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
 /// The flags that [`Launch`] rewrites.
-const REPLACED: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
+const REPLACED_FLAGS: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
 
 /// The program, arguments and invite with which to run this daemon again.
 pub(super) struct Launch {
@@ -95,14 +95,14 @@ fn flag_name(arg: &OsStr) -> &[u8] {
     arg.as_encoded_bytes().split(|byte| *byte == b'=').next().unwrap_or_default()
 }
 
-/// Removes the [`REPLACED`] flags with their values, and `--`, after which no flag could be appended. Another flag's value is
+/// Removes the [`REPLACED_FLAGS`] flags with their values, and `--`, after which no flag could be appended. Another flag's value is
 /// never mistaken for a flag, because clap accepts values that start with `--` only after `=`.
 fn without_replaced(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     while let Some(arg) = args.next() {
-        if REPLACED.iter().any(|flag| arg == *flag) {
+        if REPLACED_FLAGS.iter().any(|flag| arg == *flag) {
             args.next();
-        } else if arg != "--" && !REPLACED.iter().any(|flag| flag_name(&arg) == flag.as_bytes()) {
+        } else if arg != "--" && !REPLACED_FLAGS.iter().any(|flag| flag_name(&arg) == flag.as_bytes()) {
             kept.push(arg);
         }
     }
@@ -122,14 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_with_a_path_is_replaced() {
+    fn every_flag_with_a_path_is_rewritten_when_the_daemon_relaunches() {
         let mut command = DaemonArgs::augment_args(clap::Command::new("up"));
         command.build();
         let paths = command.get_arguments().filter(|arg| arg.get_value_hint() == ValueHint::AnyPath);
         let mut flags: Vec<String> = paths.map(|arg| format!("--{}", arg.get_long().unwrap())).collect();
         flags.push("--join".into());
         flags.sort();
-        let mut replaced = REPLACED;
+        let mut replaced = REPLACED_FLAGS;
         replaced.sort_unstable();
         assert_eq!(flags, replaced);
     }

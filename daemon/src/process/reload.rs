@@ -22,7 +22,7 @@ impl<'a> Reloader<'a> {
     /// Reloads the configuration and logs the result. An invalid configuration changes nothing.
     pub(super) async fn reload(&mut self, daemon: &Handle) {
         let result = self.apply(daemon).await;
-        daemon.settings_read(result.as_ref().err());
+        daemon.record_reload_result(result.as_ref().err());
         let events = daemon.event_sink();
         match result {
             Ok(pending) => {

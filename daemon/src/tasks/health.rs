@@ -2,7 +2,7 @@
 
 use crate::doctor::clocks;
 use crate::engine::State;
-use crate::engine::health::{FREE_SPACE, Problem, ProblemKind, health_tag};
+use crate::engine::health::{FREE_SPACE_HINT, Problem, ProblemKind, health_tag};
 use crate::store::missing;
 use chinwag_api::human;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
@@ -48,7 +48,7 @@ pub(super) async fn update_tag(state: Arc<State>) {
 fn is_clock_off(state: &State) -> bool {
     state.try_engine().is_some_and(|engine| {
         let differences = engine.clocks().offsets(clock::now(), clock::wall());
-        clocks::is_ours_off(&differences.into_values().collect::<Vec<_>>())
+        clocks::is_local_clock_off(&differences.into_values().collect::<Vec<_>>())
     })
 }
 
@@ -82,7 +82,7 @@ fn disk_full(free_bytes: u64) -> Option<Problem> {
     (free_bytes < FREE_BYTES_MIN).then(|| {
         let free = human::size(free_bytes);
         let message = format!("the disk is full: {free} are free, and a write may need more");
-        Problem::new(ProblemKind::Space, message, FREE_SPACE)
+        Problem::new(ProblemKind::Space, message, FREE_SPACE_HINT)
     })
 }
 

@@ -104,7 +104,7 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
         .kill_on_drop(true)
         .spawn()
         .map_err(|e| format!("it cannot be started: {e}"))?;
-    let group = Group(child.id());
+    let group = ProcessGroupGuard(child.id());
     match timeout(time_limit, communicate(&mut child, &(to_json(event) + "\n"))).await {
         Ok(result) => {
             group.detach();
@@ -119,16 +119,16 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
 }
 
 /// The command's process group. Dropping it kills the group, which happens on a timeout and at shutdown.
-struct Group(Option<u32>);
+struct ProcessGroupGuard(Option<u32>);
 
-impl Group {
+impl ProcessGroupGuard {
     /// Drops the guard without killing the group's remaining processes.
     fn detach(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
         if let Some(group) = self.0 {
             process::kill_group(group);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_keeps_the_oldest_events_and_counts_the_dropped_ones() {
+    async fn a_full_hook_queue_keeps_the_oldest_events_and_counts_the_dropped_events() {
         let (bus, sink) = (EventBus::new(1), EventSink::in_memory());
         let subscription = bus.events(Level::Info);
         let events = ["a", "b", "c"].map(|name| EncodedEvent::from_event(&event("member.alive", name)));
@@ -297,7 +297,7 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "slow"]
-    async fn events_beyond_the_queue_limit_are_dropped() {
+    async fn events_beyond_the_hook_queue_limit_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let (gate, file) = (dir.path().join("gate"), dir.path().join("output"));
         let bus = EventBus::new(1);

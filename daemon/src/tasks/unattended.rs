@@ -135,7 +135,7 @@ async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
 
 /// Keeps dialling the inviter of `--join`, and follows changes of the invite's file. Never returns.
 pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource) {
-    let mut follower = Follower::new(join);
+    let mut follower = InviteFollower::new(join);
     loop {
         if let Ok(engine) = state.engine().await {
             follower.poll(&engine, state.reported(), state.events()).await;
@@ -144,7 +144,7 @@ pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource) {
     }
 }
 
-struct Follower {
+struct InviteFollower {
     join: InviteSource,
     /// The file's content at the last read.
     text: String,
@@ -156,10 +156,10 @@ struct Follower {
     backoff: Duration,
 }
 
-impl Follower {
+impl InviteFollower {
     fn new(join: InviteSource) -> Self {
         let (next_attempt, backoff) = (Instant::now(), POLL_INTERVAL);
-        Follower { join, text: String::new(), invite: None, inviter: None, next_attempt, backoff }
+        InviteFollower { join, text: String::new(), invite: None, inviter: None, next_attempt, backoff }
     }
 
     async fn poll(&mut self, engine: &Engine, problems: &Problems, events: &EventSink) {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_does_not_undo_a_leave() {
+    fn a_restart_after_a_leave_refuses_to_found_or_join_an_overlay_again() {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(dir.path()).unwrap();
         let name: OverlayName = "home".parse().unwrap();

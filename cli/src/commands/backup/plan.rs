@@ -20,9 +20,9 @@ pub(crate) struct Plan {
 }
 
 /// A field path (empty for the key itself) with one of its types. A field sorts directly before its subfields.
-type Place = (Vec<String>, CellKind);
+type TypedField = (Vec<String>, CellKind);
 /// The values of each field and type. A set has one value per element; other types have a single value under `None`.
-type Values = BTreeMap<Place, BTreeMap<Option<Bytes>, (Value, Lifetime)>>;
+type Values = BTreeMap<TypedField, BTreeMap<Option<Bytes>, (Value, Lifetime)>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Value {
@@ -46,7 +46,7 @@ impl Plan {
         let key = &wanted.key;
         let (wanted, present) = (values(wanted), present.map(values).unwrap_or_default());
         let mut omitted = Omitted::default();
-        let (outcome, written) = choose(key, &wanted, &present, now_unix_ms, &mut omitted);
+        let (outcome, written) = select_values_to_write(key, &wanted, &present, now_unix_ms, &mut omitted);
         // A key whose values have all expired or are skipped stays as it is.
         if outcome.is_empty() {
             return Plan { ops: Vec::new(), omitted };
@@ -66,7 +66,14 @@ impl Plan {
     }
 
     /// Appends operations that remove the present values which aren't wanted, or which conflict with a wanted value.
-    fn remove(&mut self, key: &str, wanted: &Values, present: &Values, outcome: &Sizes, written: &Values) {
+    fn remove(
+        &mut self,
+        key: &str,
+        wanted: &Values,
+        present: &Values,
+        outcome: &ValueCounts,
+        written: &Values,
+    ) {
         let key = || key.to_owned();
         for (place @ (field, kind), values) in present {
             let stays = match wanted.get(place) {
@@ -101,18 +108,18 @@ impl Plan {
 }
 
 /// The number of values of each field and type.
-type Sizes = BTreeMap<Place, usize>;
+type ValueCounts = BTreeMap<TypedField, usize>;
 
 /// Decides whether each wanted value is kept, written or omitted. Returns the number of values that each
 /// field will have, and the values to write.
-fn choose(
+fn select_values_to_write(
     key: &str,
     wanted: &Values,
     present: &Values,
     now_unix_ms: u64,
     omitted: &mut Omitted,
-) -> (Sizes, Values) {
-    let (mut outcome, mut missing) = (Sizes::new(), Vec::new());
+) -> (ValueCounts, Values) {
+    let (mut outcome, mut missing) = (ValueCounts::new(), Vec::new());
     for (place, values) in wanted {
         for (element, value) in values {
             if present.get(place).and_then(|present| present.get(element)) == Some(value) {
@@ -148,7 +155,7 @@ fn choose(
 }
 
 /// Whether `others` has another type at this field, at a parent or at a subfield. A daemon refuses to write such a field.
-fn conflicts(place @ (field, _): &Place, others: &Sizes) -> bool {
+fn conflicts(place @ (field, _): &TypedField, others: &ValueCounts) -> bool {
     let from =
         |field: &[String]| others.range((field.to_vec(), CellKind::Register)..).map(|(other, _)| other);
     let is_taken = |field: &[String]| from(field).next().is_some_and(|(other, _)| other == field);
@@ -296,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_values_are_neither_written_nor_skipped() {
+    fn a_value_that_is_already_present_is_not_rewritten_or_reported_as_skipped() {
         let (ops, omitted) = plan(hosts(&["ephemeral", "lasting"]), Some(hosts(&["ephemeral", "new"])));
         let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
         assert_eq!(ops, json!([of("rm", "new"), of("add", "lasting")]));
@@ -304,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_not_deleted_for_a_value_that_has_expired() {
+    fn restoring_an_expired_value_leaves_the_present_key_unchanged() {
         let expired = json!({"kind": "flag", "on": true, "expires_unix_ms": NOW});
         assert_eq!(plan(expired, Some(json!({"kind": "counter", "count": 1}))).0, json!([]));
     }

@@ -43,7 +43,7 @@ impl AddArgs {
             quorum: self.w,
             timeout_ms: self.timeout.map(to_ms),
         };
-        let bar = progress::of_bytes(context, len);
+        let bar = progress::bytes_bar(context, len);
         let added = file::add(&client, &mut reader, &query, |bytes| bar.set_position(bytes)).await;
         drop(bar);
         let added = added?;

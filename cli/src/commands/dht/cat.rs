@@ -57,7 +57,7 @@ impl CatArgs {
             }
             return self.to_output(&client, &mut context.out).await;
         };
-        let bar = progress::of_bytes(context, None);
+        let bar = progress::bytes_bar(context, None);
         let written = self.to_file(&client, path, &bar).await;
         drop(bar);
         let Some(got) = written? else {
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_character_is_escaped_wherever_a_chunk_ends() {
+    fn escaping_works_when_a_character_is_split_across_two_chunks() {
         let bytes = "größe\u{9b}\n".as_bytes();
         for at in 0..=bytes.len() {
             let mut escaper = Escaper::default();

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_expires_after_a_time_or_never() {
+    fn the_expires_flag_accepts_a_duration_or_never() {
         assert_eq!(expires("1d12h").map(Expires::ms), Ok(Some(129_600_000)));
         assert_eq!(expires("never").map(Expires::ms), Ok(None));
         for bad in ["", "soon", "0s", "366d", "-1d"] {

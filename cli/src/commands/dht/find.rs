@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_of_64_hex_digits_is_a_hash_and_any_other_a_key() {
+    fn a_find_target_parses_as_a_hash_if_it_has_64_hex_digits_and_else_as_a_key() {
         let digits = "ab".repeat(32);
         let hash = BlobHash::from_bytes([0xab; 32]);
         assert_eq!(target(&digits), Ok(Target::Blob(hash)));

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_is_a_table_of_times() {
+    fn a_dht_trace_renders_each_members_response_time_as_a_table_row() {
         let rows = lines(&[
             asked(0, 0, Some(1_200), DhtResponse::Holds),
             asked(1, 0, None, DhtResponse::Late),

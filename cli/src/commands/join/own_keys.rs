@@ -60,10 +60,10 @@ impl OwnKeys {
     ) -> Result<Self, Abort> {
         let is_merged = match is_merged {
             Some(is_merged) => is_merged,
-            None => confirm_merge(context, &names(&all(client).await?), overlay)?,
+            None => confirm_merge(context, &names(&read_all_cells(client).await?), overlay)?,
         };
         // Read the cells after the user has answered, because other clients may write during the prompt.
-        let cells = all(client).await?;
+        let cells = read_all_cells(client).await?;
         let stamp = jiff::Zoned::now().strftime("%Y-%m-%d-%H%M%S").to_string();
         let file = status.data.join(format!("before-join-{stamp}.jsonl"));
         write(&file, &cells)?;
@@ -71,7 +71,7 @@ impl OwnKeys {
     }
 
     /// Adds the path of the saved keys to `failure`.
-    pub(super) fn named_in(&self, failure: Failure) -> Failure {
+    pub(super) fn add_file_to_error(&self, failure: Failure) -> Failure {
         failure.because(format!("a copy of this daemon's own keys is in {}", self.file.display()))
     }
 
@@ -86,7 +86,7 @@ impl OwnKeys {
             let left_behind = names(&self.cells);
             return Ok(MergeOutcome { brought: 0, left_behind, saved_to: Some(self.file), why });
         }
-        let saved = |failure: Failure| self.named_in(failure);
+        let saved = |failure: Failure| self.add_file_to_error(failure);
         let mut import = Import::new(client.clone(), Existing::Skip, Default::default());
         let (mut same, mut differ) = (0, Vec::new());
         for (number, mine) in (0..).zip(&self.cells) {
@@ -168,7 +168,7 @@ fn confirm_merge(context: &mut Context, keys: &[String], overlay: &str) -> Resul
 }
 
 /// Reads all cells of a daemon into memory, so it is only suitable for a small store.
-async fn all(client: &Client) -> Result<Vec<Cell>, Abort> {
+async fn read_all_cells(client: &Client) -> Result<Vec<Cell>, Abort> {
     let mut all = Vec::new();
     let take = |cells| {
         all.extend(cells);

@@ -14,7 +14,12 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::Span;
 
 /// Returns the daemon's reply for the detail screen. Without a reply, draws the error or the placeholder `asked`.
-fn answer<'m>(canvas: &mut Canvas<'_>, model: &'m Model, y: usize, asked: &str) -> Option<&'m Detail> {
+fn detail_or_placeholder<'m>(
+    canvas: &mut Canvas<'_>,
+    model: &'m Model,
+    y: usize,
+    asked: &str,
+) -> Option<&'m Detail> {
     match &model.detail {
         Some(Ok(detail)) => return Some(detail),
         Some(Err(failure)) => {
@@ -28,7 +33,9 @@ fn answer<'m>(canvas: &mut Canvas<'_>, model: &'m Model, y: usize, asked: &str) 
 
 /// Draws a member's state, its health strip, and the failure detector's evidence, latest first.
 pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
-    let Some(Detail::Evidence(explained)) = answer(canvas, model, first, "Asking for the evidence…") else {
+    let Some(Detail::Evidence(explained)) =
+        detail_or_placeholder(canvas, model, first, "Asking for the evidence…")
+    else {
         return;
     };
     let Explanation { member, evidence, .. } = &**explained;
@@ -83,7 +90,10 @@ pub(super) fn keys(
     first: usize,
     last: usize,
 ) {
-    let Some(Detail::Keys(cells)) = answer(canvas, model, first, "Asking for the keys…") else { return };
+    let Some(Detail::Keys(cells)) = detail_or_placeholder(canvas, model, first, "Asking for the keys…")
+    else {
+        return;
+    };
     let mut cells: Vec<&Cell> = cells
         .cells
         .iter()
@@ -157,7 +167,7 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
 /// The connectivity as a matrix: a row is the receiver, a column the sender.
 pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let asked = "Asking all members…";
-    let Some(Detail::Reach(reach)) = answer(canvas, model, first, asked) else { return };
+    let Some(Detail::Reach(reach)) = detail_or_placeholder(canvas, model, first, asked) else { return };
     let Reach { answers, missing, down, after_ms } = reach;
     let has_answered = |id| answers.iter().any(|answer| answer.id == id);
     let cannot_reach = |by: usize, to: usize| {

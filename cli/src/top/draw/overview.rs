@@ -11,17 +11,17 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 
 /// The width from which φ, the round trip and the latest writes are shown.
-const WIDE: usize = 110;
+const WIDE_LAYOUT_COLUMNS: usize = 110;
 /// The width from which the last minute has a strip of its own.
-const MIDDLE: usize = 80;
+const MEDIUM_LAYOUT_COLUMNS: usize = 80;
 /// The terminal widths from which the time since a member's last response, and its state in words, are shown.
-const WITH_HEARD: usize = 56;
-const WITH_STATE: usize = 44;
+const HEARD_SHOWN_FROM_COLUMNS: usize = 56;
+const STATE_SHOWN_FROM_COLUMNS: usize = 44;
 /// The width of the state column, which fits `suspected, down in 12 s`.
-const STATE: usize = 23;
+const STATE_WIDTH: usize = 23;
 const GAP: usize = 2;
-const NAME: usize = 8;
-const NAME_MAX: usize = 20;
+const NAME_WIDTH_MIN: usize = 8;
+const NAME_WIDTH_MAX: usize = 20;
 
 /// The column widths of the member table.
 struct Columns {
@@ -38,14 +38,14 @@ struct Columns {
 
 impl Columns {
     fn new(width: usize, name: usize) -> Self {
-        let name = name.clamp(NAME, NAME_MAX).min(width / 3);
-        let state = if width >= WITH_STATE { STATE + GAP } else { 0 };
-        let heard = if width >= WITH_HEARD { 8 } else { 0 };
-        let more = if width >= WIDE { 14 } else { 0 };
+        let name = name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX).min(width / 3);
+        let state = if width >= STATE_SHOWN_FROM_COLUMNS { STATE_WIDTH + GAP } else { 0 };
+        let heard = if width >= HEARD_SHOWN_FROM_COLUMNS { 8 } else { 0 };
+        let more = if width >= WIDE_LAYOUT_COLUMNS { 14 } else { 0 };
         let rest = width.saturating_sub(name + GAP + state + heard + more);
         let short = match width {
-            WIDE.. => (rest - GAP) / 2,
-            MIDDLE.. => (rest - GAP) * 3 / 7,
+            WIDE_LAYOUT_COLUMNS.. => (rest - GAP) / 2,
+            MEDIUM_LAYOUT_COLUMNS.. => (rest - GAP) * 3 / 7,
             _ => 0,
         };
         // A column covers at least one second.
@@ -74,16 +74,16 @@ impl Columns {
 /// The time axis of a health strip: `columns` columns of `step` seconds each, the last of which contains the second `end`.
 /// Columns begin at multiples of `step`, so that they don't change as time passes.
 #[derive(Clone, Copy)]
-struct Scale {
+struct TimeScale {
     columns: u64,
     step: u64,
     end: u64,
 }
 
-impl Scale {
+impl TimeScale {
     fn new(span: u64, columns: usize, end: u64) -> Self {
         let columns = columns.max(1) as u64;
-        Scale { columns, step: span.div_ceil(columns), end }
+        TimeScale { columns, step: span.div_ceil(columns), end }
     }
 
     fn first(self) -> u64 {
@@ -119,8 +119,8 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     let y = if has_heading { y + 1 } else { y };
     let width = rows.iter().map(|row| row.name.chars().count() + 2 * usize::from(row.member.is_self)).max();
     let columns = Columns::new(canvas.width(), width.unwrap_or_default());
-    let long = Scale::new(SPAN_S, columns.long, model.end());
-    let minute = Scale::new(60, columns.short, model.end());
+    let long = TimeScale::new(SPAN_S, columns.long, model.end());
+    let minute = TimeScale::new(60, columns.short, model.end());
 
     // Scroll so that the selected member stays visible.
     let selected = rows.iter().position(|row| Some(row.member.id) == model.selected).unwrap_or_default();
@@ -187,7 +187,7 @@ fn member(
     model: &Model,
     columns: &Columns,
     row: &Row<'_>,
-    scales: [Scale; 2],
+    scales: [TimeScale; 2],
 ) {
     let is_selected = Some(row.member.id) == model.selected;
     let style = if is_selected { BOLD.add_modifier(Modifier::REVERSED) } else { BOLD };
@@ -203,7 +203,7 @@ fn member(
     }
     if columns.state > 0 {
         let text = Span::styled(state(model, row), canvas.palette.word(row.health.kind()));
-        canvas.put(columns.state_x(), y, STATE, text);
+        canvas.put(columns.state_x(), y, STATE_WIDTH, text);
     }
     // The remaining columns are live measurements, so they are not shown for a past moment.
     if row.member.is_self || model.past().is_some() {
@@ -240,8 +240,8 @@ fn state(model: &Model, row: &Row<'_>) -> String {
 }
 
 /// Draws the time labels below the strips, and a cursor at the displayed second.
-fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: Scale) {
-    let now = if model.is_lost() { model.clock(model.end(), "%H:%M") } else { "now".into() };
+fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: TimeScale) {
+    let now = if model.is_daemon_unresponsive() { model.clock(model.end(), "%H:%M") } else { "now".into() };
     let begin = model.clock(long.first() * long.step, "%H:%M");
     let cursor = model.at.and_then(|at| Some((long.column(at)?, at)));
     match cursor {
@@ -275,7 +275,7 @@ fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
         return;
     }
     let (width, rows) = (canvas.width(), last - first - 1);
-    let is_wide = width >= WIDE;
+    let is_wide = width >= WIDE_LAYOUT_COLUMNS;
     let half = if is_wide { (width - 4) / 2 } else { width };
     canvas.put(0, first, half, Span::styled("WHAT HAPPENED", FAINT));
     let end = model.past().unwrap_or_else(|| model.end());
@@ -379,7 +379,7 @@ fn replication(write: &LatestWrite) -> String {
 
 /// Draws one member's strip at the full width.
 pub(super) fn strip(canvas: &mut Canvas<'_>, y: usize, model: &Model, recorded: Option<usize>) {
-    let scale = Scale::new(SPAN_S, canvas.width().min(SPAN_S as usize), model.end());
+    let scale = TimeScale::new(SPAN_S, canvas.width().min(SPAN_S as usize), model.end());
     let samples =
         if recorded.is_some() { scale.samples(model, &[recorded]) } else { vec![MemberHealth::BLANK.kind()] };
     let strip = canvas.palette.strip(samples);

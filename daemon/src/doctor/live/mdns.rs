@@ -77,7 +77,7 @@ mod tests {
             fault: fault.map(Into::into),
         };
         let status = |links| MdnsStatus::new(links, Vec::new());
-        let verdicts = |is_enabled, status: &MdnsStatus| {
+        let statuses = |is_enabled, status: &MdnsStatus| {
             let findings = examine(is_enabled, status);
             assert!(findings.iter().all(|f| f.status.needs_action() != f.tries.is_empty()), "{findings:?}");
             findings.iter().map(|f| f.status).collect::<Vec<_>>()
@@ -89,15 +89,15 @@ mod tests {
             link(0, 0, 0, None),
         ]);
         assert_eq!(
-            verdicts(true, &all),
+            statuses(true, &all),
             [CheckStatus::Good, CheckStatus::Warning, CheckStatus::Warning, CheckStatus::Good]
         );
-        assert_eq!(verdicts(false, &all), [CheckStatus::Unknown]);
-        assert_eq!(verdicts(true, &MdnsStatus::default()), [CheckStatus::Unknown]);
+        assert_eq!(statuses(false, &all), [CheckStatus::Unknown]);
+        assert_eq!(statuses(true, &MdnsStatus::default()), [CheckStatus::Unknown]);
         let unconnected = MdnsStatus::new(
             vec![link(1, 1, 5, None)],
             vec![(NodeId::from_bytes([3; 32]), Moment::from_millis(0))],
         );
-        assert_eq!(verdicts(true, &unconnected), [CheckStatus::Good, CheckStatus::Warning]);
+        assert_eq!(statuses(true, &unconnected), [CheckStatus::Good, CheckStatus::Warning]);
     }
 }

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offline_members_are_a_warning_only_if_writes_have_no_copy() {
+    fn offline_members_are_a_warning_only_if_local_writes_are_unreplicated() {
         assert_eq!(online(3, 3, 5), None);
         assert_eq!(online(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
         let alone = online(1, 3, 1).unwrap();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_author_of_a_fork_is_named_while_it_is_a_member() {
+    fn a_member_that_signed_two_versions_of_a_write_is_reported_until_evicted() {
         let [ada, cy, evicted] = [1, 2, 3].map(|n| NodeId::from_bytes([n; 32]));
         let mut gauges = Gauges::default();
         gauges.forked.extend([cy, evicted]);

@@ -56,7 +56,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_flooding_lane_gets_its_burst_and_then_its_refill_rate() {
+    fn a_flooding_lane_is_limited_to_the_buckets_burst_and_then_to_its_refill_rate() {
         let (mut budgets, mut now, mut answers) = (Budgets::default(), Moment::ZERO, 0u64);
         while now < Moment::from_millis(100_000) {
             (now, answers) = (now + MS, answers + 1);
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_stall_does_not_empty_a_bucket() {
+    fn a_local_stall_does_not_use_up_a_peers_time_budget() {
         assert!(!Budgets::default().charge(PEER, Moment::ZERO, Duration::from_secs(3_600)));
     }
 }

@@ -100,7 +100,7 @@ impl Connections {
                 reporter.emit(closed.with("reason", reason.to_string()));
                 // A closed relay circuit is no evidence against the peer, because the relay may have closed it.
                 let reason = if path.is_some_and(|path| path.is_direct()) {
-                    lost(&reason)
+                    disconnect_cause(&reason)
                 } else {
                     DisconnectCause::Local
                 };
@@ -202,7 +202,7 @@ fn path_event(name: &'static str, peer: NodeId, path: Path, reporter: &Reporter)
         .with("dialled", path.dialled)
 }
 
-fn lost(reason: &DisconnectReason) -> DisconnectCause {
+fn disconnect_cause(reason: &DisconnectReason) -> DisconnectCause {
     match reason {
         DisconnectReason::Reset => DisconnectCause::Reset,
         DisconnectReason::ClosedByPeer => DisconnectCause::Closed,

@@ -65,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn a_bridge_does_not_displace_the_address_of_a_host_without_ipv4() {
+    fn an_invite_prefers_the_hosts_ipv6_address_to_a_container_bridge() {
         assert_eq!(selected(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
         assert_eq!(selected(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"), ["2001:db8::5", "10.89.1.1"]);
     }
 
     #[test]
-    fn an_invite_lists_few_addresses_that_other_machines_reach() {
+    fn an_invite_lists_only_a_few_addresses_that_other_machines_can_reach() {
         let laptop = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "::1", "2001:db8::5", "fe80::1"];
         assert_eq!(selected(&laptop, "192.168.1.20"), ["192.168.1.20"]);
         let with_a_vpn = ["10.8.0.3", "172.17.0.1", "192.168.1.20"];

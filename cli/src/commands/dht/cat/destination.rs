@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_content_of_an_existing_file_changes() {
+    fn overwriting_a_file_keeps_its_mode_and_links() {
         let dir = tempfile::tempdir().unwrap();
         let [private, hard, soft] = ["private", "hard", "soft"].map(|name| dir.path().join(name));
         fs::write(&private, "a longer text").unwrap();
