@@ -7,9 +7,8 @@ use chinwag_base::{Value, key::printable};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
-/// The bytes of a value or of a set's element. Within a list it is a string, or `{"base64": "…"}` where the bytes
-/// are not UTF-8; as a field of its own, through `#[serde(flatten, with = "bytes::field")]`, it is `value` or
-/// `value_base64`.
+/// The bytes of a value or of a set's element. In a JSON list they are a string, or `{"base64": "…"}` if not UTF-8; as a
+/// struct field with `#[serde(flatten, with = "bytes::field")]`, they are `value` or `value_base64`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(from = "Item", into = "Item")]
 pub struct Bytes(Vec<u8>);
@@ -122,7 +121,7 @@ impl From<Bytes> for Item {
     }
 }
 
-/// Serde functions for the form as a field: `value` or `value_base64`.
+/// Serde functions that encode `Bytes` as the struct field `value` or `value_base64`.
 pub mod field {
     use super::{Base64, Bytes};
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};

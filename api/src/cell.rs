@@ -11,13 +11,13 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellQuery {
-    /// Include a register's `siblings` even if it has only one value. The flag needs no value: `?siblings`.
+    /// Include a register's `siblings` even if the register has only one value. The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
     /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Token>,
-    /// The timeout for `after`.
+    /// How long to wait for the writes in `after` to become visible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -33,17 +33,17 @@ pub struct Cell {
     /// The type and the value.
     #[serde(flatten)]
     pub content: Content,
-    /// The earliest expiry of any of its values.
+    /// The earliest expiry of any value in the cell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
-    /// Whether any of its values expires with the daemon that wrote it.
+    /// Whether any value in the cell is ephemeral, so that it expires when the daemon that wrote it stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
-    /// Each value that expires, if the content is a set, a map or a conflict. Without this list, the two fields above apply to
-    /// all of the content.
+    /// Each value that expires, if the content is a set, a map or a conflict. If the list is empty, `expires_unix_ms` and
+    /// `ephemeral` apply to the whole content.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub expiries: Vec<Expiry>,
-    /// The version for a conditional write. Every write to the key changes it.
+    /// The version to pass to a conditional write. Every write to the key changes the version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Digest>,
 }
@@ -67,21 +67,21 @@ impl Cell {
     }
 }
 
-/// A register's value, a set's element or a flag that expires.
+/// The expiry of one register value, set element or flag.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expiry {
     /// The path of the field that contains the value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// Register, set or flag.
+    /// The type of the expiring value: register, set or flag.
     pub kind: Kind,
-    /// The element of a set.
+    /// The expiring element, if the value belongs to a set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub element: Option<Bytes>,
     /// The expiry time, unless the value is ephemeral.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
-    /// Whether it expires with the daemon that wrote it.
+    /// Whether the value expires when the daemon that wrote it stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
 }
@@ -104,7 +104,7 @@ pub enum Kind {
     Conflict,
 }
 
-/// Writes the name that JSON uses.
+/// Writes the variant's name as it appears in JSON.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -120,7 +120,7 @@ pub enum Content {
         /// The value.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
-        /// All concurrent values, the winner first, where there are several; with `?siblings` a single one too.
+        /// All concurrent values, the winner first. A single value is listed only if the query has `?siblings`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         siblings: Vec<Sibling>,
     },
@@ -136,7 +136,7 @@ pub enum Content {
     },
     /// A flag that is on.
     Flag {
-        /// Always true.
+        /// Always true, because a disabled flag is deleted.
         on: bool,
     },
     /// A map's fields, by name.
@@ -144,7 +144,7 @@ pub enum Content {
         /// The fields.
         fields: BTreeMap<String, Content>,
     },
-    /// Several types at once, written concurrently. `chinwag del --kind` resolves it.
+    /// Values of several types, written concurrently to one key. `chinwag del --kind` resolves the conflict.
     Conflict {
         /// The content of each type.
         contents: Vec<Content>,
@@ -152,7 +152,7 @@ pub enum Content {
 }
 
 impl Content {
-    /// The total size of its values, elements and field names.
+    /// The total size in bytes of the content's values, elements and field names.
     pub fn bytes(&self) -> usize {
         match self {
             Content::Register { value, siblings } => {
@@ -188,7 +188,7 @@ pub struct Sibling {
     /// The value.
     #[serde(flatten, with = "bytes::field")]
     pub value: Bytes,
-    /// The name of the member that wrote it.
+    /// The name of the member that wrote the value.
     pub origin: String,
     /// The time of the write, by the writer's clock.
     pub at_unix_ms: u64,
@@ -197,7 +197,7 @@ pub struct Sibling {
     pub dot: String,
 }
 
-/// A counter's sum. As JSON a number where 64 bits hold it, else a string of decimal digits.
+/// A counter's sum. In JSON it is a number if it fits 64 bits, and otherwise a string of decimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Count(pub i128);
 
@@ -244,18 +244,18 @@ pub struct KeysQuery {
     /// The page size, capped at [`KEYS_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// Only keys that sort after this one: the `next` of the page before.
+    /// Only keys that sort after this key. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_write: Option<Token>,
-    /// The timeout for `after_write`.
+    /// How long to wait for the writes in `after_write` to become visible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// The most keys in one page. With keys of the largest size, a page stays below a megabyte.
+/// The maximum number of keys in one page. Even with keys of the largest size, a page stays below a megabyte.
 pub const KEYS_PAGE_MAX: u32 = 1_000;
 
 /// `GET /v1/keys`: one page, sorted by key.
@@ -263,7 +263,7 @@ pub const KEYS_PAGE_MAX: u32 = 1_000;
 pub struct Keys {
     /// The keys.
     pub keys: Vec<KeyRow>,
-    /// The `after` for the next page; null on the last page.
+    /// The value to pass as `after` to get the next page; null on the last page.
     pub next: Option<String>,
 }
 
@@ -280,21 +280,21 @@ pub struct CellsQuery {
     /// The page size, capped by [`CELLS_PAGE_MAX`] and [`CELLS_PAGE_BYTES_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// Only keys that sort after this one: the `next` of the page before.
+    /// Only keys that sort after this key. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_write: Option<Token>,
-    /// The timeout for `after_write`.
+    /// How long to wait for the writes in `after_write` to become visible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
-/// The most cells in one page. Reading them blocks the daemon, for well under a millisecond.
+/// The maximum number of cells in one page. Reading a page blocks the daemon for well under a millisecond.
 pub const CELLS_PAGE_MAX: u32 = 256;
 
-/// A page ends once its keys, values and elements reach this size, so its last cell can exceed it.
+/// A page ends once its keys, values and elements reach this many bytes. The last cell can take the page over the limit.
 pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// `GET /v1/cells`: one page, sorted by key.
@@ -302,7 +302,7 @@ pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 pub struct Cells {
     /// The cells.
     pub cells: Vec<Cell>,
-    /// The `after` for the next page; null on the last page.
+    /// The value to pass as `after` to get the next page; null on the last page.
     pub next: Option<String>,
 }
 
@@ -311,6 +311,6 @@ pub struct Cells {
 pub struct KeyRow {
     /// The key.
     pub key: String,
-    /// The type of its cell.
+    /// The type of the key's cell.
     pub kind: Kind,
 }

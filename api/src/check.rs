@@ -8,13 +8,13 @@ use std::path::PathBuf;
 /// The reply to `GET /v1/check`, and the output of `chinwag check --json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// The daemon whose store was checked; null where none runs on it.
+    /// The name of the daemon whose store was checked; null if no daemon runs on the data directory.
     pub name: Option<String>,
     /// The data directory.
     pub data: PathBuf,
     /// Whether no finding needs action.
     pub healthy: bool,
-    /// Counts of the store; null if it is missing or unreadable.
+    /// Row counts and digests of the store; null if the store is missing or unreadable.
     pub store: Option<CheckedStore>,
     /// Counts of the DHT's records; null if they are missing or unreadable.
     pub records: Option<CheckedRecords>,
@@ -25,13 +25,13 @@ pub struct Check {
 /// Counts and digests of a checked store.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckedStore {
-    /// Rows of the log.
+    /// Number of rows in the log.
     pub log_rows: u64,
-    /// Rows with cells.
+    /// Number of rows that store cells.
     pub cell_rows: u64,
-    /// Checkpoint rows, such as the clock. Each is stored twice.
+    /// Number of rows with checkpoint metadata, such as the clock. Each of these rows is stored twice.
     pub checkpoint_rows: u64,
-    /// Rows with invites.
+    /// Number of rows that store invites.
     pub invite_rows: u64,
     /// Rows that were found damaged at earlier starts and are quarantined.
     pub quarantined_rows: u64,
@@ -41,7 +41,7 @@ pub struct CheckedStore {
     pub cells: u64,
     /// Keys that are live.
     pub keys: u64,
-    /// Recorded removals of writes that have not arrived yet.
+    /// Number of recorded removals of writes that have not arrived yet.
     pub notes: u64,
     /// Cells that were damaged before and wait for another member to repair them.
     pub unrepaired: u64,
@@ -56,7 +56,7 @@ pub struct CheckedStore {
 /// Counts of the checked DHT records.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckedRecords {
-    /// Rows of the index.
+    /// Number of rows in the DHT's record index.
     pub rows: u64,
     /// Rows that belong to blobs.
     pub blobs: u64,
@@ -71,7 +71,7 @@ pub struct CheckedRecords {
 /// The query of `GET /v1/check`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckQuery {
-    /// Read every blob of the DHT as well, and compare it with its hash.
+    /// Also read every blob of the DHT, and verify its hash.
     #[serde(default, deserialize_with = "crate::paths::flag")]
     pub blobs: bool,
 }

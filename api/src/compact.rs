@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 pub struct Compacted {
     /// The size of the store's file before compaction.
     pub before_bytes: u64,
-    /// The size after compaction.
+    /// The size of the store's file after compaction.
     pub after_bytes: u64,
-    /// Entries of the log that are still kept.
+    /// Number of log entries that are still kept.
     pub log_entries: u64,
-    /// The names of the members that still need some of those entries.
+    /// The names of the members that still need some of the kept log entries.
     pub log_for: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Waiting until the members hold the same state.
+//! The request that waits until the members have the same state.
 
 use chinwag_base::Digest;
 use serde::{Deserialize, Serialize};
@@ -15,25 +15,26 @@ pub struct ConvergenceQuery {
     pub timeout_ms: Option<u64>,
 }
 
-/// The default time limit: longer than a daemon takes to start, connect and give up on a silent member.
+/// The default timeout of a convergence request. It is longer than a daemon needs to start, connect and declare a silent
+/// member down.
 pub const CONVERGENCE_WAIT_MS: u64 = 60_000;
 
 /// The reply to `GET /v1/convergence`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Convergence {
-    /// Whether the awaited members hold this daemon's state, and have confirmed it since the request.
+    /// Whether the awaited members have this daemon's state, and have confirmed that since the request began.
     pub met: bool,
-    /// Members with this daemon's state, including this one.
+    /// Number of members with this daemon's state, including this daemon.
     pub members: u64,
-    /// All members, online or not.
+    /// Number of all members, online or not.
     pub of: u64,
     /// Online members that differ or haven't answered.
     pub differing: Vec<String>,
     /// Members that are down or stopped.
     pub missing: Vec<String>,
-    /// This daemon's live keys.
+    /// Number of live keys on this daemon.
     pub keys: u64,
-    /// The digest of its state.
+    /// The digest of this daemon's state.
     pub digest: Digest,
     /// The duration of the wait.
     pub after_ms: u64,

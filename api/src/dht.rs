@@ -23,7 +23,7 @@ pub struct DhtWrite {
     /// The ttl of the written value; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
-    /// The number of owners that must store it durably; a majority if absent.
+    /// The number of owners that must store the write durably; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
     /// The timeout for the quorum.
@@ -34,7 +34,7 @@ pub struct DhtWrite {
     pub trace: bool,
 }
 
-/// A change of a cell, by its `"op"`.
+/// An operation on a DHT cell, tagged by `"op"` in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum DhtOp {
@@ -93,7 +93,7 @@ impl DhtWrite {
 pub struct DhtWritten {
     /// The cell's key.
     pub key: String,
-    /// The number of members that have confirmed storing it durably.
+    /// The number of members that have confirmed storing the write durably.
     pub holders: u64,
     /// The number of the record's owners.
     pub owners: u64,
@@ -114,7 +114,7 @@ pub struct DhtCellQuery {
     /// The number of owners that must respond; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
-    /// Include a register's `siblings` even if it has only one value. The flag needs no value: `?siblings`.
+    /// Include a register's `siblings` even if the register has only one value. The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
     /// List the members that were asked.
@@ -149,13 +149,13 @@ pub struct DhtFound {
     pub record: String,
     /// The number of the record's owners.
     pub owners: u64,
-    /// The number of contacted members that store it.
+    /// The number of contacted members that store the record.
     pub holders: u64,
     /// The duration of the request.
     pub took_ms: f64,
     /// The members that were contacted, the nearest first.
     pub asked: Vec<DhtTraceEntry>,
-    /// If there are no holders: the names of the members that may hold it and could not be asked.
+    /// If no holder was found: the names of the members that may have the record but could not be asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
 }
@@ -169,7 +169,7 @@ pub struct DhtTraceEntry {
     pub id: NodeId,
     /// The number of members that are nearer to the record.
     pub rank: u64,
-    /// Whether the member owns the record. Otherwise it substitutes for a late owner.
+    /// Whether the member owns the record. A non-owner is contacted in place of an owner that is slow to respond.
     pub owner: bool,
     /// The time from the start of the operation until the member was contacted.
     pub after_us: u64,
@@ -204,7 +204,7 @@ pub enum DhtResponse {
     Absent,
     /// The member refused the request.
     Refused,
-    /// A response of a later version.
+    /// A response that this build does not know.
     #[serde(other)]
     Unknown,
 }
@@ -216,7 +216,7 @@ impl DhtResponse {
     }
 }
 
-/// Writes the name that JSON uses.
+/// Writes the variant's name as it appears in JSON.
 impl fmt::Display for DhtResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -230,7 +230,7 @@ pub struct DhtBlobQuery {
     /// The ttl of the blob; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
-    /// The number of owners that must store it durably; a majority if absent.
+    /// The number of owners that must store the blob durably; a majority if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<u32>,
     /// The timeout for the quorum.
@@ -250,9 +250,9 @@ pub struct DhtTimeQuery {
 /// The reply to `POST /v1/dht/blobs`, sent once a quorum has stored the blob.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtBlob {
-    /// The member's name.
+    /// The blob's hash, which is its address in the DHT.
     pub hash: BlobHash,
-    /// The number of members that have confirmed storing it durably.
+    /// The number of members that have confirmed storing the blob durably.
     pub holders: u64,
     /// The number of the record's owners.
     pub owners: u64,
@@ -263,7 +263,7 @@ pub struct DhtBlob {
     pub expires_unix_ms: Option<u64>,
 }
 
-/// The most records in one page.
+/// The maximum number of records in one page.
 pub const DHT_PAGE_MAX: u32 = 256;
 
 /// The query of `GET /v1/dht/records`.
@@ -276,7 +276,7 @@ pub struct DhtRecordsQuery {
     /// The page size, capped at [`DHT_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// The `next` of the page before.
+    /// Where the page starts. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
 }
@@ -287,14 +287,14 @@ pub struct DhtRecordsQuery {
 pub struct DhtRecords {
     /// The records.
     pub records: Vec<DhtRow>,
-    /// The `after` for the next page; null on the last page.
+    /// The value to pass as `after` to get the next page; null on the last page.
     pub next: Option<String>,
-    /// The names of the members that are offline or leaving, and may hold records that no owner has received.
+    /// The names of the members that are offline or leaving, and may have records that no owner has received.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
 }
 
-/// One record that the answering daemon holds.
+/// One record that the answering daemon stores.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtRow {
     /// The key of a cell.
@@ -307,12 +307,12 @@ pub struct DhtRow {
     pub kind: DhtKind,
     /// The record's size; an estimate for a cell.
     pub bytes: u64,
-    /// The number of members nearer to the record. Null if this member is no owner, and drops the record once all owners
-    /// have it.
+    /// The number of members nearer to the record than this daemon. Null if this daemon is not an owner, in which case it
+    /// drops the record once all owners have a copy.
     pub rank: Option<u64>,
     /// The expiry time; null if it never expires.
     pub expires_unix_ms: Option<u64>,
-    /// The name of the member that put it.
+    /// The name of the member that published the record.
     pub publisher: String,
 }
 
@@ -326,7 +326,7 @@ pub enum DhtKind {
     Register,
     /// A cell with elements.
     Set,
-    /// A cell of both types, put concurrently.
+    /// A cell to which a register and a set were written concurrently.
     Conflict,
     /// A deleted cell, kept until no old copy can return.
     Tombstone,
@@ -361,7 +361,7 @@ pub struct DhtAdded {
     pub manifests: u64,
     /// The duration of the request.
     pub took_ms: f64,
-    /// The earliest expiry of its blobs; absent if none expires.
+    /// The earliest expiry of the file's blobs; absent if no blob expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_unix_ms: Option<u64>,
 }
@@ -375,20 +375,20 @@ pub struct DhtFetched {
     pub bytes: u64,
     /// The number of chunks.
     pub chunks: u64,
-    /// Whether the hash is that of a manifest. Otherwise the blob was written as it is.
+    /// Whether the hash names a manifest. Otherwise the blob itself was written to the output.
     pub is_file: bool,
     /// The duration of the request.
     pub took_ms: f64,
 }
 
-/// The DHT in `GET /v1/status`.
+/// The DHT's counters in the reply to `GET /v1/status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DhtStatus {
-    /// Records that this daemon holds.
+    /// Number of records that this daemon stores.
     pub records: u64,
-    /// The total size of those records.
+    /// The total size of the stored records.
     pub bytes: u64,
-    /// Members that can own records, this one among them.
+    /// Number of members that can own records, including this daemon.
     pub owners: u64,
     /// Records that are still to be compared with other owners or passed on to them.
     pub handing_off: u64,

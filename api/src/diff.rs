@@ -1,11 +1,11 @@
-//! The writes that a member and this daemon lack of each other.
+//! The writes that this daemon has and a member lacks, and the reverse.
 
 use crate::MemberState;
 use chinwag_base::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The reply to `GET /v1/diff/NAME`. It compares the clocks of the last exchange and sends nothing, so the member may
-/// have received more since.
+/// The reply to `GET /v1/diff/NAME`. The daemon compares the clocks of the last exchange without contacting the member, so
+/// the member may have received more since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
     /// The member's name.
@@ -14,7 +14,7 @@ pub struct Diff {
     pub id: NodeId,
     /// The member's state.
     pub state: MemberState,
-    /// Whether both have the same state.
+    /// Whether the member and the daemon have the same state.
     pub in_sync: bool,
     /// Whether the member has reported its clock yet.
     pub clock_known: bool,
@@ -24,19 +24,19 @@ pub struct Diff {
     pub their_digest: Option<Digest>,
     /// Writes that the daemon has and the member has not confirmed.
     pub they_lack: u64,
-    /// The keys of those writes that are still in the daemon's log, sorted; at most 1,000.
+    /// The keys of the unconfirmed writes that are still in the daemon's log, sorted; at most 1,000.
     pub keys: Vec<DiffKey>,
-    /// The number of keys beyond those listed.
+    /// The number of further keys that `keys` omits.
     pub more_keys: u64,
     /// Writes that are no longer in the daemon's log. The member receives them by state transfer.
     pub beyond_log: u64,
-    /// Writes that the member holds and the daemon lacks, by writer. Their keys are not known here.
+    /// Writes that the member has and the daemon lacks, by writer. The daemon doesn't know their keys.
     pub we_lack: Vec<DiffWriter>,
     /// Whether the daemon may lack more writes than `we_lack` lists.
     pub we_may_lack_more: bool,
 }
 
-/// Writes to one key.
+/// The number of writes to one key that the member has not confirmed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiffKey {
     /// The key.
@@ -45,12 +45,12 @@ pub struct DiffKey {
     pub writes: u64,
 }
 
-/// Writes of one member.
+/// The number of writes by one writer that the daemon lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiffWriter {
     /// The writer's name.
     pub name: String,
-    /// The member's id.
+    /// The writer's id.
     pub id: NodeId,
     /// The number of writes.
     pub writes: u64,

@@ -27,7 +27,7 @@ impl CheckStatus {
 /// The result of one check, with its message and hints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// The check's stable name, such as `clock`. Several findings may share it.
+    /// The check's stable name, such as `clock`. Several findings may have the same name.
     pub check: String,
     /// The result.
     pub status: CheckStatus,
@@ -39,27 +39,27 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// A finding without advice.
+    /// Creates a finding without hints.
     pub fn new(check: &str, status: CheckStatus, message: impl Into<String>) -> Self {
         Finding { check: check.to_owned(), status, message: message.into(), tries: Vec::new() }
     }
 
-    /// No problem.
+    /// Creates a finding for a check that found no problem.
     pub fn good(check: &str, message: impl Into<String>) -> Self {
         Finding::new(check, CheckStatus::Good, message)
     }
 
-    /// Not checked; `message` says why.
+    /// Creates a finding for a check that could not run; `message` says why.
     pub fn unknown(check: &str, message: impl Into<String>) -> Self {
         Finding::new(check, CheckStatus::Unknown, message)
     }
 
-    /// A warning, with a hint.
+    /// Creates a warning with a hint.
     pub fn warning(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Finding::new(check, CheckStatus::Warning, message).hint(hint)
     }
 
-    /// A failure, with a hint.
+    /// Creates a finding for a failed check, with a hint.
     pub fn bad(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Finding::new(check, CheckStatus::Bad, message).hint(hint)
     }
@@ -75,7 +75,7 @@ impl Finding {
 /// The reply to `GET /v1/doctor`, and the output of `chinwag doctor --json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doctor {
-    /// The daemon; null if none runs and only the data directory was checked.
+    /// The daemon's name; null if no daemon runs and only the data directory was checked.
     pub name: Option<String>,
     /// The data directory.
     pub data: PathBuf,
@@ -85,7 +85,7 @@ pub struct Doctor {
     pub findings: Vec<Finding>,
 }
 
-/// Sorts problems first, and `offline` before them, because it explains most others.
+/// Sorts findings by severity. The `offline` finding goes first, because it explains most other problems.
 pub(crate) fn sort(findings: &mut [Finding]) {
     findings.sort_by_key(|finding| match finding.status {
         _ if finding.check == "offline" => 0,

@@ -1,10 +1,10 @@
 //! Changes and events as they happen, over server-sent events.
 //!
-//! A stream starts with an event `ready`, once the subscription is in place. `GET /v1/watch` then sends `change`, each
-//! with its [`Position`]. A client that reconnects with a position receives the changes after it. If they are no longer
-//! kept, or if a watcher has fallen too far behind, it gets `reset`, then a `cell` for each key as it is now, then
-//! `ready` again. `GET /v1/events` sends `event`; past ones, if they are requested, come before `ready`. The data of each
-//! server-sent event is one JSON object with its schema.
+//! A stream starts with an event `ready`, once the subscription is active. `GET /v1/watch` then sends `change` events, each
+//! with its [`Position`]. A client that reconnects with a position receives the changes after that position. If those
+//! changes are no longer kept, or if the client has fallen too far behind, the client gets `reset`, then a `cell` with the
+//! current content of each key, then `ready` again. `GET /v1/events` sends `event`; past events, if requested, come before
+//! `ready`. The data of each server-sent event is one JSON object with its schema.
 
 use crate::bytes::Bytes;
 use crate::cell::{Cell, Count, Kind};
@@ -18,8 +18,8 @@ pub struct WatchQuery {
     /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
-    /// Resume after this position: that of the last change received. The header `Last-Event-ID`, which browsers send on
-    /// reconnecting, has the same effect.
+    /// Resume after this position, which is the position of the last change received. The header `Last-Event-ID`, which
+    /// browsers send on reconnecting, has the same effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Position>,
 }
@@ -36,7 +36,7 @@ pub struct EventsQuery {
     pub since_unix_ms: Option<u64>,
 }
 
-/// An opaque position in the change stream of one daemon process. It is also the `id` of the server-sent event.
+/// An opaque position in the change stream of one daemon process. The position is also the `id` of the server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Position(pub String);
@@ -55,7 +55,7 @@ pub const EVENT: &str = "event";
 /// An item of the stream `GET /v1/watch`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WatchItem {
-    /// The subscription is in place, and every later change follows.
+    /// The subscription is active, and every later change will be sent.
     Ready(Ready),
     /// A change became visible.
     Change(Change),
@@ -75,7 +75,7 @@ pub struct Ready {
     pub position: Option<Position>,
 }
 
-/// The client fell behind, and items were dropped. It must discard its state.
+/// Reports that items were dropped because the client fell behind. The client must discard its state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reset {
     /// The reason, for display.
@@ -95,15 +95,15 @@ pub struct Change {
     /// The operation and its result.
     #[serde(flatten)]
     pub what: AppliedOp,
-    /// The writer's name. For a removal learned by state transfer it is the sender's; for a value that its lease hides or
-    /// shows again, this daemon's.
+    /// The writer's name. A removal learned by state transfer names the sending peer, and a value that its lease hides or
+    /// shows again names this daemon.
     pub origin: String,
     /// The time since the write, by the writer's and this daemon's clocks; never negative.
     pub age_ms: u64,
     /// The values that this write replaced, and concurrent values that lost. A long list is truncated.
     #[serde(default)]
     pub was: Vec<Bytes>,
-    /// Whether it was concurrent with another write of the key.
+    /// Whether the write was concurrent with another write to the key.
     #[serde(default)]
     pub concurrent: bool,
     /// Concurrently written types that the key or field still has. Content of any other type is deleted.
@@ -180,7 +180,7 @@ impl AppliedOp {
         }
     }
 
-    /// The name that JSON uses.
+    /// The operation's name as it appears in JSON.
     pub const fn name(&self) -> &'static str {
         match self {
             AppliedOp::Set { .. } => "set",
@@ -221,7 +221,7 @@ impl Level {
     /// All levels, ascending.
     pub const ALL: [Level; 5] = [Level::Trace, Level::Debug, Level::Info, Level::Warn, Level::Error];
 
-    /// The name that JSON uses.
+    /// The level's name as it appears in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
             Level::Trace => "trace",

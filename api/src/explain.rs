@@ -4,21 +4,21 @@ use crate::member::{Member, MemberState};
 use crate::status::Problem;
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/explain/NAME`: a member, and the evidence about it as one daemon has it.
+/// The reply to `GET /v1/explain/NAME`: a member's state, and the evidence that the answering daemon has for that state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
     /// The member, as this daemon sees it now.
     pub member: Member,
     /// The phi at which a member is declared down.
     pub phi_down: f64,
-    /// Local problems that make the state unreliable, as in [`Members::problems`](crate::Members::problems).
+    /// Problems of this daemon that make the reported state unreliable, as in [`Members::problems`](crate::Members::problems).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// Recent evidence, oldest first.
     pub evidence: Vec<EvidenceEntry>,
 }
 
-/// One observation of the failure detector. Consecutive equal ones are merged.
+/// One observation of the failure detector. Consecutive equal observations are merged into one entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct EvidenceEntry {
     /// The age of the first occurrence.
@@ -37,21 +37,21 @@ pub struct EvidenceEntry {
 #[serde(rename_all = "snake_case", tag = "what")]
 #[non_exhaustive]
 pub enum EvidenceKind {
-    /// A ping of this daemon was not answered in time.
+    /// The member didn't answer this daemon's ping in time.
     Unanswered {
         /// The ping's timeout.
         rto_ms: f64,
     },
-    /// The connection broke.
+    /// The connection to the member broke.
     Broken,
-    /// No connection could be opened.
+    /// No connection to the member could be opened.
     NotReached {
         /// The reason: `refused`, `timed_out`, `denied` or `other`.
         why: String,
     },
     /// Other members were asked for an indirect probe.
     ProbeRequested {
-        /// The names of those members.
+        /// The names of the members that were asked to probe.
         members: Vec<String>,
     },
     /// A member reported the result of its indirect probe.
@@ -61,20 +61,20 @@ pub enum EvidenceKind {
         /// `alive`, `silent` or `refused`.
         found: String,
     },
-    /// Another member reported it down. This daemon checks such a report.
+    /// Another member reported this member down. This daemon verifies such a report before it accepts it.
     ReportedDown {
-        /// The name of that member.
+        /// The name of the reporting member.
         by: String,
-        /// The phi at which that member declared it down.
+        /// The phi at which the reporting member declared this member down.
         phi: f64,
     },
     /// The member was suspected or declared down.
     Accused {
         /// The member's new state.
         state: MemberState,
-        /// The name of the member that decided.
+        /// The name of the member that raised the suspicion or declared the member down.
         by: String,
-        /// The phi at that decision.
+        /// The phi at the time of the suspicion or declaration.
         phi: f64,
     },
     /// The member was declared down after a long silence, because too few other members can probe it.
@@ -84,7 +84,7 @@ pub enum EvidenceKind {
     },
     /// This daemon was stalled, so earlier evidence does not count.
     LocalStall,
-    /// No member answered this daemon, so its machine may have been offline, and evidence from before does not count.
+    /// No member answered this daemon. The daemon's machine may have been offline, so earlier evidence does not count.
     Offline,
     /// The member answered a ping.
     Answered,
@@ -93,9 +93,9 @@ pub enum EvidenceKind {
         /// The member's new incarnation.
         incarnation: u64,
     },
-    /// Other members reported it alive.
+    /// Other members reported this member alive.
     ReportedAlive,
-    /// The member's daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. The node is still a member.
     Stopped,
     /// Evidence that this build does not know.
     #[serde(other)]

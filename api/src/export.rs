@@ -1,14 +1,15 @@
-//! The file format of `chinwag export`, of snapshots and of saved values: one [`Cell`] a line, as JSON.
+//! The file format of `chinwag export`, of snapshots and of saved values: one [`Cell`] per line, as JSON.
 //!
 //! ```text
 //! {"schema":"chinwag.cell/1","key":"a","kind":"flag","on":true,"checksum":"5d0c2a71"}
 //! {"schema":"chinwag.cell/1","key":"b","kind":"flag","on":true,"lines":2,"checksum":"e3b04c19"}
 //! ```
 //!
-//! `checksum` is the last field of each line and covers the bytes before it. The last line has the number of `lines`. So a reader
-//! detects a changed byte, a missing line and a missing end, while each line stays a key for `jq`, `grep` and `wc -l`.
+//! `checksum` is the last field of each line and covers the bytes before it. The last line has the number of `lines`. So a
+//! reader detects a changed byte, a missing line and a missing end, while tools like `jq`, `grep` and `wc -l` still see one
+//! key per line.
 //!
-//! Several exports in a row are a valid file. A line without a checksum, as a person or a script writes it, isn't verified.
+//! Several concatenated exports are a valid file. A line without a checksum, such as a hand-written line, isn't verified.
 
 use crate::Cell;
 use crate::schema::to_printable_json;
@@ -27,7 +28,7 @@ pub fn encode<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> String {
 /// Encodes an export page by page.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    /// The latest line without its closing brace. It is held back, because it may be the last.
+    /// The latest line without its closing brace. The line is buffered, because the last line gets the additional field `lines`.
     latest: Option<String>,
     lines: u64,
 }
@@ -45,7 +46,7 @@ impl Encoder {
         text
     }
 
-    /// Returns the last line; nothing if there were no cells.
+    /// Returns the last line, or an empty string if there were no cells.
     pub fn finish(self) -> String {
         self.latest.map(|open| close(format!("{open}{LINES}{}", self.lines))).unwrap_or_default()
     }
@@ -64,13 +65,13 @@ fn checksum(bytes: &[u8]) -> String {
 /// The ways in which an export can be damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
-    /// A line has changed.
+    /// A line doesn't match its checksum.
     #[error("the line does not match its checksum")]
     Checksum,
     /// Lines were removed or repeated.
     #[error("{written} lines were written, and the file has {found}")]
     Count {
-        /// The number in the last line.
+        /// The line count that the last line states.
         written: u64,
         /// The number of lines with a checksum.
         found: u64,
@@ -103,7 +104,7 @@ impl Verifier {
         if found == written { Ok(true) } else { Err(Damage::Count { written, found }) }
     }
 
-    /// Ends the file.
+    /// Checks, at the end of the file, that the last export is complete.
     ///
     /// # Errors
     /// [`Damage::Cut`].
@@ -112,7 +113,7 @@ impl Verifier {
     }
 }
 
-/// The bytes that a line's checksum covers, and its digits.
+/// Splits a line into the bytes that its checksum covers, and the checksum's digits.
 fn split_checksum(line: &[u8]) -> Option<(&[u8], &[u8; CHECKSUM_DIGITS])> {
     let (rest, digits) = line.strip_suffix(b"\"}")?.split_last_chunk()?;
     Some((rest.strip_suffix(CHECKSUM.as_bytes())?, digits))

@@ -10,23 +10,23 @@ use std::fmt;
 pub enum Exit {
     /// Success, or the answer is yes.
     Yes = 0,
-    /// The answer is no: no such key, a wait that was not met.
+    /// The answer is no: for example, the key doesn't exist, or too few members confirmed a write.
     No = 1,
-    /// The command line, the request or the daemon's set-up is not valid. A service manager must not start the daemon again.
+    /// The command line, the request or the daemon's configuration is invalid. A service manager must not restart the daemon.
     Usage = 2,
-    /// No daemon could be asked.
+    /// No daemon could be reached.
     Unreachable = 3,
-    /// The daemon refused.
+    /// The daemon refused the request.
     Refused = 4,
-    /// No answer in time.
+    /// The request timed out.
     Timeout = 5,
-    /// The condition of a write does not hold, and nothing is written.
+    /// The condition of a conditional write is false, so nothing was written.
     Unmet = 6,
-    /// A record was not found, but members that may hold it could not be asked.
+    /// A DHT record was not found, but members that may have the record could not be asked.
     Inconclusive = 7,
     /// A bug in chinwag.
     Bug = 70,
-    /// Ctrl-C, as shells number it.
+    /// The user pressed Ctrl-C. Shells use the same code for SIGINT.
     Interrupted = 130,
 }
 
@@ -36,13 +36,13 @@ impl Exit {
         self as u8
     }
 
-    /// The exit of a failed command that returned this number.
+    /// The `Exit` for a failed command's exit code; `None` for success or an unknown code.
     pub fn from_code(code: u8) -> Option<Exit> {
         Kind::TABLE.into_iter().map(|(_, exit, _)| exit).find(|exit| exit.code() == code)
     }
 }
 
-/// The kind of an error. [`Kind::TABLE`] maps it to the exit code and the HTTP status.
+/// The kind of an error. [`Kind::TABLE`] maps each kind to an exit code and an HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -50,13 +50,13 @@ pub enum Kind {
     NoSuchKey,
     /// The set has no such element.
     NoSuchElement,
-    /// A record or element of the DHT was not found, but members that may hold it could not be asked.
+    /// A record or element of the DHT was not found, but members that may have it could not be asked.
     Inconclusive,
     /// No member has this name or id.
     NoSuchMember,
-    /// The write is durable here, but too few members held it in time.
+    /// The write is durable on this daemon, but too few members confirmed it in time.
     WaitNotMet,
-    /// The condition of a write does not hold; `because` has the current value.
+    /// The condition of a conditional write is false; `because` has the current value.
     ConditionFailed,
     /// A check has found a fault.
     CheckFailed,
@@ -64,9 +64,9 @@ pub enum Kind {
     BadRequest,
     /// No such path in the API.
     NotFound,
-    /// The path has another method, such as `GET`.
+    /// The path requires another HTTP method, such as `GET`.
     WrongMethod,
-    /// Several daemons run, and the command does not name one.
+    /// Several daemons are running, and the command doesn't say which daemon to use.
     Ambiguous,
     /// The invite is mistyped, cut short, or not an invite.
     InviteMistyped,
@@ -74,15 +74,15 @@ pub enum Kind {
     Unreachable,
     /// The daemon ended, or closed the connection, before it answered.
     Gone,
-    /// The cell is of another type.
+    /// The operation doesn't fit the cell's type.
     WrongKind,
-    /// Two types were written concurrently; an explicit delete of one resolves it.
+    /// Two types were written to the key concurrently. Deleting one of the types resolves the conflict.
     Conflict,
-    /// A key, value, element or request over its limit.
+    /// A key, value, element or request exceeds its size limit.
     TooLarge,
     /// A counter would leave its range.
     Overflow,
-    /// The other side is not a chinwagd, or a version that this program cannot talk to.
+    /// The server is not a chinwagd, or runs a version that this program cannot talk to.
     Incompatible,
     /// The disk refuses writes; `because` has the reason.
     Storage,
@@ -94,11 +94,11 @@ pub enum Kind {
     HasOverlay,
     /// A join would merge this daemon's keys into the overlay.
     HasKeys,
-    /// Only an admin may do this.
+    /// The request needs the admin role.
     NotAdmin,
     /// This daemon is no longer a member of its overlay.
     NotMember,
-    /// Only a member or an admin may write.
+    /// This daemon is a reader, and only a member or an admin may write.
     ReadOnly,
     /// The invite has expired.
     InviteExpired,
@@ -114,15 +114,16 @@ pub enum Kind {
     Taken,
     /// A file or directory has the wrong owner or mode.
     Permission,
-    /// A newer process has the daemon's key, because its data directory was copied. Only a start or the end of a daemon reports it.
+    /// A newer process runs with this daemon's key, because the data directory was copied. A daemon reports this error only
+    /// when it starts or exits.
     Superseded,
     /// The daemon is stopping.
     Leaving,
     /// The request was refused, for example by a record's owners that have no capacity. The message has the reason.
     Refused,
-    /// No answer in time.
+    /// The request timed out.
     Timeout,
-    /// Ctrl-C ended a wait. Clients report it; a daemon never does.
+    /// The user interrupted a wait with Ctrl-C. Only clients report this kind, never a daemon.
     Interrupted,
     /// A bug in chinwag.
     Internal,
@@ -132,7 +133,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The exit code and the HTTP status of each kind, in the order of the kinds.
+    /// The exit code and the HTTP status of each kind, in the order in which the kinds are declared.
     pub const TABLE: [(Kind, Exit, u16); Kind::Unknown as usize + 1] = [
         (Kind::NoSuchKey, Exit::No, 404),
         (Kind::NoSuchElement, Exit::No, 404),
@@ -188,11 +189,10 @@ impl Kind {
     }
 }
 
-/// An error: what failed, why, and what to try. The daemon sends it, the client passes it
-/// on, the CLI prints it.
+/// An error: what failed, why, and what to try. The daemon's error replies, the client and the CLI all use this type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// The kind, for programs.
+    /// The machine-readable kind of the error.
     pub kind: Kind,
     /// The error, in one line.
     pub message: String,
@@ -202,10 +202,10 @@ pub struct Failure {
     /// Hints, one command or step each.
     #[serde(default, rename = "try")]
     pub tries: Vec<String>,
-    /// The index of the operation that made a write fail. Nothing is written then.
+    /// The index of the operation that made a write fail. None of the write's operations was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub op: Option<usize>,
-    /// The exit code of the kind. It is sent too, for clients that do not know the kind.
+    /// The exit code for `kind`. The daemon sends the code too, for older clients that don't know the kind.
     exit: u8,
 }
 
@@ -223,7 +223,7 @@ impl Failure {
             .hint("build all features: cargo build")
     }
 
-    /// A miss in the DHT that isn't definite: `what` was not found, and the members in `unasked` may hold it.
+    /// Builds the failure for a DHT lookup that didn't find `what`, but couldn't ask the members in `unasked`, which may have it.
     pub fn inconclusive(what: &str, unasked: &[String]) -> Self {
         const NAMED_MAX: usize = 5;
         let names = match unasked {
@@ -260,7 +260,7 @@ impl Failure {
         self
     }
 
-    /// The exit code. It is never that of a success, whatever a daemon sent.
+    /// The exit code for this failure. The code is never zero, even if a daemon sent zero.
     pub fn exit(&self) -> Exit {
         Exit::from_code(self.exit).unwrap_or(Exit::Refused)
     }

@@ -1,4 +1,4 @@
-//! Golden JSON of each reply and request. A change here is a change of the API.
+//! Golden JSON of each reply and request. Changing these samples changes the API.
 
 use crate::*;
 

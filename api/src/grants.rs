@@ -19,10 +19,10 @@ pub struct GrantRow {
     pub id: NodeId,
     /// The role; null for an evicted node.
     pub role: Option<Role>,
-    /// Appointments between the overlay's root and this admin, 1 for the founder; null if it is no admin. An admin can evict all
-    /// members but the admins with the same rank or a smaller one.
+    /// An admin's distance from the overlay's root key in appointments, 1 for the founder; null for other roles. An admin
+    /// can evict every member except admins of equal or smaller rank.
     pub rank: Option<usize>,
-    /// The admin that signed this; `root` for the overlay's root key.
+    /// The admin that signed the grant or eviction; `root` for the overlay's root key.
     pub by: String,
     /// The expiry of a guest's grant; null if it never expires.
     pub ends_unix_ms: Option<u64>,
@@ -30,7 +30,7 @@ pub struct GrantRow {
     pub evicted_unix_ms: Option<u64>,
 }
 
-/// `POST /v1/grants`: changes a member's role, the end of its membership, or both. The reply is its [`GrantRow`].
+/// `POST /v1/grants`: changes a member's role, the expiry of its grant, or both. The reply is the member's [`GrantRow`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
@@ -39,7 +39,7 @@ pub struct GrantRequest {
     /// The new role; unchanged if absent. A grant never takes rights away.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// The grant's ttl. Without this and `forever`, its expiry is unchanged.
+    /// The grant's new ttl. If neither this field nor `forever` is set, the grant's expiry is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
     /// Remove the grant's expiry.
@@ -53,28 +53,29 @@ pub struct GrantRequest {
 pub struct EvictRequest {
     /// The member's full name or its id.
     pub member: String,
-    /// The overlay's root code. It evicts any member, and makes this daemon an admin if it is none afterwards.
+    /// The overlay's root code, which authorises evicting any member. If this daemon would not be an admin afterwards, the
+    /// code also makes it an admin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
-    /// If the member is an admin, sign its grants and evictions again only for these nodes; for all if absent.
+    /// If the evicted member is an admin, re-sign its grants and evictions only for these nodes; for all nodes if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renew: Option<Vec<NodeId>>,
-    /// Nodes that the member has evicted as an admin, and that are to be members again. They get a new grant if they need one.
+    /// Nodes that the evicted admin had itself evicted, and that should become members again. They get a new grant if necessary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readmit: Vec<NodeId>,
-    /// Return the plan, and change nothing.
+    /// Only report what the eviction would do, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// A grant or an eviction that an evicted admin had signed, and this daemon signs again.
+/// A grant or an eviction that an evicted admin had signed, and that this daemon has re-signed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewed {
     /// The name of the granted or evicted node.
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// Whether it is an eviction. Otherwise it is a grant as member or reader.
+    /// Whether the re-signed item is an eviction. Otherwise it is a grant of the member or reader role.
     pub evicted: bool,
 }
 
@@ -85,13 +86,12 @@ pub struct Evicted {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// The grants and evictions by the evicted admin, and by admins that it appointed, which this daemon has signed
-    /// again.
+    /// The grants and evictions that this daemon has re-signed, because the evicted admin or its appointees had signed them.
     pub renewed: Vec<Renewed>,
-    /// Connected members that know of the eviction.
+    /// Number of connected members that know of the eviction.
     pub informed: usize,
-    /// Connected members.
+    /// Number of connected members.
     pub connected: usize,
-    /// The time until those members knew.
+    /// The time until the `informed` members knew of the eviction.
     pub after_ms: u64,
 }

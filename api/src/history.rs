@@ -5,21 +5,21 @@ use crate::event::AppliedOp;
 use chinwag_base::{Generation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The query of `GET /v1/history`. Without it, the reply is the full history.
+/// The query of `GET /v1/history`. Without a query, the reply is the full history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryQuery {
     /// The last second that the client has, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
-    /// The `rows_rev` that the client has. If it has changed, the reply has everything again.
+    /// The `rows_rev` of the client's copy. If the daemon's `rows_rev` differs, the reply is the full history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
 }
 
 /// `GET /v1/history`: the state of each member in each of the last 900 seconds and 1,440 minutes, as this daemon saw it. A
-/// state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10` stopped, `0x20` alive as others say, `0x30` in
-/// sync, `0x31` to `0x3f` behind, `0x40` not heard, `0x50` suspected, `0x60` down.
+/// state is one byte, a `chinwag_base::MemberHealth`: `0x00` nothing recorded, `0x10` stopped, `0x20` alive according to
+/// other members, `0x30` in sync, `0x31` to `0x3f` behind, `0x40` not heard, `0x50` suspected, `0x60` down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum History {
@@ -37,17 +37,17 @@ pub struct WholeHistory {
     /// The daemon's generation, in hexadecimal.
     #[serde(with = "crate::status::generation")]
     pub generation: Generation,
-    /// Changes when a member gets a row or loses it, and with each start of the daemon.
+    /// The revision of the list of rows. It changes when a member's row is added or removed, and with each start of the daemon.
     pub rows_rev: u64,
     /// The members that have a row, in the order of the rows.
     pub members: Vec<HistoryMember>,
-    /// Complete seconds, at most 900.
+    /// The members' states in each of the last 900 complete seconds, at most.
     pub seconds: HistoryRows,
-    /// Complete minutes, at most 1,440. A minute has the worst state of its seconds.
+    /// The members' states in each of the last 1,440 complete minutes, at most. A minute has the worst state of its seconds.
     pub minutes: HistoryRows,
 }
 
-/// A member that has a row.
+/// A member that has its own row in the history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryMember {
     /// The member's name.
@@ -63,9 +63,9 @@ pub struct HistoryRows {
     pub from_unix_s: u64,
     /// The states of each member.
     pub rows: Vec<Base64>,
-    /// The number of changes that became visible in each step, capped at 255.
+    /// The number of changes that became visible in each second or minute, capped at 255.
     pub writes: Base64,
-    /// The worst state of all members that have no row.
+    /// For each second or minute, the worst state among the members that have no row.
     pub others: Base64,
 }
 
@@ -85,9 +85,9 @@ pub struct HistoryColumns {
     pub from_unix_s: u64,
     /// The states of each second, in the order of the members.
     pub columns: Vec<Base64>,
-    /// The number of changes that became visible in each step, capped at 255.
+    /// The number of changes that became visible in each second, capped at 255.
     pub writes: Base64,
-    /// The worst state of all members that have no row.
+    /// For each second, the worst state among the members that have no row.
     pub others: Base64,
 }
 
@@ -95,7 +95,7 @@ pub struct HistoryColumns {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WritesQuery {
-    /// The most changes to return; the daemon keeps 256.
+    /// The maximum number of changes to return; the daemon keeps 256.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
 }
@@ -123,16 +123,16 @@ pub struct LatestWrite {
     /// Whether the value is truncated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cut: bool,
-    /// The name of the member that wrote it.
+    /// The name of the member that made the write.
     pub origin: String,
-    /// The number of members known to have the write, including this one.
+    /// The number of members known to have the write, including this daemon.
     pub on: u64,
     /// The number of all members, online or not.
     pub of: u64,
-    /// The time from the write, by its writer's clock, until this daemon knew that all members have it. Null while a member
-    /// lacks it.
+    /// The time from the write, by its writer's clock, until this daemon knew that all members had the write. Null while any
+    /// member lacks the write.
     pub after_ms: Option<u64>,
-    /// The names of members that are not known to have it. A long list is truncated.
+    /// The names of members that are not known to have the write. A long list is truncated.
     #[serde(default)]
     pub lacked_by: Vec<String>,
 }

@@ -15,7 +15,7 @@ pub struct Index {
 pub struct Endpoint {
     /// `GET` or `POST`.
     pub method: String,
-    /// The path. A word in capitals stands for a name, percent-encoded: a slash in it is `%2F`.
+    /// The path. A word in capitals is a placeholder for a percent-encoded name, in which a slash is `%2F`.
     pub path: String,
     /// A short description.
     pub what: String,

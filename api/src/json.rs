@@ -23,7 +23,7 @@ pub(crate) fn invalid_body(why: impl Into<String>) -> Failure {
 pub fn explain(error: &serde_json::Error) -> String {
     let place = format!("line {}, column {}", error.line(), error.column());
     let full = error.to_string();
-    // An error in a value that was parsed before has no line and column.
+    // An error from converting an already parsed `Value` has no line and column.
     let words = full.split(" at line ").next().unwrap_or_default();
     match error.classify() {
         Category::Eof if error.line() <= 1 && error.column() == 0 => {

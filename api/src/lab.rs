@@ -3,8 +3,8 @@
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/lab/cut`, and its reply: the daemon exchanges nothing with these members, as if each packet between them was
-/// lost. An empty list heals all cuts. To cut a network in two, each daemon gets the members on the other side.
+/// The request and reply of `POST /v1/lab/cut`: the daemon drops all packets to and from these members, and an empty list
+/// heals all cuts. To partition a network, send each daemon the members on the other side.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LabCut {
     /// The members to cut off.

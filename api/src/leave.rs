@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// `POST /v1/leave`: hands over what only this machine has, leaves the overlay, erases the key and ends the daemon.
+/// `POST /v1/leave`: hands over the data that only this machine has, leaves the overlay, erases the key and stops the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
@@ -19,7 +19,8 @@ pub struct LeaveReply {
     pub name: String,
     /// The daemon's process id.
     pub pid: u32,
-    /// Whether another member has stored the leave. If not, the others count this member until an admin evicts it.
+    /// Whether another member has stored the leave. If not, the remaining members count this node as a member until an admin
+    /// evicts it.
     pub confirmed: bool,
     /// Writes that were not handed over; 0 without `force`.
     pub lost_writes: u64,
@@ -34,8 +35,8 @@ pub struct LeaveReply {
 pub struct HandOver {
     /// Writes that no other member is known to have.
     pub writes: u64,
-    /// DHT records that no other member has confirmed to hold; all records until a leave is running.
+    /// DHT records that no other member has confirmed storing. All local records count until a leave has started.
     pub records: u64,
-    /// Whether other members remain, and none of them is an admin.
+    /// Whether other members remain, and none of those members is an admin.
     pub is_last_admin: bool,
 }

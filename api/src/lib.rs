@@ -9,7 +9,7 @@
 //!   version; none changes its meaning or is removed. Clients ignore unknown fields.
 //! - Keys are `snake_case` with their unit last: `uptime_ms`, `expires_unix_ms`.
 //! - Ids, digests and generations are text: they have more digits than a JSON number keeps in most languages.
-//! - A value is bytes. Alone it is `"value"` when it is UTF-8 and `"value_base64"` when it is not; in a list it is a
+//! - A value is bytes. A single value is `"value"` if it is UTF-8 and `"value_base64"` if not; in a list, a value is a
 //!   string or `{"base64": "…"}` ([`Bytes`]).
 //! - An error is `chinwag.error/1` ([`Failure`]), whose kind decides the HTTP status and the exit code ([`Kind`]).
 //!

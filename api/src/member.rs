@@ -5,16 +5,16 @@ use chinwag_base::{Address, Digest, Generation, NodeId, Tags};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// `GET /v1/members`: this daemon first, then by name.
+/// The reply to `GET /v1/members`: this daemon first, then the other members sorted by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Members {
     /// All members, online or not.
     pub members: Vec<Member>,
-    /// With `all=true`, the nodes that are no longer members, by name.
+    /// With `all=true`, the nodes that are no longer members, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<FormerMember>,
-    /// Local problems that make the list unreliable: `offline` if this machine seems to be cut off, and `silent` if
-    /// either that is so or the unresponsive members are down.
+    /// Problems of this daemon that make the list unreliable. `offline` means that this machine seems to be cut off;
+    /// `silent` means that either this machine is cut off or the unresponsive members are down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
     /// The fraction of this daemon's pings to live members that fail.
@@ -38,7 +38,7 @@ pub struct FormerMember {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// The reason for its removal.
+    /// The reason for the node's removal.
     pub removal: RemovalReason,
     /// The time of the removal, by its signer's clock.
     pub at_unix_ms: u64,
@@ -50,13 +50,13 @@ pub struct FormerMember {
 pub enum RemovalReason {
     /// The node has left.
     Left,
-    /// The node was evicted, or the admin that signed its grant was.
+    /// The node, or the admin that signed the node's grant, was evicted.
     Evicted,
     /// The node was a guest, and its grant has expired.
     Expired,
 }
 
-/// Writes the name that JSON uses.
+/// Writes the variant's name as it appears in JSON.
 impl fmt::Display for RemovalReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -73,11 +73,11 @@ pub enum MemberState {
     Suspect,
     /// The member answers neither direct nor indirect probes.
     Down,
-    /// The member's daemon was shut down. It is still a member.
+    /// The member's daemon was shut down. The node is still a member.
     Stopped,
 }
 
-/// Writes the name that JSON uses.
+/// Writes the variant's name as it appears in JSON.
 impl fmt::Display for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -88,9 +88,9 @@ impl fmt::Display for MemberState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Via {
-    /// Without a relay.
+    /// The connection is direct, without a relay.
     Direct,
-    /// Through another member.
+    /// Another member relays the connection.
     Relay,
 }
 
@@ -101,12 +101,12 @@ pub struct Member {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// Whether it is the daemon that answers.
+    /// Whether this member is the answering daemon.
     #[serde(rename = "self", default)]
     pub is_self: bool,
     /// The member's state.
     pub state: MemberState,
-    /// Down by its silence alone, because no other member could check it.
+    /// Whether the member was declared down only because it was silent, since no other member could probe it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unverified: bool,
     /// The time that the member has been down or stopped while this daemon ran, summed over restarts; absent if it is
@@ -129,30 +129,31 @@ pub struct Member {
     pub heard_ms: Option<u64>,
     /// Operations that this daemon has and the member lacked at the last exchange.
     pub behind: Option<u64>,
-    /// The digest of its replicated state at the last exchange.
+    /// The digest of the member's replicated state at the last exchange.
     pub digest: Option<Digest>,
-    /// The address that its connection uses. Without a connection, the one that most likely leads there from this machine.
+    /// The address of the connection to the member. Without a connection, the member's address that is most likely reachable
+    /// from this machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<Address>,
-    /// The route of its connection; null if there is none.
+    /// The route of the connection to the member; null if there is no connection.
     pub via: Option<Via>,
-    /// The name of the member that relays its connection.
+    /// The name of the member that relays the connection, if it is relayed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<String>,
-    /// All addresses that it announces, the most useful from this machine first.
+    /// All addresses that the member announces, the most useful from this machine first.
     pub addresses: Vec<Address>,
     /// The member's tags.
     #[serde(default, skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
-    /// The time after which a ping to it counts as lost.
+    /// The timeout after which a ping to the member counts as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rto_ms: Option<f64>,
-    /// The mean duration of the stalls that the member reports. The failure detector allows for them.
+    /// The mean duration of the stalls that the member reports. The failure detector tolerates stalls of that length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
-    /// The names of the members that suspect it.
+    /// The names of the members that suspect this member.
     #[serde(default)]
     pub suspected_by: Vec<String>,
-    /// The time until it counts as down, unless it answers.
+    /// The time until the member is declared down, unless it answers first.
     pub down_in_ms: Option<u64>,
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub struct Overlay {
     /// The overlay's name.
     pub name: OverlayName,
-    /// The hash of its root key.
+    /// The hash of the overlay's root key.
     pub id: OverlayId,
 }
 
@@ -18,7 +18,7 @@ pub struct Overlay {
 pub struct InitRequest {
     /// The new overlay's name.
     pub name: OverlayName,
-    /// Keep the overlay's root key on the daemon's disk. Without this, only the reply has it.
+    /// Keep the overlay's root key on the daemon's disk. Otherwise the root key exists only in the reply.
     #[serde(default)]
     pub keep_root: bool,
 }
@@ -32,7 +32,7 @@ pub struct InitReply {
     pub name: String,
     /// The member's id.
     pub id: NodeId,
-    /// The root code. It evicts any member.
+    /// The root code, a secret that authorises evicting any member.
     pub root: String,
 }
 
@@ -49,7 +49,7 @@ pub struct InviteRequest {
     /// The role of the joining nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// The time that their grants outlast the invite; they never expire if absent.
+    /// How long the joining nodes' grants last beyond the invite's expiry; the grants never expire if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
 }
@@ -57,7 +57,7 @@ pub struct InviteRequest {
 /// The reply to `POST /v1/invite`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteReply {
-    /// The token for `chinwag join`. It is a secret until it is used up.
+    /// The token for `chinwag join`. Keep the token secret until the invite has no uses left.
     pub token: String,
     /// The overlay.
     pub overlay: Overlay,
@@ -65,7 +65,7 @@ pub struct InviteReply {
     pub uses: u32,
     /// The role of the joining nodes.
     pub role: Role,
-    /// The time that their grants outlast the invite; absent if they never expire.
+    /// How long the joining nodes' grants last beyond the invite's expiry; absent if the grants never expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_s: Option<u64>,
     /// The invite's expiry time.
@@ -79,17 +79,18 @@ pub struct InviteReply {
     pub open_admins: Vec<String>,
 }
 
-/// `POST /v1/join`.
+/// `POST /v1/join`: joins an overlay with an invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinRequest {
     /// The invite.
     pub token: String,
-    /// Has no effect: without `leave_keys`, a daemon that holds keys refuses with `has_keys`. `chinwag join --merge` compares
-    /// them with the overlay's and writes those that are new.
+    /// Has no effect: without `leave_keys`, a daemon that has keys refuses with `has_keys`. `chinwag join --merge` itself
+    /// compares the local keys with the overlay's keys and writes the new keys.
     #[serde(default)]
     pub merge: bool,
-    /// Forget the keys that this daemon holds, once the inviter has admitted it. Save them first: `chinwag join` does.
+    /// Discard this daemon's keys once the inviter has admitted the daemon. The client should save the keys first, as
+    /// `chinwag join` does.
     #[serde(default)]
     pub leave_keys: bool,
     /// The timeout of the join.
@@ -106,25 +107,25 @@ pub struct JoinReply {
     pub inviter: Inviter,
     /// The duration of the join.
     pub after_ms: u64,
-    /// All members, online or not, including this one.
+    /// Number of all members, online or not, including this daemon.
     pub members: u64,
-    /// Live keys.
+    /// Number of live keys after the join.
     pub keys: u64,
     /// Writes from an earlier membership that the overlay lacks; absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsent: Option<Unsent>,
 }
 
-/// Keys with writes that a former member never sent. They are not in the overlay.
+/// Keys with writes that this node never sent during an earlier membership. The overlay doesn't have these writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsent {
     /// The number of keys.
     pub keys: u64,
-    /// The path of the file that has them, for `chinwag import`.
+    /// The path of the file in which these keys were saved, for `chinwag import`.
     pub file: String,
 }
 
-/// The inviter.
+/// The member that admitted this daemon to the overlay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inviter {
     /// The inviter's name.
@@ -137,7 +138,7 @@ pub struct Inviter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StopRequest {
-    /// Start again with the same program, flags and environment.
+    /// Restart the daemon with the same program, flags and environment.
     #[serde(default)]
     pub restart: bool,
 }

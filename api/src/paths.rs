@@ -13,7 +13,7 @@ pub const V1: &str = "/v1";
 pub const VERSION: &str = "/v1/version";
 /// `GET`: [`Status`](crate::Status).
 pub const STATUS: &str = "/v1/status";
-/// `GET`: [`Convergence`](crate::Convergence), when it is reached or the time is over.
+/// `GET`: [`Convergence`](crate::Convergence), sent once the members have converged or the request times out.
 pub const CONVERGENCE: &str = "/v1/convergence";
 /// `GET`: [`Members`](crate::Members).
 pub const MEMBERS: &str = "/v1/members";
@@ -55,8 +55,7 @@ pub const GRANTS: &str = "/v1/grants";
 pub const EVICT: &str = "/v1/evict";
 /// `GET`, followed by a slash and the escaped name or id of a member: [`Diff`](crate::Diff).
 pub const DIFF: &str = "/v1/diff";
-/// `GET`, followed by a slash and the escaped key, and by another and an escaped name for each field:
-/// [`Trace`](crate::Trace).
+/// `GET`, followed by the escaped key and each escaped field name as path segments: [`Trace`](crate::Trace).
 pub const TRACE: &str = "/v1/trace";
 /// `POST`: [`Compacted`](crate::Compacted).
 pub const COMPACT: &str = "/v1/compact";
@@ -74,7 +73,7 @@ pub const DHT_FIND_BLOB: &str = "/v1/dht/find/blob";
 pub const DHT_BLOBS: &str = "/v1/dht/blobs";
 /// `GET`: [`DhtRecords`](crate::DhtRecords).
 pub const DHT_RECORDS: &str = "/v1/dht/records";
-/// `POST`: [`LabCut`](crate::LabCut). Only the daemons of a lab serve it.
+/// `POST`: [`LabCut`](crate::LabCut). Only the daemons of a lab serve this path.
 pub const LAB_CUT: &str = "/v1/lab/cut";
 /// `GET`: [`Health`](crate::Health).
 pub const HEALTHZ: &str = "/healthz";
@@ -84,12 +83,12 @@ pub const READYZ: &str = "/readyz";
 /// `GET`: OpenMetrics text.
 pub const METRICS: &str = "/metrics";
 
-/// The path of a key's cell, or of a field beneath. Slashes in names are escaped too, so that each name is one segment.
+/// The URL path of a key's cell, or of one of its fields. Slashes in names are escaped too, so that each name is one segment.
 pub fn cell(key: &str, field: &[String]) -> String {
     below(CELLS, key, field)
 }
 
-/// The path of the trace of a key, or of a field beneath.
+/// The URL path of the trace of a key, or of one of its fields.
 pub fn trace(key: &str, field: &[String]) -> String {
     below(TRACE, key, field)
 }
@@ -124,7 +123,7 @@ pub fn escape(text: &str) -> String {
 
 /// Reverses [`escape`]. `None` for a malformed escape, or if the result is not UTF-8.
 pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
-    // The crate keeps a malformed escape as it is, which would give a key two spellings.
+    // `percent_encoding` passes a malformed escape through unchanged, which would give a key two spellings.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
         return None;
@@ -132,7 +131,7 @@ pub fn unescape(text: &str) -> Option<Cow<'_, str>> {
     percent_decode_str(text).decode_utf8().ok()
 }
 
-/// Encodes the fields as a query string with its `?`; empty if none has a value. A set flag is its bare name.
+/// Encodes the fields as a query string with its `?`; empty if no field has a value. A true flag is encoded as its bare name.
 pub fn query(fields: &impl Serialize) -> String {
     let fields = serde_json::to_value(fields).expect("a query encodes, because its fields are plain values");
     let mut text = String::new();

@@ -25,17 +25,17 @@ pub struct ReachAnswer {
     pub name: String,
     /// The member's id.
     pub id: NodeId,
-    /// The time until its answer arrived.
+    /// The time until the member's answer arrived.
     pub after_ms: f64,
-    /// The number of peers that answered its pings. In a large overlay a member pings only some of the others.
+    /// The number of peers that answered the member's pings. In a large overlay, a member pings only some of the other members.
     pub reachable: u32,
-    /// The asked members that didn't answer its pings; at most 64.
+    /// The asked members that didn't answer this member's pings; at most 64.
     pub unreachable: Vec<UnreachableMember>,
-    /// The number of further such members, except those that it has declared down.
+    /// The number of further unreachable members that the list omits, not counting members that this member has declared down.
     pub more: u32,
 }
 
-/// A member as one daemon knows it.
+/// A member's name, id and state, as the answering daemon sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReachMember {
     /// The member's name.
@@ -62,11 +62,11 @@ pub struct UnreachableMember {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ReachFailure {
-    /// They are connected, but nothing arrives from it.
+    /// The two members are connected, but no message arrives from the unreachable member.
     Silent,
-    /// No connection to it could be opened.
+    /// No connection to the unreachable member could be opened.
     Unconnected,
-    /// The reporting member has declared it down.
+    /// The reporting member has declared the unreachable member down.
     Down,
     /// A reason that this build does not know.
     #[serde(other)]

@@ -11,6 +11,7 @@ pub struct SnapshotTaken {
     pub keys: u64,
     /// The size of the file.
     pub bytes: u64,
-    /// Whether the newest snapshot has the same content already. Then it is that one, and none was written.
+    /// Whether the newest snapshot already has the same content. If so, no file was written, and this reply describes the
+    /// newest snapshot.
     pub unchanged: bool,
 }

@@ -14,11 +14,12 @@ pub struct Version {
     pub version: String,
     /// The wire protocol that the daemon speaks.
     pub protocol: u16,
-    /// The oldest wire protocol that it still speaks.
+    /// The oldest wire protocol that the daemon still speaks.
     pub protocol_min: u16,
 }
 
-/// The most conflicts that a status counts, because counting blocks the daemon. `GET /v1/keys?conflicts` lists all.
+/// The maximum number of conflicts that a status counts, because counting blocks the daemon. `GET /v1/keys?conflicts` lists
+/// all conflicts.
 pub const CONFLICTS_COUNTED_MAX: u64 = 1_000;
 
 /// The reply to `GET /v1/status`.
@@ -31,15 +32,15 @@ pub struct Status {
     /// The process's generation, in hexadecimal.
     #[serde(with = "generation")]
     pub generation: Generation,
-    /// The overlay, if it belongs to one.
+    /// The daemon's overlay; null if the daemon belongs to no overlay.
     pub overlay: Option<Overlay>,
-    /// The role that its grant gives it; null without an overlay.
+    /// The daemon's role according to its grant; null without an overlay.
     pub role: Option<Role>,
     /// The daemon's process id.
     pub pid: u32,
-    /// The release.
+    /// The daemon's release version.
     pub version: String,
-    /// The wire protocol.
+    /// The version of the wire protocol that the daemon speaks.
     pub protocol: u16,
     /// The time since the process started.
     pub uptime_ms: u64,
@@ -48,12 +49,12 @@ pub struct Status {
     /// Current problems, such as a full disk.
     #[serde(default)]
     pub problems: Vec<Problem>,
-    /// Members by state, this one among them.
+    /// Number of members in each state, including this daemon.
     pub members: Counts,
-    /// The highest suspicion of any member.
+    /// The member with the highest suspicion level (phi).
     #[serde(default)]
     pub phi_highest: Option<Phi>,
-    /// Live keys.
+    /// Number of live keys.
     pub keys: u64,
     /// Keys on which concurrent writes have left several values or types, counted up to [`CONFLICTS_COUNTED_MAX`].
     #[serde(default)]
@@ -68,9 +69,9 @@ pub struct Status {
     /// The progress of an incoming state transfer, as after a join or a long absence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<StateTransfer>,
-    /// Anti-entropy and pushes.
+    /// The disk queue and traffic rates of replication.
     pub gossip: Gossip,
-    /// Records of the DHT.
+    /// Counts of the DHT records on this daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dht: Option<DhtStatus>,
     /// The addresses on which the daemon listens for members.
@@ -78,7 +79,7 @@ pub struct Status {
     /// Reachability from other networks; absent if the daemon listens on loopback only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reach: Option<Reachability>,
-    /// The Kademlia gateway; left out without `--open`.
+    /// The status of the Kademlia gateway; absent unless the daemon runs with `--open`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<KadGatewayStatus>,
     /// The socket of this API.
@@ -90,7 +91,7 @@ pub struct Status {
 /// A daemon's reachability from other networks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reachability {
-    /// The classification.
+    /// The kind of NAT or firewall that the daemon is behind.
     pub kind: ReachKind,
     /// A description, which names the members that need a relay.
     pub message: String,
@@ -104,11 +105,11 @@ pub enum ReachKind {
     Open,
     /// The daemon has a public or forwarded address, but no member has connected to it yet.
     Public,
-    /// A NAT or firewall that opens when both members dial.
+    /// The daemon is behind a NAT or firewall that hole punching can traverse.
     EasyNat,
-    /// A NAT that changes ports.
+    /// The daemon is behind a NAT that changes ports, which defeats hole punching.
     HardNat,
-    /// All its connections across the internet use TCP.
+    /// All of the daemon's connections across the internet use TCP, so UDP seems to be blocked.
     NoUdp,
     /// Unknown: no member is connected across the internet.
     Local,
@@ -121,7 +122,7 @@ pub struct KadGatewayStatus {
     pub peer: String,
     /// The gateway's multiaddrs, each ending with the peer id.
     pub addresses: Vec<String>,
-    /// Connections at this moment.
+    /// Number of open connections to the gateway.
     #[serde(default)]
     pub connections: u64,
     /// The number of requests that were refused since the start, by reason.
@@ -134,9 +135,9 @@ pub struct KadGatewayStatus {
 pub struct StateTransfer {
     /// The sender's name.
     pub from: String,
-    /// Cells that have arrived.
+    /// Number of cells that have arrived.
     pub cells: u64,
-    /// All cells that will be sent, if that is known.
+    /// The total number of cells expected, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<u64>,
 }
@@ -150,16 +151,16 @@ pub struct Problem {
     pub message: String,
 }
 
-/// Members by state.
+/// Number of members in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counts {
-    /// Alive, this one among them.
+    /// Number of alive members, including this daemon.
     pub alive: u64,
-    /// Suspected.
+    /// Number of suspected members.
     pub suspect: u64,
-    /// Down.
+    /// Number of members that are declared down.
     pub down: u64,
-    /// Shut down.
+    /// Number of members whose daemon was shut down.
     pub stopped: u64,
 }
 
@@ -170,14 +171,14 @@ impl Counts {
     }
 }
 
-/// A member's suspicion.
+/// A member's suspicion level in the phi accrual failure detector.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Phi {
     /// The name of the member.
     pub name: String,
     /// The member's current phi.
     pub phi: f64,
-    /// The phi at which it is declared down.
+    /// The phi at which the member is declared down.
     pub down_at: f64,
 }
 
@@ -186,11 +187,11 @@ pub struct Phi {
 pub struct SyncCount {
     /// Online members whose last known digest is that of this daemon.
     pub members: u64,
-    /// All members, online or not.
+    /// Number of all members, online or not.
     pub of: u64,
 }
 
-/// Anti-entropy and pushes.
+/// The disk queue and traffic rates of replication.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Gossip {
     /// Writes and received entries that wait for the disk.
@@ -208,7 +209,8 @@ pub struct Gossip {
     pub out_bytes_per_s: Option<f64>,
 }
 
-/// `GET /healthz` (the process answers and its disk takes writes) and `GET /readyz` (it can serve clients now).
+/// The reply to `GET /healthz` (the process answers and its disk accepts writes) and `GET /readyz` (the daemon can serve
+/// clients now).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
     /// Whether there are no problems. The HTTP status is 200 then, and 503 otherwise.
@@ -218,7 +220,7 @@ pub struct Health {
     pub problems: Vec<Problem>,
 }
 
-/// A generation as the hexadecimal text that logs show: it has more digits than a JSON number keeps.
+/// Encodes a generation as hexadecimal text, as logs show it, because a generation has more digits than a JSON number keeps.
 pub(crate) mod generation {
     use chinwag_base::Generation;
     use serde::{Deserialize, Deserializer, Serializer};

@@ -1,4 +1,4 @@
-//! Text files as other systems and editors write them: with a byte order mark, in UTF-16, compressed.
+//! Reading text files that other systems and editors wrote: skips a byte order mark, and recognises UTF-16 and compression.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// The UTF-8 byte order mark, which Windows editors write.
 pub const BOM: &[u8] = b"\xef\xbb\xbf";
-/// Bytes of a settings or invite file: a thousand times what people write, so that a wrong path fails soon.
+/// The maximum size of a settings or invite file. It is far above any real file, and makes a wrong path fail quickly.
 const BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// A recognised format other than UTF-8 text.
@@ -14,7 +14,7 @@ const BYTES_MAX: u64 = 4 * 1024 * 1024;
 pub struct UnsupportedFormat {
     /// The format's name.
     pub format: &'static str,
-    /// The shell command that reads it from standard input and writes it as text.
+    /// A shell command that converts this format on standard input to UTF-8 text.
     pub filter: &'static str,
 }
 

@@ -11,9 +11,9 @@ pub struct Trace {
     pub key: String,
     /// The write's dot, as the log prints it.
     pub dot: String,
-    /// The name of the member that made it.
+    /// The name of the member that made the write.
     pub writer: String,
-    /// The id of that member.
+    /// The writer's id.
     pub writer_id: NodeId,
     /// The time of the write, by the writer's clock.
     pub written_unix_ms: u64,
@@ -30,9 +30,9 @@ pub struct TraceMember {
     pub id: NodeId,
     /// The route by which the write reached the member.
     pub path: TracePath,
-    /// The member that sent it; null for a client's write, and where it is unknown.
+    /// The name of the peer that sent the write to this member; null for a client's write, or if unknown.
     pub from: Option<String>,
-    /// The id of that member.
+    /// The id of the peer that sent the write.
     pub from_id: Option<NodeId>,
     /// The time at which the member received the write, by its own clock.
     pub arrived_unix_ms: Option<u64>,
@@ -44,29 +44,29 @@ pub struct TraceMember {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TracePath {
-    /// A client of that member wrote it.
+    /// A client of the member made the write.
     Local,
     /// The writer pushed the write as soon as it was durable.
     Pushed,
-    /// Another member relayed it along the tree.
+    /// Another member relayed the write along the broadcast tree.
     Relayed,
-    /// Anti-entropy fetched it.
+    /// The member fetched the write by anti-entropy.
     Synced,
     /// A state transfer included the write.
     Transferred,
-    /// That member has it, and does not remember how it arrived.
+    /// The member has the write, but no longer has a record of how the write arrived.
     Forgotten,
-    /// That member does not have it.
+    /// The member does not have the write.
     Lacks,
-    /// That member has not answered.
+    /// The member has not answered the trace request.
     Silent,
-    /// That member is not connected to the asked daemon, and so was not asked.
+    /// The member is not connected to the tracing daemon, and so was not asked.
     Unconnected,
-    /// That member is down or stopped, and has not confirmed the write.
+    /// The member is down or stopped, and has not confirmed the write.
     Offline,
-    /// That member is down or stopped, and made or confirmed the write before.
+    /// The member is down or stopped, and made or confirmed the write before it went offline.
     OfflineHolds,
-    /// A route of a later version.
+    /// A route that this build does not know.
     #[serde(other)]
     Unknown,
 }

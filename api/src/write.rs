@@ -10,24 +10,24 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
 
-/// `POST /v1/write`: all of the operations or none, durable on the answering daemon before it answers.
+/// `POST /v1/write`: applies the operations atomically. The write is durable on the answering daemon before the daemon replies.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WriteRequest {
     /// The operations, applied in this order.
     pub ops: Vec<Operation>,
-    /// The members that must store the write durably before the reply; only this one if absent.
+    /// The members that must store the write durably before the reply; only the answering daemon if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait: Option<Wait>,
-    /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon as the
-    /// online members can't meet it, and after ten seconds at the latest.
+    /// The timeout for `wait`, during which offline members are awaited too. If absent, the wait ends as soon as the online
+    /// members can't satisfy it, and after ten seconds at the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
 
 impl WriteRequest {
-    /// Parses a request's body. A field that no operation has is an error: a mistyped `kind` must not make a delete take
-    /// every kind. (serde cannot deny unknown fields in an enum that flattens others.)
+    /// Parses a request's body, and refuses unknown fields, so that a mistyped `kind` can't make a delete remove every type.
+    /// (serde cannot deny unknown fields in an enum with flattened fields.)
     ///
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
@@ -41,7 +41,7 @@ impl WriteRequest {
     }
 }
 
-/// One operation, by its `"op"`.
+/// One write operation, tagged by `"op"` in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum WriteOp {
@@ -57,7 +57,7 @@ pub enum WriteOp {
     Del {
         /// The key.
         key: String,
-        /// Only the part of this type, where two were written concurrently.
+        /// Delete only the content of this type, if several types were written concurrently.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kind: Option<Kind>,
     },
@@ -95,7 +95,7 @@ pub enum WriteOp {
 }
 
 impl WriteOp {
-    /// The fields of the operation of this name.
+    /// The JSON field names that the operation `op` accepts; `None` for an unknown operation.
     fn fields(op: &str) -> Option<&'static [&'static str]> {
         match op {
             "set" => Some(&["key", "value", "value_base64"]),
@@ -107,7 +107,7 @@ impl WriteOp {
         }
     }
 
-    /// The key it writes.
+    /// The key that the operation writes.
     pub fn key(&self) -> &str {
         match self {
             WriteOp::Set { key, .. }
@@ -133,7 +133,7 @@ pub struct Operation {
     /// For `set`, `add` and `enable`: the ttl of the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// For `set`, `add` and `enable`: the value expires with the daemon that takes the write.
+    /// For `set`, `add` and `enable`: the value expires when the daemon that accepted the write stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
     /// The precondition, if any.
@@ -142,10 +142,10 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// The fields of all operations.
+    /// The JSON field names that every operation accepts.
     const COMMON: [&'static str; 5] = ["op", "field", "if", "ttl_ms", "ephemeral"];
 
-    /// Parses one operation, as in a request: one line of a batch.
+    /// Parses a single operation, such as one line of a batch file.
     ///
     /// # Errors
     /// A message that names the invalid part.
@@ -161,7 +161,7 @@ impl Operation {
         if let Some(why) = op.get("value").and_then(|value| json::value_type_error("value", value)) {
             return Err(why);
         }
-        // An unknown operation is refused when the rest is parsed.
+        // An unknown operation name is refused later, by serde.
         let Some(fields) = WriteOp::fields(name) else { return Ok(()) };
         match op
             .keys()
@@ -193,7 +193,7 @@ impl From<WriteOp> for Operation {
 pub enum Condition {
     /// The key or field doesn't exist.
     Absent,
-    /// The key is a register with this value and no concurrent ones.
+    /// The key is a register with this value and no concurrent values.
     Value(Bytes),
     /// The key is unchanged since a read returned this version.
     Version(Digest),
@@ -256,13 +256,13 @@ pub enum Wait {
     Majority,
     /// All members, online or not.
     All,
-    /// The members that are online at the call, which may be the writer alone.
+    /// The members that are online at the time of the write, which may be the writer alone.
     Online,
     /// This number of members, including the writer.
     Members(u32),
 }
 
-/// A text that is not a [`Wait`].
+/// The error for text that doesn't parse as a [`Wait`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected all, majority, online or a number of members")]
 pub struct WaitError;
@@ -326,8 +326,8 @@ impl fmt::Display for Token {
     }
 }
 
-/// The reply to `POST /v1/write`. The write is durable on the answering daemon, whether the wait was met (status 200) or
-/// not (202). It must not be repeated.
+/// The reply to `POST /v1/write`. The write is durable on the answering daemon and must not be repeated, whether enough
+/// members confirmed it (status 200) or not (202).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WriteReply {
     /// The write's token, for `?after=`.
@@ -336,9 +336,9 @@ pub struct WriteReply {
     pub holders: u64,
     /// The number of all members, online or not.
     pub of: u64,
-    /// Whether the wait was met; true without one.
+    /// Whether as many members confirmed the write as `wait` required; true if the request had no `wait`.
     pub met: bool,
-    /// If the wait was not met, the members that have not confirmed the write.
+    /// If too few members confirmed the write, the members that have not.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lacking: Vec<crate::ReachMember>,
     /// The duration of the request, including the wait.
@@ -347,7 +347,7 @@ pub struct WriteReply {
     pub results: Vec<Outcome>,
 }
 
-/// The outcome of one operation: the state of its cell directly after it, before later operations.
+/// The outcome of one operation: the state of the cell directly after that operation, before any later operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum Outcome {

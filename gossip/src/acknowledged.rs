@@ -1,7 +1,8 @@
 //! The last acknowledged clock of each member, kept across disconnects.
 //!
 //! These clocks answer "which writes are only on this machine?" while members are offline. They never satisfy a wait and
-//! never shorten the log, because a member may return with an older disk. Its first complete report replaces its old clock.
+//! never shorten the log, because a member may return with an older disk. A returning member's first complete report
+//! replaces its stored clock.
 
 use crate::peer::Peer;
 use chinwag_base::NodeId;
@@ -24,18 +25,19 @@ impl Acknowledged {
         self.clocks.is_empty()
     }
 
-    /// The writes that a member has acknowledged. `peer` is its present connection, and `ours` our clock.
+    /// Returns the clock of the writes that `member` has acknowledged. `peer` is the member's current connection, and `ours`
+    /// is the local clock.
     pub(crate) fn clock(&self, member: NodeId, peer: Option<&Peer>, ours: &Clock) -> Clock {
         let mut clock = self.earlier(member, peer).cloned().unwrap_or_default();
         if let Some(peer) = peer {
             clock.merge(peer.in_sync_at());
             clock.merge(peer.known());
         }
-        // A peer can invent replicas, which must not outlive its connection.
+        // A peer can invent replica ids. Drop unknown ids, so that they aren't kept after the peer disconnects.
         if ours.contains_all(&clock) { clock } else { clock.only(ours.replicas()) }
     }
 
-    /// Whether a member has acknowledged a write. `peer` is its present connection.
+    /// Whether `member` has acknowledged the write `dot`. `peer` is the member's current connection.
     pub(crate) fn covers(&self, member: NodeId, peer: Option<&Peer>, dot: Dot) -> bool {
         peer.is_some_and(|peer| peer.covers(dot) || peer.in_sync_at().covers(dot))
             || self.earlier(member, peer).is_some_and(|clock| clock.covers(dot))
@@ -46,7 +48,7 @@ impl Acknowledged {
         self.clocks.get(&member)
     }
 
-    /// Whether the clock of any member's last connection lacks a write.
+    /// Whether any member lacked the write `dot` at the end of its last connection.
     pub(crate) fn any_lacks(&self, dot: Dot) -> bool {
         self.clocks.iter().any(|(member, clock)| *member != dot.replica.node && !clock.covers(dot))
     }
@@ -61,7 +63,7 @@ impl Acknowledged {
         self.clocks.remove(&member);
     }
 
-    /// The clock of the last connection, unless the present one has replaced it.
+    /// The member's clock from its last connection, or `None` once the current connection has reported a newer clock.
     fn earlier(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
         self.clocks.get(&member).filter(|_| !peer.is_some_and(Peer::is_clock_known))
     }

@@ -1,6 +1,7 @@
-//! Convergence: whether all members are known to hold our state, and for how long some member has lacked a write.
+//! Convergence: whether all members are known to have the local state, and for how long some member has lacked a write.
 //!
-//! An offline member never counts as agreeing, even if it has acknowledged all our writes: it may have writes of its own.
+//! An offline member never counts as agreeing, even if it has acknowledged all local writes: it may have unsent writes of
+//! its own.
 
 use crate::Event;
 use crate::context::Context;
@@ -9,20 +10,20 @@ use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Minimum time between two [`Event::Partial`]: with no other member online, every commit would cause one.
+/// Minimum time between two [`Event::Partial`]. With no other member online, every commit would otherwise emit the event.
 const PARTIAL_SPACING: Duration = Duration::from_secs(1);
 
-/// Which members are known to hold our state now.
+/// Which members are currently known to have the same state as this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Convergence {
-    /// All members. This includes an overlay of one.
+    /// All members have this node's state. An overlay with a single member counts as converged.
     All,
-    /// All online members, which may be this node alone.
+    /// All online members have this node's state, but some members are offline. This node may be the only online member.
     Online {
         /// The offline members; never empty.
         missing: Vec<NodeId>,
     },
-    /// Not even all online members.
+    /// At least one online member is not known to have this node's state.
     Differing {
         /// The online members that differ, or whose state is unknown. May be empty before the member list has arrived.
         differing: Vec<NodeId>,
@@ -31,28 +32,29 @@ pub enum Convergence {
     },
 }
 
-/// The online peers that hold our state, and the last reported status.
+/// Tracks which online peers have the local state, and emits the convergence events.
 #[derive(Debug)]
 pub(crate) struct Agreement {
     in_sync: BTreeSet<NodeId>,
     status: Status,
-    /// The oldest write that some member may lack.
+    /// The age of the oldest write that some member may lack.
     oldest_write: Option<Age>,
-    /// No write that arrives now was missing anywhere before this moment. `None` after a restart, where it may be days old.
+    /// The last time at which all members agreed, which caps the age of later writes. `None` after a restart, because a
+    /// write may then have been missing for days.
     converged_at: Option<Moment>,
-    /// Whether our state has changed since the last report of either kind.
+    /// Whether the local state has changed since the last `Converged` or `Partial` event.
     has_unreported_change: bool,
-    /// The lowest number of agreeing members since the last report.
+    /// The lowest number of agreeing members since the last `Converged` or `Partial` event.
     fewest_agreeing: usize,
     partial_from: Moment,
 }
 
-/// The result of the last comparison.
+/// The result of the last comparison of the members' states with the local state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Status {
     /// There is no other member.
     Alone,
-    /// An online member is not known to hold our state.
+    /// An online member is not known to have the local state.
     Differing { since: Moment },
     /// The online members agree, and some are offline.
     Partial,
@@ -60,7 +62,8 @@ enum Status {
     Converged,
 }
 
-/// An age that keeps growing. A [`Moment`] can't lie before the start of the machine.
+/// A write's age, which was `was` at the moment `at`. A single [`Moment`] won't do, because it can't lie before the
+/// machine's start.
 #[derive(Debug, Clone, Copy)]
 struct Age {
     was: Duration,
@@ -74,7 +77,8 @@ impl Age {
 }
 
 impl Agreement {
-    /// `is_newcomer` means that this node has never synchronised with a member, so it has lacked nothing before `now`.
+    /// Creates the tracker. `is_newcomer` means that this node has never synchronised with a member, so writes from before
+    /// `now` don't count as missing.
     pub(crate) fn new(is_newcomer: bool, now: Moment) -> Self {
         Agreement {
             in_sync: BTreeSet::new(),
@@ -87,7 +91,7 @@ impl Agreement {
         }
     }
 
-    /// Whether another member is online, and all online members hold our state.
+    /// Whether another member is online, and all online members have the local state.
     pub(crate) fn online_peers_agree(&self) -> bool {
         !self.in_sync.is_empty() && matches!(self.status, Status::Partial | Status::Converged)
     }
@@ -104,7 +108,7 @@ impl Agreement {
         }
     }
 
-    /// Compares these peers with our state again.
+    /// Compares each of `peers` with the local state, and updates the set of peers that are in sync.
     pub(crate) fn compare_peers(&mut self, state: &mut State, peers: impl IntoIterator<Item = NodeId>) {
         for peer in peers {
             state.note_if_in_sync(peer);
@@ -116,8 +120,8 @@ impl Agreement {
         }
     }
 
-    /// Notes a write that some member has lacked for `age`. That is measured with two wall clocks, so it is capped at the time
-    /// since the last convergence.
+    /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may differ, so it is
+    /// capped at the time since the last convergence.
     pub(crate) fn note_write(&mut self, age: Duration, now: Moment) {
         let age = self.converged_at.map_or(age, |at| age.min(now.since(at)));
         if self.oldest_write.is_none_or(|oldest| oldest.at(now) < age) {
@@ -125,7 +129,8 @@ impl Agreement {
         }
     }
 
-    /// Reports changes. `has_changed` means that our own state has changed since the last check.
+    /// Updates the convergence status and emits `Converged`, `Partial` or `Diverged`. `has_changed` means that the local
+    /// state has changed since the last check.
     pub(crate) fn check(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
         let (now, members) = (cx.now(), state.members());
         let (before, agreeing) = (self.status, self.in_sync.len() + 1);
@@ -150,7 +155,7 @@ impl Agreement {
                 self.converged_at = Some(now);
                 (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
             }
-            // A member that merely goes offline lacks nothing yet.
+            // A member that merely goes offline lacks no write yet, so that alone emits no event.
             Status::Partial
                 if (self.has_unreported_change || agreeing > self.fewest_agreeing)
                     && self.partial_from <= now =>
@@ -160,7 +165,7 @@ impl Agreement {
                 self.partial_from = now + PARTIAL_SPACING;
                 (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
             }
-            // Before the first list of members, nothing shows that this node is really alone.
+            // Before the first member list arrives, this node can't know that it is the only member.
             Status::Alone if members.get(cx.me().node).is_some() => {
                 (self.oldest_write, self.converged_at) = (None, Some(now));
             }

@@ -1,4 +1,5 @@
-//! Anti-entropy: finds and removes the differences to each peer, climbing a ladder only as far as needed.
+//! Anti-entropy: finds and removes the differences to each peer. It tries four increasingly expensive steps, the rungs of a
+//! ladder, and stops at the first step that suffices.
 //!
 //! Rung 1 compares digests, rung 2 clocks (`exchange`), after which missing entries are fetched from the peer's log
 //! (`pull`). Rungs 3 and 4 are a state transfer (`transfer`).
@@ -22,11 +23,11 @@ pub(crate) struct AntiEntropy {
     pull: Pull,
     transfer: Transfer,
     server: CellServer,
-    /// Requests of peers for entries or cells so far.
+    /// Number of requests for entries or cells received from peers so far.
     requests: u64,
 }
 
-/// Time.
+/// Construction and timers.
 impl AntiEntropy {
     pub(crate) fn new(cx: &mut Context, replica: &Replica) -> Self {
         let (exchanges, transfer) = (Exchanges::new(cx), Transfer::new(replica, cx.now()));
@@ -40,7 +41,7 @@ impl AntiEntropy {
         others.into_iter().flatten().fold(self.exchanges.next_deadline(cx), Moment::min)
     }
 
-    /// Returns whether a round has begun.
+    /// Handles timeouts, and starts the exchanges that are due. Returns whether a new anti-entropy round has begun.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
         self.pull.wake();
         let late: BTreeSet<NodeId> =
@@ -64,8 +65,8 @@ impl AntiEntropy {
         is_round
     }
 
-    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending` received entries
-    /// are on their way to the disk, and `queued` entries and writes haven't been passed to it.
+    /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending` has the received
+    /// dots that aren't durable yet, and `queued` counts the entries and writes in the disk queue.
     pub(crate) fn settle(&mut self, cx: &mut Context, state: &State, pending: &Spans, queued: usize) {
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
         pull.close_durable(pending);
@@ -74,14 +75,14 @@ impl AntiEntropy {
             transfer.plan(cx, state, |cx| pull.transfer_source(cx, state, pending));
         }
         if pull.is_catching_up() {
-            // Until then all clocks differ from ours, and further exchanges would find the same entries.
+            // While this node catches up, every peer's clock differs, and further exchanges would find the same missing entries.
             exchanges.postpone(cx);
         }
         exchanges.finish_completed(cx, |peer| pull.awaits(peer) || pull.lacks_something_of(peer, state));
     }
 }
 
-/// Notifications and queries from the other parts.
+/// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
     pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.transfer.connected(peer);
@@ -89,8 +90,8 @@ impl AntiEntropy {
         if self.exchanges.connected(peer) && !self.pull.is_busy() {
             return self.begin(cx, state, peer);
         }
-        // The others' data may make an exchange unnecessary: after a partition half of the overlay returns at once,
-        // mostly with equal state.
+        // Delay the exchange, because data from other peers may make it unnecessary. After a partition, half of the overlay
+        // reconnects at once, mostly with equal state.
         self.exchanges.plan(peer, cx.now() + cx.config().difference_timeout);
         self.summaries.send(cx, state, [peer], true);
     }
@@ -105,7 +106,7 @@ impl AntiEntropy {
         }
     }
 
-    /// A peer's bulk lane is full.
+    /// Abandons the exchange and the state transfer with a peer whose bulk lane is full.
     pub(crate) fn lane_full(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
         self.abandon(cx, state, peer, AbandonReason::LaneFull);
         if self.transfer.peer() == Some(peer) {
@@ -113,7 +114,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Our state has changed.
+    /// Schedules a summary for the peers after the local state has changed.
     pub(crate) fn state_changed(&mut self, cx: &Context, state: &State) {
         self.summaries.plan(cx, state.peers().len());
     }
@@ -122,13 +123,13 @@ impl AntiEntropy {
         self.pull.reconsider();
     }
 
-    /// A peer is known to hold more than before.
+    /// Called when the known clock of `peer` has advanced, so that the peer may be asked for entries again.
     pub(crate) fn learned(&mut self, peer: NodeId) {
         self.pull.learned(peer);
     }
 
-    /// Entries of a peer were dropped because the queue for the disk was full. An exchange fetches them once the disk has
-    /// caught up.
+    /// Reports that entries from the peer `from` were dropped because the disk queue was full, and schedules an exchange to
+    /// fetch them again.
     pub(crate) fn overflowed(&mut self, cx: &mut Context, from: NodeId, entries: usize) {
         if entries > 0 {
             cx.event(Event::Overflow { from, entries });
@@ -137,7 +138,8 @@ impl AntiEntropy {
         }
     }
 
-    /// These entries were pushed by a peer and are durable. The missing push before a gap may be lost or delayed.
+    /// Schedules an exchange with each peer whose pushed entries, now durable, left a gap in `clock`. The missing push may
+    /// be lost or only delayed.
     pub(crate) fn pushed(
         &mut self,
         cx: &Context,
@@ -153,23 +155,23 @@ impl AntiEntropy {
         self.pull.refused(dot, why, cx.now());
     }
 
-    /// Whether an entry was refused recently.
+    /// Whether the replica recently refused the entry `dot`.
     pub(crate) fn is_refused(&self, dot: Dot) -> bool {
         self.pull.is_refused(dot)
     }
 
-    /// The disk has refused entries or, if `transferred`, rows of a transfer.
+    /// Pauses fetching after a failed disk write. `transferred` means that the failed batch had rows of a state transfer.
     pub(crate) fn disk_failed(&mut self, cx: &mut Context, state: &mut State, transferred: bool) {
         if transferred {
-            // The session resumes later from its last position.
+            // The transfer session resumes later from its last durable position.
             self.transfer.failed();
             self.abandon_transfer(cx, state, AbandonReason::Disk);
         }
         self.pull.pause(cx.now());
     }
 
-    /// Whether a peer has announced entries that are neither here nor on their way. During a state transfer many
-    /// are missing anyway.
+    /// Whether `announced` covers entries that are neither applied nor queued for the disk. Always false during a state
+    /// transfer, when many entries are missing anyway.
     pub(crate) fn lacks(&self, state: &State, from: NodeId, announced: &Clock, pending: &Spans) -> bool {
         state.replica().session().is_none() && self.pull.lacks(from, announced, state, pending)
     }
@@ -181,12 +183,12 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether an exchange with a peer has begun after `since`, and is complete.
+    /// Whether an exchange with `peer` began after `since` and has completed.
     pub(crate) fn has_exchanged_since(&self, peer: NodeId, since: Moment) -> bool {
         self.exchanges.has_exchanged_since(peer, since)
     }
 
-    /// Plans an exchange with each peer that hasn't had one since.
+    /// Schedules an exchange with each peer that hasn't completed an exchange that began after `since`.
     pub(crate) fn compare_all(&mut self, cx: &Context, state: &State, since: Moment) {
         for peer in state.peers().keys() {
             if !self.exchanges.has_exchanged_since(*peer, since) {
@@ -220,7 +222,7 @@ impl AntiEntropy {
     }
 }
 
-/// Messages.
+/// Handling of received messages.
 impl AntiEntropy {
     /// Handles a message of an exchange or a transfer. Returns the fetched bundles.
     pub(crate) fn on_message(
@@ -242,7 +244,7 @@ impl AntiEntropy {
                 self.on_compare(cx, state, from, number, both, unsettled);
             }
             Message::Same { exchange, unsettled } => {
-                // The peer holds what we held when we asked, and knows that. We may hold more by now.
+                // The peer has the state that this node had when it sent `Compare`. The local state may have advanced since.
                 if let Some((clock, version)) = self.exchanges.is_equal(from, exchange, cx)
                     && state.equals(from, &clock, version)
                 {
@@ -279,7 +281,7 @@ impl AntiEntropy {
                 if let Err(why) = self.transfer.on_context(cx, state, from, number, context) {
                     self.on_context_failed(cx, state, from, why);
                 }
-                // Entries covered by the context aren't requested any more.
+                // Entries that the transfer context covers aren't requested from logs any more.
                 self.pull.reconsider();
             }
             Message::Piece { number, piece } => {
@@ -307,7 +309,8 @@ impl AntiEntropy {
         Fetched::default()
     }
 
-    /// A peer can't send cells now, or its context was refused. Entries from its log are still requested.
+    /// Abandons the transfer because the peer can't send cells now, or its context was refused. Entries from the peer's log
+    /// are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.try_log(from);
         self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
@@ -354,19 +357,19 @@ impl AntiEntropy {
         }
     }
 
-    /// A peer's summary, in a message of its own or with an exchange.
+    /// Handles a peer's summary, which arrives either as a `Summary` message or within an exchange.
     fn on_summary(&mut self, cx: &mut Context, state: &mut State, from: NodeId, theirs: Summary) {
         match state.compare(from, theirs, cx.now(), cx.config().peer_backoff) {
             Comparison::Outdated => return,
             Comparison::OtherClock => {
-                // The peer may hold entries that we lack, unless its clock is an earlier one of ours.
+                // The peer may have entries that this node lacks, unless the peer's clock equals a recent local clock.
                 if !state.versions().had(theirs.clock) {
                     self.exchanges.plan_for_difference(from, cx);
                 }
                 return;
             }
             Comparison::Same if !theirs.unsettled && state.replica().session().is_none() => {
-                // Our state is settled if it equals that of a settled peer with the same clock.
+                // The local state is settled if it equals the state of a settled peer with the same clock.
                 state.replica_mut().settle_cells();
             }
             Comparison::Unsettled { is_lasting: true } => self.transfer.differs(from),
@@ -389,7 +392,7 @@ impl AntiEntropy {
         cx.send(with, Message::Compare { number, both: summary.both(), unsettled });
     }
 
-    /// Sends our clock to a peer, or its changes.
+    /// Sends the local clock to the peer `to`: the whole clock, or the changes since the last report.
     fn report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
         let summary = self.summaries.next(state);
         let Some((since, parts)) = state.next_report(to) else { return };
@@ -400,7 +403,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends the exchange with a peer and the requests to it.
+    /// Abandons the exchange with `peer` and all open requests for its entries.
     fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
         state.peer_mut(peer).into_iter().for_each(|peer| peer.may_lack_report());
         if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
@@ -411,7 +414,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Ends the open request of the state transfer. Another peer may continue.
+    /// Abandons the open request of the state transfer. Another peer may continue the transfer.
     fn abandon_transfer(&mut self, cx: &mut Context, state: &mut State, why: AbandonReason) {
         if let Some(peer) = self.transfer.abandon() {
             if why != AbandonReason::Disk {
@@ -422,14 +425,14 @@ impl AntiEntropy {
     }
 }
 
-/// Received cells on their way to the disk.
+/// Writing the received cells of a state transfer to disk.
 impl AntiEntropy {
     pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<Rows> {
         self.transfer.next_rows(replica)
     }
 
-    /// Applies durable rows. Returns the changes with their sender, and whether the session has ended; then
-    /// [`AntiEntropy::end_transfer`] follows.
+    /// Applies durable transfer rows. Returns each change with its sender, and whether the session has ended, in which case
+    /// the caller must call [`AntiEntropy::end_transfer`].
     pub(crate) fn apply(
         &mut self,
         cx: &mut Context,
@@ -439,11 +442,11 @@ impl AntiEntropy {
         self.transfer.apply(cx, state, rows)
     }
 
-    /// Entries from all logs are needed again.
+    /// Finishes the state transfer, and resumes fetching entries from the logs of all peers.
     pub(crate) fn end_transfer(&mut self, cx: &mut Context, state: &mut State) {
         self.pull.reset(state);
         if let Some(peer) = self.transfer.finish(cx) {
-            // Requests the peer's clock, to learn what it covered when it sent its cells.
+            // Request the peer's clock, to learn which writes the peer had when it sent its cells.
             self.exchanges.plan(peer, cx.now());
             self.report(cx, state, peer, false);
         }

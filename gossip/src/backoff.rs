@@ -14,7 +14,7 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Adds a dot. The first one sets the deadline. Above the limit all are dropped, and thus requested early.
+    /// Adds a refused dot; the first dot sets the shared deadline. A full set is cleared, so its dots are requested again early.
     pub(crate) fn insert(&mut self, dot: Dot, now: Moment, delay: Duration) {
         if self.dots.runs() >= REFUSED_RUNS_MAX {
             self.dots = Spans::default();
@@ -24,7 +24,7 @@ impl Backoff {
         self.dots.insert(dot);
     }
 
-    /// Drops the dots if the deadline has passed. Returns whether it has.
+    /// Clears the dots if the deadline has passed, and returns true in that case.
     pub(crate) fn expire(&mut self, now: Moment) -> bool {
         let is_over = self.until.is_some_and(|until| until <= now);
         if is_over {

@@ -1,4 +1,4 @@
-//! The broadcast of new entries: direct pushes, or a tree if the writer isn't connected to all members or they are many.
+//! The broadcast of new entries: direct pushes, or a tree if the overlay is large or the writer isn't connected to all members.
 //!
 //! In Plumtree (Leitão, Pereira, Rodrigues, *Epidemic broadcast trees*, SRDS 2007) every node divides its connections
 //! into two groups. On *eager* connections, new entries are forwarded at once ([`Message::Relay`]); on *lazy* ones they
@@ -36,19 +36,19 @@ use std::sync::Arc;
 
 #[derive(Debug, Default)]
 pub(crate) struct Broadcast {
-    /// Peers to which new entries are forwarded at once. Each peer decides separately about its direction.
+    /// Peers to which new entries are forwarded at once. Each end of a connection keeps its own set.
     eager: BTreeSet<NodeId>,
-    /// When a connection was last useful along the tree, to this node or to the peer.
+    /// When each peer last delivered a new entry along the tree, or sent a graft.
     useful: BTreeMap<NodeId, Moment>,
     /// When to fetch the entries that a peer has announced.
     grafts: BTreeMap<NodeId, Moment>,
     /// When each peer last sent a graft.
     grafted: BTreeMap<NodeId, Moment>,
-    /// Until when entries are wanted along two paths, because one had to be fetched.
+    /// Until this time, duplicates along a second tree path aren't pruned. Set when a missing entry had to be fetched.
     dual_path_until: Option<Moment>,
-    /// Pushed or forwarded messages without a new entry so far.
+    /// Number of received `Push` and `Relay` messages that contained no new entry.
     unproductive: u64,
-    /// By the first dot of each bundle.
+    /// The copies received of each recent bundle, keyed by the bundle's first dot.
     copies: BTreeMap<Dot, Copies>,
     /// The dots in `copies`, oldest first.
     order: VecDeque<Dot>,
@@ -57,12 +57,12 @@ pub(crate) struct Broadcast {
 /// The copies of a bundle that have arrived along the tree.
 #[derive(Debug)]
 struct Copies {
-    /// The peer that delivered the first one; none for this node's own entry.
+    /// The peer that delivered the first copy; `None` for this node's own bundle.
     first: Option<NodeId>,
     count: u32,
 }
 
-/// Sending.
+/// Sending entries and acknowledgements.
 impl Broadcast {
     pub(crate) fn unproductive(&self) -> u64 {
         self.unproductive
@@ -113,7 +113,7 @@ impl Broadcast {
         }
     }
 
-    /// Whether a bundle was already forwarded. If a disk refuses it, nothing else would stop it from circulating.
+    /// Whether a bundle was already forwarded. If the disk refuses a bundle, only this check stops the bundle from circulating.
     pub(crate) fn was_forwarded(&self, bundle: &Bundle) -> bool {
         self.copies.contains_key(&bundle.first())
     }
@@ -155,13 +155,13 @@ impl Broadcast {
     }
 }
 
-/// Whether pushes reach all live members in one hop, and these are few.
+/// Whether this node is connected to all live members, and they are few enough for direct pushes.
 fn reaches_all(cx: &Context, state: &State) -> bool {
     let others = state.members().alive_others();
     others <= cx.config().push_peers_max && state.live_peers().count() == others
 }
 
-/// Sends our durable clock for these replicas to a peer.
+/// Sends the durable local clock, restricted to `replicas`, to the peer `to`.
 pub(crate) fn acknowledge(cx: &mut Context, state: &State, to: NodeId, replicas: BTreeSet<ReplicaId>) {
     let replicas: Vec<ReplicaId> = replicas.into_iter().collect();
     for clock in parts(state.replica().clock(), &replicas, ACK_BYTES_MAX) {
@@ -171,9 +171,8 @@ pub(crate) fn acknowledge(cx: &mut Context, state: &State, to: NodeId, replicas:
 
 /// Maintaining the tree.
 impl Broadcast {
-    /// Classifies a new connection. The first ones are eager; beyond [`INITIAL_EAGER_PEERS`], each has the same chance
-    /// (reservoir sampling), so that in a full mesh the tree doesn't become a star around the node that all others
-    /// joined through.
+    /// Makes a new connection eager or lazy. Beyond the first [`INITIAL_EAGER_PEERS`], eager peers are chosen by reservoir
+    /// sampling, so that in a full mesh the tree doesn't become a star around the node that all members joined through.
     pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         self.disconnected(peer);
         let connected = state.peers().len();
@@ -181,7 +180,7 @@ impl Broadcast {
             if cx.random(connected) >= INITIAL_EAGER_PEERS {
                 return;
             }
-            // Connections that have proved useful aren't replaced, and none is once the tree has formed.
+            // Only an eager connection that has never been useful is replaced, so a tree that has formed stays intact.
             let unproved = self.eager.iter().copied().filter(|id| !self.useful.contains_key(id));
             let unproved: Vec<NodeId> = unproved.collect();
             if !unproved.is_empty() && self.eager.len() >= INITIAL_EAGER_PEERS {
@@ -200,8 +199,8 @@ impl Broadcast {
         self.grafted.remove(&peer);
     }
 
-    /// Makes a connection eager. Above the limit, one to a dead member becomes lazy, or the one that has been useless
-    /// for longest.
+    /// Makes a connection eager. Above the limit, prunes a connection to a dead member, or else the least recently useful
+    /// connection.
     fn make_eager(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         self.eager.insert(id);
         if self.eager.len() > PUSH_PEERS_MAX {
@@ -219,19 +218,19 @@ impl Broadcast {
         cx.send(peer, Message::Prune);
     }
 
-    /// Moves the peer from the eager to the lazy ones.
+    /// Moves the peer from the eager to the lazy set.
     pub(crate) fn on_prune(&mut self, from: NodeId) {
         self.eager.remove(&from);
     }
 
-    /// Moves the peer from the lazy to the eager ones.
+    /// Moves the peer from the lazy to the eager set.
     pub(crate) fn on_graft(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.useful.insert(from, cx.now());
         self.grafted.insert(from, cx.now());
         self.make_eager(cx, state, from);
     }
 
-    /// A peer was the first to deliver an entry along the tree.
+    /// Makes the connection to `from` eager, because that peer was the first to deliver an entry along the tree.
     pub(crate) fn delivered(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.useful.insert(from, cx.now());
         if !self.eager.contains(&from) {
@@ -239,7 +238,7 @@ impl Broadcast {
         }
     }
 
-    /// A peer has delivered only duplicates. The connection becomes lazy if other ones delivered enough copies.
+    /// Handles a relay from `from` that had only duplicates. Prunes the connection if other connections delivered enough copies.
     pub(crate) fn duplicated(&mut self, cx: &mut Context, from: NodeId, dots: &[Dot]) {
         let wanted = if self.dual_path_until.is_some_and(|until| until > cx.now()) { 2 } else { 1 };
         let mut is_superfluous = false;
@@ -256,8 +255,8 @@ impl Broadcast {
         }
     }
 
-    /// A peer has announced entries that are neither here nor in flight. They are fetched after a delay, since the path
-    /// along the tree is usually longer.
+    /// Schedules a fetch of the missing entries that `from` has announced. The fetch is delayed, because the path along the
+    /// tree is usually slower than the announcement.
     pub(crate) fn announced(&mut self, cx: &Context, from: NodeId) {
         self.grafts.entry(from).or_insert(cx.now() + cx.config().graft_timeout);
     }
@@ -266,14 +265,14 @@ impl Broadcast {
         self.grafts.values().min().copied()
     }
 
-    /// Peers whose announced entries are overdue.
+    /// Removes and returns the peers whose announced entries are overdue.
     pub(crate) fn overdue(&mut self, now: Moment) -> Vec<NodeId> {
         let overdue = self.grafts.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         self.grafts.retain(|_, at| *at > now);
         overdue
     }
 
-    /// An announced entry didn't arrive along the tree, and was fetched from a peer: it shall forward the next ones.
+    /// Grafts the peer `from` after an entry that it announced had to be fetched, so that the peer forwards future entries.
     pub(crate) fn fetched(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.dual_path_until = Some(cx.now() + cx.config().dual_path_duration);
         if self.eager.contains(&from) {

@@ -1,13 +1,13 @@
-//! Counts the writes that go each way when members meet again.
+//! Counts the writes received and sent when members reconnect.
 //!
-//! The entries of one exchange don't give these numbers. A member that returns fetches what it lacks from the first
-//! peer that it reaches, and its own writes reach the other peers through that one, often before they have connected to
-//! it. So a *catch-up* compares clocks instead, and covers all peers that return together:
+//! The entries of one exchange don't give these numbers. A returning member fetches its missing writes from the first peer
+//! that it reaches, and that peer forwards the member's own writes to the remaining members, often before they have
+//! reconnected. So a *catch-up* compares clocks instead, and covers all peers that return together:
 //!
-//! - *received* are the writes that anti-entropy has brought since it began, from any peer;
+//! - *received* are the writes that anti-entropy has fetched from any peer since the catch-up began;
 //! - *sent* are the writes that this node held and a returning peer lacked, whichever member delivered them.
 //!
-//! It only observes: no message depends on it.
+//! The counts are for events only: no protocol message depends on them.
 
 use crate::context::Context;
 use crate::state::State;
@@ -17,14 +17,14 @@ use chinwag_crdt::{Clock, Dot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Time for which a catch-up waits for further members. After a partition the others connect when they learn of the first
-/// connection, which takes up to a few periods of the membership.
+/// Time for which a catch-up waits for further returning members. After a partition, members reconnect when they learn of
+/// the first new connection, which takes a few membership periods.
 const JOIN_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
-    /// Members that were online, but missed the last catch-up and have sent nothing since. They have got our writes through
-    /// others, so their last clock is outdated.
+    /// Members that were online, but missed the last catch-up and have sent nothing since. Other members have forwarded the
+    /// local writes to them, so their last acknowledged clock is outdated.
     indirect: BTreeSet<NodeId>,
     open: Option<ActiveCatchUp>,
 }
@@ -33,11 +33,11 @@ pub(crate) struct CatchUp {
 #[derive(Debug)]
 struct ActiveCatchUp {
     began: Moment,
-    /// Our clock without the writes that anti-entropy has brought since.
+    /// The local clock without the writes that anti-entropy has fetched since the catch-up began.
     baseline: Clock,
-    /// The returning peers that still differ.
+    /// The returning peers that haven't caught up yet.
     waiting: BTreeMap<NodeId, ReturningPeer>,
-    /// The returning peers that have caught up, and when the last one did.
+    /// The returning peers that have caught up. `done_at` is when the last of them finished.
     done: BTreeSet<NodeId>,
     done_at: Moment,
     /// The peers that have delivered writes.
@@ -45,21 +45,21 @@ struct ActiveCatchUp {
     sent: u64,
     by_cells: bool,
     open_until: Moment,
-    /// When progress is checked next, and the counts of the last check.
+    /// When progress is checked next. `progress` has the counts of received and unsent writes at the last check.
     check_at: Moment,
     progress: Option<(u64, u64)>,
 }
 
 #[derive(Debug)]
 struct ReturningPeer {
-    /// Our clock when the peer connected.
+    /// The local clock when the peer connected.
     ours: Clock,
-    /// Number of these writes that it lacked.
+    /// Number of writes in `ours` that the peer lacked.
     lacked: u64,
     has_reported: bool,
 }
 
-/// Number of writes in `ours` that `theirs`, an earlier clock of `peer`, lacks, without those that it has made since.
+/// Counts the writes in `ours` that `theirs`, an earlier clock of `peer`, lacks. The peer's own writes don't count.
 fn lacked(ours: &Clock, theirs: &Clock, peer: NodeId) -> u64 {
     ours.only(ours.replicas().filter(|replica| replica.node != peer)).count_minus(theirs)
 }
@@ -71,8 +71,8 @@ impl CatchUp {
         }
     }
 
-    /// A member is reported as alive, or a peer has brought a write of it. If it was offline, it is about to connect, and its
-    /// writes may arrive before it does.
+    /// Begins a catch-up if the offline member `id` is reported alive, or a write by that member arrives. Such a member is
+    /// about to connect, and its writes may arrive first.
     pub(crate) fn expect_return(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         if !state.is_alive(id) && state.last_clock(id).is_some() && !state.peers().contains_key(&id) {
             self.begin(cx, state);
@@ -105,18 +105,18 @@ impl CatchUp {
                 progress: None,
             }
         });
-        // Connections that keep flapping must not keep it open.
+        // Cap the deadline, so that flapping connections can't keep the catch-up open.
         open.open_until = (now + JOIN_WINDOW).min(open.began + 3 * JOIN_WINDOW);
         open
     }
 
-    /// A message of a peer has arrived.
+    /// Records that the member `id` has sent a message, so its acknowledged clock is current again.
     pub(crate) fn on_message(&mut self, id: NodeId) {
         self.indirect.remove(&id);
     }
 
-    /// More is known about a peer's clock. The first complete one may lack more than we remember: the peer may be new,
-    /// or have lost its disk.
+    /// Counts the writes that a returning peer lacks, once its first complete clock arrives. The peer may lack more than its
+    /// stored clock suggests, because it may be new or have lost its disk.
     pub(crate) fn learned(&mut self, state: &State, id: NodeId) {
         let returning = self.open.as_mut().and_then(|open| open.waiting.get_mut(&id));
         let Some((returning, peer)) = returning.zip(state.peers().get(&id)) else { return };
@@ -126,7 +126,7 @@ impl CatchUp {
         }
     }
 
-    /// A write has become visible.
+    /// Records an applied write: either its source peer, or, if anti-entropy didn't fetch it, its dot in the baseline.
     pub(crate) fn applied(&mut self, dot: Option<Dot>, path: Path) {
         let Some(open) = &mut self.open else { return };
         match path {
@@ -140,7 +140,7 @@ impl CatchUp {
         }
     }
 
-    /// Ends the catch-up if it is complete, or makes no progress. It needs no timer, because each round calls it.
+    /// Ends the catch-up if it is complete or makes no progress. No timer is needed, because every round calls this method.
     pub(crate) fn settle(&mut self, cx: &mut Context, state: &State) {
         let Some(mut open) = self.open.take_if(|open| open.is_over(cx, state)) else { return };
         self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
@@ -191,7 +191,7 @@ impl ActiveCatchUp {
         self.sent = self.sent.max(returning.lacked);
     }
 
-    /// Whether nothing has moved in either direction between two checks.
+    /// Whether no write was received or delivered between the last two progress checks.
     fn is_stuck(&mut self, cx: &Context, state: &State) -> bool {
         if cx.now() < self.check_at || state.replica().session().is_some() {
             return false;
@@ -207,7 +207,7 @@ impl ActiveCatchUp {
 }
 
 impl ReturningPeer {
-    /// Whether the peer holds what we held, and we hold what it has reported.
+    /// Whether the peer has all writes that this node had at the reconnect, and this node has all writes that the peer reported.
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.has_reported) else { return false };
         state.is_in_sync(peer)

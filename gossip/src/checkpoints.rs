@@ -14,16 +14,17 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(crate) struct Checkpoints {
     /// [`Replica::logged`] as of the last checkpoint passed to the disk.
     logged: u64,
-    /// When the next one may be written.
+    /// Earliest time of the next scheduled checkpoint.
     from: Moment,
-    /// Whether one was requested regardless of the schedule.
+    /// Whether a checkpoint was requested regardless of the schedule.
     is_requested: bool,
-    /// The cells of the checkpoint that is being written.
+    /// The keys of the cells in the checkpoint that is being written.
     writing: Option<Vec<Key>>,
 }
 
 impl Checkpoints {
-    /// A replica that has lost rows gets a checkpoint at once, so that the next start replays its repair.
+    /// Creates the schedule. A replica that has lost log rows requests a checkpoint at once, so that its repair survives a
+    /// restart.
     pub(crate) fn new(replica: &Replica, now: Moment) -> Self {
         Checkpoints { logged: 0, from: now, is_requested: replica.has_lost_rows(), writing: None }
     }
@@ -32,12 +33,12 @@ impl Checkpoints {
         self.is_requested = true;
     }
 
-    /// Whether none is requested or being written.
+    /// Whether no checkpoint is requested or being written.
     pub(crate) fn are_done(&self) -> bool {
         !self.is_requested && self.writing.is_none()
     }
 
-    /// Starts a checkpoint after a number of entries or changed cells.
+    /// Starts a checkpoint on request, or once `checkpoint_rows` entries were logged or cells changed.
     pub(crate) fn write_due(&mut self, cx: &mut Context, replica: &mut Replica) {
         if self.writing.is_some() {
             return;
@@ -45,7 +46,7 @@ impl Checkpoints {
         let logged = replica.logged() - self.logged;
         let is_requested = std::mem::take(&mut self.is_requested) && logged > 0;
         let is_due = logged.max(replica.changed_cells() as u64) >= cx.config().checkpoint_rows;
-        // A failed checkpoint isn't retried at once, and one per log position is enough.
+        // A failed checkpoint isn't retried at once, and one checkpoint per log position is enough.
         let must_wait = self.from > cx.now() || logged == 0;
         if is_requested || is_due && !must_wait {
             let checkpoint = Box::new(replica.checkpoint());

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Group-commit delay: how long the next commit waits for clients that were just answered. One local round trip, at
 /// timer resolution.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
-/// Minimum duration of a commit for which this delay is worthwhile.
+/// The group-commit delay applies only after a commit that took at least this long.
 const COMMIT_DELAY_THRESHOLD: Duration = Duration::from_millis(4);
 /// Delay before a process may write, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] generations.
 const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
@@ -38,7 +38,7 @@ pub(crate) struct Commits {
     delay: Option<CommitDelay>,
     /// Clients that wait for other members.
     waits: Waits,
-    /// When this process may first write: later than its start only if too many of this node's generations have written.
+    /// Earliest time at which this process may write. It is later than the start only if the node seems to be in a crash loop.
     writes_from: Moment,
 }
 
@@ -73,7 +73,7 @@ impl Commits {
     }
 }
 
-/// Clients' requests.
+/// Write requests of clients.
 impl Commits {
     pub(crate) fn write(&mut self, cx: &Context, state: &State, write: Write) -> Result<(), WriteError> {
         let (ops, waiting) = (write.ops.len(), self.waits.len());
@@ -108,18 +108,19 @@ impl Commits {
         }
     }
 
-    /// Deletes these expired values with the next batch. The others are collected again in the next round.
+    /// Schedules the deletion of these expired values in the next batch. Values that don't fit are collected again in the
+    /// next round.
     pub(crate) fn delete_expired(&mut self, expired: Vec<(Key, Dot)>) {
         self.expired = expired;
     }
 
-    /// Whether expired values may be deleted.
+    /// Whether this node may schedule more deletions of expired values now.
     pub(crate) fn may_delete(&self, cx: &Context) -> bool {
         cx.now() >= self.writes_from && self.expired.is_empty()
     }
 
-    /// Answers the clients of a durable batch that needn't wait for other members. Then decides whether the next batch
-    /// waits for their next writes.
+    /// Answers the clients of a durable batch, or opens their waits for other members. Then decides whether to delay the
+    /// next batch for the answered clients' next writes.
     pub(crate) fn answer(&mut self, cx: &mut Context, state: &State, batch: Batch) {
         let mut answered = 0;
         for (write, staged) in batch.writes {
@@ -133,7 +134,7 @@ impl Commits {
         self.delay = is_worth_it.then_some(CommitDelay { writes, until: cx.now() + COMMIT_DELAY });
     }
 
-    /// Answers the clients that waited for a peer, which is known to hold more than before.
+    /// Answers the waiting clients whose write `peer` has now acknowledged, if that ends their wait.
     pub(crate) fn learned(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         if state.members().get(peer).is_none() {
             return;
@@ -142,7 +143,7 @@ impl Commits {
         self.waits.learn(cx, state.members(), peer, holder.known());
     }
 
-    /// Answers the clients whose wait a change of the members has met, or has made impossible.
+    /// Answers the clients whose wait is satisfied, or has become impossible, after a membership change.
     pub(crate) fn members_changed(&mut self, cx: &mut Context, state: &State) {
         self.waits.members_changed(cx, state.members());
     }
@@ -155,7 +156,7 @@ impl Commits {
 
 /// Group commit.
 impl Commits {
-    /// Queues a bundle from a peer that isn't pending. Returns false if the queue is full.
+    /// Queues a received bundle that isn't already pending. Returns false if the queue is full.
     pub(crate) fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
         let is_taken = self.queue.push_received(Received { bundle: bundle.clone(), path });
         if is_taken {
@@ -184,8 +185,8 @@ impl Commits {
         Batch::new(id, cx.now())
     }
 
-    /// Stages all queued entries, up to the size of a commit, and writes them. Returns the batch if there is nothing to
-    /// write, because every entry was refused or a duplicate: it is finished already.
+    /// Stages queued entries, up to the size of a commit, and sends them to the disk. Returns the batch only if it is
+    /// already finished, because every entry was refused or a duplicate.
     pub(crate) fn commit(&mut self, cx: &mut Context, state: &mut State) -> Option<Batch> {
         if self.queue.entries() == 0 && self.expired.is_empty() || self.is_delayed(cx.now()) {
             return None;
@@ -235,8 +236,7 @@ impl Commits {
         }
     }
 
-    /// Stages received bundles, at most one chunk at a time: applying an entry takes about two microseconds, which
-    /// block everything else.
+    /// Stages at most one chunk of received bundles, because applying an entry blocks the node for about two microseconds.
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
         let wall = cx.wall();
         while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {
@@ -277,12 +277,12 @@ impl Commits {
         std::mem::take(&mut self.refused)
     }
 
-    /// The disk has written a batch, or certainly hasn't.
+    /// Takes the in-flight batch `id`, after the disk has reported its success or failure.
     pub(crate) fn written(&mut self, id: BatchId) -> Option<Batch> {
         self.in_flight.take_if(|batch| batch.id == id)
     }
 
-    /// The entries of a batch are in the replica, or were dropped.
+    /// Removes these dots from the pending set, because their entries were applied or dropped.
     pub(crate) fn settled(&mut self, entries: impl Iterator<Item = Dot>) {
         for dot in entries {
             self.pending.remove(dot);
@@ -290,7 +290,7 @@ impl Commits {
     }
 }
 
-/// Bytes that still fit the commit. The first entry always does.
+/// Number of bytes that still fit into the commit. The first entry always fits.
 fn bytes_left(replica: &Replica) -> usize {
     if replica.staged().is_empty() {
         return usize::MAX;

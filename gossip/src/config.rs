@@ -9,8 +9,8 @@ use std::time::Duration;
 /// Timings and limits. Members may use different values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// Interval of anti-entropy rounds, jittered by a fifth either way; each round meets one peer. It bounds how long
-    /// an otherwise undetected loss can last. A round without a difference costs 30 bytes.
+    /// Interval of anti-entropy rounds, jittered by a fifth either way; each round compares state with one peer. It bounds
+    /// how long a lost entry stays undetected, and a round without a difference costs 30 bytes.
     pub round: Duration,
     /// Delay between a change and its summary, so that a burst of writes gives one summary.
     pub settle: Duration,
@@ -18,30 +18,31 @@ pub struct Config {
     pub summary_spacing: Duration,
     /// Delay between a gap left by a push and an exchange with its sender. Reordered pushes close the gap by themselves.
     pub gap_timeout: Duration,
-    /// Up to this many peers, a writer pushes to all of them directly. With more, or if some members aren't connected,
-    /// entries travel along the tree.
+    /// With up to this many peers, a writer pushes to each peer directly. With more peers, or if some members aren't
+    /// connected, entries travel along the broadcast tree.
     pub push_peers_max: usize,
-    /// Timeout after which an announced entry is fetched, if it hasn't arrived along the tree. Must exceed the difference
-    /// between the two paths, or the tree never settles.
+    /// Timeout after which an announced entry is fetched, if it hasn't arrived along the tree. It must exceed the extra
+    /// latency of the tree path over the announcement, or the tree never stabilises.
     pub graft_timeout: Duration,
     /// Time for which a node keeps two paths in the tree after it had to fetch an entry.
     pub dual_path_duration: Duration,
-    /// Delay before an additional exchange with a peer whose clock differs. Entries in flight make clocks
-    /// differ for a round trip and two fsyncs. Doubles, up to three times, with each exchange that found nothing new.
+    /// Delay before an additional exchange with a peer whose clock differs; entries in flight make clocks differ for a round
+    /// trip and two fsyncs. The delay doubles, up to three times, with each exchange that found nothing new.
     pub difference_timeout: Duration,
     /// Minimum time between two additional exchanges.
     pub exchange_spacing: Duration,
     /// Timeout of a request. Generous, because a chunk takes seconds on a slow link.
     pub exchange_timeout: Duration,
-    /// When entries requested from one peer may be requested from another too.
+    /// Timeout after which entries requested from one peer may also be requested from another peer.
     pub chunk_retry_timeout: Duration,
-    /// Back-off from a peer that didn't deliver what it claimed to hold, or whose bulk lane is full.
+    /// How long a peer gets no requests after it failed to deliver entries that its clock covers, or after its bulk lane was
+    /// full.
     pub peer_backoff: Duration,
     /// Maximum size of the log in bytes. Beyond it the oldest entries are dropped, even if members still lack them.
     pub log_bytes_max: usize,
     /// Maximum size of a slice of a state transfer in bytes. A slice contains at least one part of a cell.
     pub slice_bytes_max: usize,
-    /// Entries between two checkpoints. More entries make commits cheaper and the start slower.
+    /// Number of log entries between two checkpoints. A higher number makes commits cheaper and the start slower.
     pub checkpoint_rows: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The context that every part receives: time, settings, random numbers, and the outputs.
+//! The context that every component of `Gossip` receives: time, settings, random numbers, and the output queue.
 
 use crate::state::State;
 use crate::{Config, Event, Message, Output, Refusal, Reply, RequestId, WriteError, Written};
@@ -14,7 +14,7 @@ pub(crate) struct Context {
     me: ReplicaId,
     signer: Signer,
     now: Moment,
-    /// The last wall-clock reading, and when it was taken; none before the first one.
+    /// The last wall-clock reading, and when it was taken; `None` before the first reading.
     wall: Option<(WallTime, Moment)>,
     uptime: UptimeClock,
     rng: ChaCha8Rng,
@@ -63,7 +63,7 @@ impl Context {
         self.now
     }
 
-    /// Earlier processes have run for `uptime`.
+    /// Continues the uptime clock from `uptime`, the total running time of this node's earlier processes.
     pub(crate) fn resume_uptime(&mut self, uptime: Uptime) {
         self.uptime = UptimeClock::new(self.now, uptime);
     }
@@ -76,7 +76,7 @@ impl Context {
         self.wall.is_some()
     }
 
-    /// The wall-clock time now, extrapolated from the last reading; zero before the first one.
+    /// The current wall-clock time, extrapolated from the last reading; zero before the first reading.
     pub(crate) fn wall(&self) -> WallTime {
         self.wall_at(self.now)
     }
@@ -86,12 +86,12 @@ impl Context {
         wall.plus_ms(moment.since(at).as_millis() as u64)
     }
 
-    /// A random number below `bound`, which is above zero.
+    /// A random number below `bound`. The bound must be above zero.
     pub(crate) fn random(&mut self, bound: usize) -> usize {
         self.rng.random_range(0..bound)
     }
 
-    /// A fifth more or less than `interval`, so that members that started together don't synchronise.
+    /// Returns `interval` with up to 20% of jitter either way, so that members that started together don't act in lockstep.
     pub(crate) fn jittered(&mut self, interval: Duration) -> Duration {
         let nanos = interval.as_nanos() as u64;
         Duration::from_nanos(nanos - nanos / 5 + self.rng.random_range(0..=nanos * 2 / 5))
@@ -132,14 +132,14 @@ impl Context {
         self.event(Event::MessageRefused { from, why });
     }
 
-    /// Reports a received write of which the log has another version.
+    /// Emits `Forked` if the local log has a different version of a write in `bundle`.
     pub(crate) fn report_fork(&mut self, state: &State, bundle: &Bundle) {
         if let Some(dot) = state.forked(bundle) {
             self.event(Event::Forked { dot });
         }
     }
 
-    /// Reports a bundle whose author is a reader; once per message, for the first one.
+    /// Emits `EntryRefused` for a bundle whose author is a reader. Call it once per message, for the first such bundle.
     pub(crate) fn refuse_forbidden(&mut self, from: NodeId, dot: Dot) {
         let why = "its author is a reader".to_owned();
         self.event(Event::EntryRefused { from, dot, why });

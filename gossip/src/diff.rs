@@ -4,29 +4,28 @@ use crate::state::State;
 use chinwag_base::{Digest, Key, NodeId};
 use std::collections::BTreeMap;
 
-/// The difference between a peer and this node. It uses what the peer is *known* to hold, which may be slightly less than it
-/// does.
+/// The difference between a peer and this node. It is based on the peer's *known* clock, which may lag slightly behind the peer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Diff {
-    /// Whether the peer is known to hold exactly our state.
+    /// Whether the peer is known to have exactly this node's state.
     pub in_sync: bool,
-    /// Whether it has sent any part of its clock.
+    /// Whether the peer has sent any part of its clock.
     pub has_reported: bool,
-    /// The digest of its state, as last received.
+    /// The last state digest received from the peer.
     pub digest: Option<Digest>,
-    /// Number of writes that we hold and the peer is not known to hold.
+    /// Number of writes that this node has and the peer is not known to have.
     pub they_lack: u64,
     /// The keys of the missing writes that are still in our log, each with the number of writes.
     pub keys: BTreeMap<Key, u64>,
     /// Number of missing writes that are no longer in our log; the peer will need a state transfer.
     pub beyond_log: u64,
-    /// Number of writes that the peer holds and we don't, by author.
+    /// Number of writes that the peer has and this node lacks, by author.
     pub we_lack: BTreeMap<NodeId, u64>,
-    /// Whether its clock exceeded the limit, so that we may lack more.
+    /// Whether the peer's clock exceeded the size limit, so that this node may lack more than `we_lack` shows.
     pub is_truncated: bool,
 }
 
-/// The difference to a connected peer; `None` if it isn't connected, because nothing is known about it.
+/// Computes the difference to `peer`. Returns `None` for an unconnected peer, whose clock is unknown.
 pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
     let peer = state.peers().get(&peer)?;
     let (replica, ours) = (state.replica(), state.replica().clock());

@@ -5,7 +5,7 @@ use chinwag_crdt::{Change, Dot, Read};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// An event.
+/// An event that the replication core emits for logs, metrics and watchers.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// An entry has become durable and visible on this node.
@@ -14,44 +14,45 @@ pub enum Event {
         change: Change,
         /// The path by which the entry arrived.
         path: Path,
-        /// Its age by its origin's wall clock and ours, in milliseconds; zero if the origin's clock is ahead.
+        /// The entry's age in milliseconds, by the writer's and the local wall clock; zero if the writer's clock is ahead.
         age_ms: u64,
     },
-    /// Values of a cell may have been hidden or shown again, because a lease is over or their writer is down or back.
+    /// Values of a cell may have been hidden or shown again, because a lease has expired or their writer went down or came back.
     VisibilityChanged {
         /// The key or field.
         key: Key,
-        /// The contents that earlier changes may suggest: see [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
+        /// The cell contents that a watcher may have inferred from earlier changes: see
+        /// [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
         stored: Vec<Read>,
     },
-    /// An exchange that we started is complete: we hold everything that the peer reported.
+    /// An exchange that this node started is complete: this node has every entry that the peer reported.
     ExchangeDone {
         /// The peer.
         peer: NodeId,
         /// Whether both sides were equal from the start.
         equal: bool,
-        /// Entries sent to the peer since the exchange began. It may still request more.
+        /// Number of entries sent to the peer since the exchange began. The peer may still request more.
         sent: usize,
-        /// Entries received.
+        /// Number of entries received from the peer.
         received: usize,
-        /// Duration.
+        /// Duration of the exchange.
         after: Duration,
     },
     /// A peer has connected, or an offline member is about to. [`Event::CaughtUp`] follows, and counts all entries that
     /// arrive by [`Path::Synced`] or [`Path::Transferred`] until then.
     CatchUpBegan,
-    /// This node and the peers that have connected since [`Event::CatchUpBegan`] hold each other's writes, or have
-    /// stopped making progress.
+    /// This node and the peers that have connected since [`Event::CatchUpBegan`] have each other's writes, or have stopped
+    /// making progress.
     CaughtUp {
         /// The peers that have caught up; if none has, the peers that delivered the writes.
         peers: Vec<NodeId>,
         /// Writes that this node lacked and has fetched, from any peer.
         received: u64,
-        /// Writes that this node held and a peer lacked, whichever member delivered them; the highest number among the peers.
+        /// Number of local writes that a returning peer lacked, whichever member delivered them; the maximum over the peers.
         sent: u64,
         /// Whether a state transfer was needed.
         by_cells: bool,
-        /// Duration.
+        /// Duration of the catch-up.
         after: Duration,
     },
     /// An exchange, or the request for a chunk, was abandoned.
@@ -61,8 +62,8 @@ pub enum Event {
         /// The reason.
         why: AbandonReason,
     },
-    /// All members are online and known to hold our state. Reported once per change. Requires a connection to every
-    /// member, because unconnected ones send no summaries.
+    /// All members are online and known to have this node's state; emitted once per change. It requires a connection to
+    /// every member, because unconnected members send no summaries.
     Converged {
         /// The shared digest.
         digest: Digest,
@@ -71,14 +72,14 @@ pub enum Event {
         /// Time since the first write that some member lacked; without such a write, since a member's state became unknown.
         after: Duration,
     },
-    /// All online members hold our state, but some members are offline. Reported after a change of the state or the return of
-    /// a member, at most once a second.
+    /// All online members have this node's state, but some members are offline. Emitted after a state change or the return
+    /// of a member, at most once a second.
     Partial {
         /// The shared digest.
         digest: Digest,
         /// Number of members that agree, including this node.
         members: usize,
-        /// The offline members. With `members`, they are all members.
+        /// The offline members.
         missing: Vec<NodeId>,
     },
     /// A difference with a connected peer has made no progress for
@@ -86,9 +87,9 @@ pub enum Event {
     Stuck {
         /// The peer.
         peer: NodeId,
-        /// Number of our writes that it isn't known to hold.
+        /// Number of local writes that the peer isn't known to have.
         they_lack: u64,
-        /// Number of its writes that we lack.
+        /// Number of the peer's writes that this node lacks.
         we_lack: u64,
         /// Time since the last progress.
         after: Duration,
@@ -98,16 +99,16 @@ pub enum Event {
         /// Our current digest.
         digest: Digest,
     },
-    /// A peer's clock shows that it lacks entries that we hold. It will request them. Reported once until the peer is
-    /// in sync again; [`Gossip::peers`](crate::Gossip::peers) has the current number.
+    /// A peer's clock shows that the peer lacks local entries, which it will request. Emitted once until the peer is in sync
+    /// again; [`Gossip::peers`](crate::Gossip::peers) has the current number.
     Behind {
         /// The peer.
         peer: NodeId,
         /// Number of missing entries.
         ops: u64,
     },
-    /// A peer has applied exactly our entries but holds another state: memory or disk of one side is corrupt, or the
-    /// two run incompatible versions.
+    /// A peer has applied exactly the same entries as this node but has a different state. Either side's memory or disk is
+    /// corrupt, or the two nodes run incompatible versions.
     Corrupt {
         /// The peer.
         peer: NodeId,
@@ -116,11 +117,11 @@ pub enum Event {
         /// The peer's digest.
         theirs: Digest,
     },
-    /// The wall-clock time of an entry is far ahead of ours. The entry is kept.
+    /// The timestamp of a received entry is far ahead of the local wall clock. The entry is kept.
     ClockAhead {
-        /// The node that wrote it.
+        /// The node that wrote the entry.
         peer: NodeId,
-        /// Difference in milliseconds.
+        /// How far the timestamp is ahead, in milliseconds.
         ms: u64,
     },
     /// A received entry was refused.
@@ -148,12 +149,12 @@ pub enum Event {
         from: NodeId,
         /// Number of cells received.
         cells: usize,
-        /// Duration.
+        /// Duration of the transfer.
         after: Duration,
     },
     /// Cells damaged on disk can't be restored from any member: their content is lost.
     CellsLost {
-        /// Their keys.
+        /// The keys of the lost cells.
         keys: Vec<Key>,
     },
     /// A state transfer has deleted or overwritten values on this replica. The values were saved first
@@ -173,28 +174,28 @@ pub enum Event {
         /// The reason, for people.
         why: String,
     },
-    /// A malicious member has signed two versions of one write. Members that have accepted different ones hold
-    /// different states.
+    /// A malicious member has signed two versions of one write. Members that have accepted different versions have different
+    /// states.
     Forked {
         /// The write, with its author.
         dot: Dot,
     },
-    /// Other members have removed or covered writes that this node hasn't made, misled by a malicious one. It doesn't use
-    /// these counters any more.
+    /// This node has skipped some of its own dot counters. Misled by a malicious member, other members had removed or
+    /// covered these dots before this node used them.
     Skipped {
         /// The last counter used.
         from: u64,
         /// The last counter skipped.
         to: u64,
     },
-    /// Writing a checkpoint failed. It will be retried.
+    /// Writing a checkpoint failed. The checkpoint will be retried.
     CheckpointFailed {
         /// Number of changed cells.
         cells: usize,
         /// The reason, for people.
         why: String,
     },
-    /// A message was refused that a correct peer never sends.
+    /// A message was refused because it violates the protocol.
     MessageRefused {
         /// The sender.
         from: NodeId,
@@ -208,7 +209,7 @@ pub enum Event {
         /// Number of entries.
         entries: usize,
     },
-    /// Writing a batch failed. Its clients have received an error; received entries will be requested again.
+    /// Writing a batch failed. The batch's clients have received an error, and its received entries will be requested again.
     StorageFailed {
         /// Number of entries, or of rows of a state transfer, that aren't durable.
         entries: usize,
@@ -229,7 +230,7 @@ pub enum Path {
     },
     /// Forwarded along the tree.
     Relayed {
-        /// The peer that forwarded it.
+        /// The peer that forwarded the entry.
         by: NodeId,
     },
     /// Fetched in an exchange.
@@ -260,15 +261,15 @@ impl Path {
 /// Why an exchange or a request was abandoned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AbandonReason {
-    /// No answer in time.
+    /// The peer didn't answer in time.
     Timeout,
     /// The peer is disconnected.
     PeerDown,
     /// The peer's bulk lane is full.
     LaneFull,
-    /// The peer didn't deliver what it claimed to hold.
+    /// The peer didn't deliver entries or cells that its clock covers.
     Undelivered,
-    /// Our own disk refused the entries.
+    /// The local disk failed to write the received data.
     Disk,
 }
 
@@ -284,7 +285,7 @@ pub enum Refusal {
     /// A clock that covers dots of this node that were never written.
     #[error("its clock covers writes that this node never made")]
     BogusClock,
-    /// Pushed entries of an earlier generation than those pushed before.
+    /// Pushed entries of an earlier generation than the peer's previous pushes.
     #[error("it pushed entries of an earlier generation")]
     StaleGeneration,
     /// A request for more than a chunk, or for invalid ranges.

@@ -1,8 +1,8 @@
 //! Anti-entropy exchanges: with which peer, when, and for how long.
 //!
-//! In every round each node meets one peer (Demers et al., PODC 1987). Additional exchanges follow first contact, gaps in
-//! pushed entries, and differences that last longer than entries need to arrive. An exchange is complete when the peer
-//! has sent its clock and has nothing left that we lack.
+//! In every round, each node compares its state with one peer (Demers et al., PODC 1987). Additional exchanges follow first
+//! contact, gaps in pushed entries, and differences that last longer than entries need to arrive. An exchange is complete
+//! when the peer has sent its clock and has no more entries that this node lacks.
 
 use crate::context::Context;
 use crate::versions::Version;
@@ -11,12 +11,12 @@ use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use std::collections::BTreeMap;
 
-/// An exchange that we started.
+/// An open exchange that this node started.
 #[derive(Debug)]
 struct Exchange {
-    /// The number of its opening summary.
+    /// The number of the summary that opened the exchange.
     number: u32,
-    /// Our clock in that summary: if the peer answers that it has the same, this is its clock.
+    /// The local clock when the exchange began. If the peer answers `Same`, the peer has this clock too.
     clock: Clock,
     version: Version,
     began: Moment,
@@ -24,7 +24,7 @@ struct Exchange {
     answered: Moment,
     /// Whether the peer has sent its clock.
     has_reported: bool,
-    /// Entries received from the peer, and sent to it.
+    /// Numbers of entries received from the peer and sent to the peer.
     received: usize,
     sent: usize,
 }
@@ -32,9 +32,9 @@ struct Exchange {
 /// Earlier exchanges with a peer.
 #[derive(Debug, Default)]
 struct History {
-    /// When the last one was completed.
+    /// When the last exchange was completed.
     last_exchange: Option<Moment>,
-    /// When that one began.
+    /// When the last completed exchange began.
     began: Option<Moment>,
     /// Consecutive exchanges that found a difference but delivered nothing.
     empty_in_a_row: u32,
@@ -50,7 +50,7 @@ pub(crate) struct Exchanges {
     next_round: Moment,
     /// Earliest start of the next additional exchange.
     spaced_until: Moment,
-    /// Until then they wait for the entries that are being fetched.
+    /// Additional exchanges are postponed until this time, while missing entries are being fetched.
     postponed_until: Moment,
 }
 
@@ -68,7 +68,7 @@ impl Exchanges {
         ends.chain(starts).fold(self.next_round, Moment::min)
     }
 
-    /// Whether a round is due. The next one follows after the interval, jittered.
+    /// Returns whether a round is due, and if so schedules the next round after a jittered interval.
     pub(crate) fn is_round_due(&mut self, cx: &mut Context) -> bool {
         let is_due = self.next_round <= cx.now();
         if is_due {
@@ -77,7 +77,7 @@ impl Exchanges {
         is_due
     }
 
-    /// The peer to meet in a round: of two random ones, that with the older last exchange.
+    /// Picks the peer for a round: of two random peers, the peer whose last exchange is older.
     pub(crate) fn pick_peer(&self, cx: &mut Context) -> Option<NodeId> {
         let free: Vec<NodeId> =
             self.history.keys().copied().filter(|id| !self.open.contains_key(id)).collect();
@@ -88,7 +88,7 @@ impl Exchanges {
         picked.into_iter().min_by_key(|id| self.last_exchange(*id))
     }
 
-    /// The most overdue additional exchange, if the spacing allows one.
+    /// Returns the peer of the most overdue additional exchange, if `exchange_spacing` allows an exchange now.
     pub(crate) fn next_planned(&mut self, cx: &Context) -> Option<NodeId> {
         let due = self
             .planned
@@ -104,7 +104,8 @@ impl Exchanges {
         self.postponed_until.clamp(at, at + cx.config().round).max(self.spaced_until)
     }
 
-    /// Delays the additional exchanges, each by a round at most: a peer may claim much and deliver little.
+    /// Postpones each additional exchange by at most a round. The cap guards against a peer that claims many entries and
+    /// delivers few.
     pub(crate) fn postpone(&mut self, cx: &Context) {
         self.postponed_until = cx.now() + cx.config().difference_timeout;
     }
@@ -116,8 +117,8 @@ impl Exchanges {
         }
     }
 
-    /// Plans one with a peer whose clock differs. While all members write, clocks always differ, and exchanges find only
-    /// entries already in flight: so the difference must last longer after each such exchange.
+    /// Schedules an exchange with a peer whose clock differs. The delay doubles after each exchange that fetched nothing,
+    /// because under constant writes clocks always differ by entries in flight.
     pub(crate) fn plan_for_difference(&mut self, with: NodeId, cx: &Context) {
         const DOUBLINGS_MAX: u32 = 3;
         let empty_in_a_row = self.history.get(&with).map_or(0, |history| history.empty_in_a_row);
@@ -129,8 +130,8 @@ impl Exchanges {
         self.planned.remove(&with);
     }
 
-    /// A peer has connected. Returns whether an exchange may start at once: of several new peers the first may bring what
-    /// the others hold.
+    /// Registers a newly connected peer, and returns whether an exchange may start at once. Of several new peers only the
+    /// first is asked at once, because it may deliver the entries of the rest too.
     pub(crate) fn connected(&mut self, peer: NodeId) -> bool {
         self.disconnected(peer);
         let is_busy = self.open.keys().any(|id| self.last_exchange(*id).is_none());
@@ -138,14 +139,14 @@ impl Exchanges {
         !is_busy
     }
 
-    /// Returns whether an exchange was open.
+    /// Forgets a disconnected peer. Returns whether an exchange with the peer was open.
     pub(crate) fn disconnected(&mut self, peer: NodeId) -> bool {
         self.planned.remove(&peer);
         self.history.remove(&peer);
         self.open.remove(&peer).is_some()
     }
 
-    /// Whether an exchange with a peer has begun after `since`, and is complete.
+    /// Whether an exchange with `peer` began after `since` and has completed.
     pub(crate) fn has_exchanged_since(&self, peer: NodeId, since: Moment) -> bool {
         self.history.get(&peer).is_some_and(|history| history.began > Some(since))
     }
@@ -156,7 +157,7 @@ impl Exchanges {
     }
 }
 
-/// One exchange.
+/// The life cycle of a single exchange.
 impl Exchanges {
     pub(crate) fn begin(&mut self, with: NodeId, number: u32, clock: Clock, version: Version, now: Moment) {
         self.planned.remove(&with);
@@ -165,7 +166,8 @@ impl Exchanges {
             .insert(with, Exchange { number, clock, version, began, answered, has_reported, received, sent });
     }
 
-    /// The peer has answered exchange `number`: it holds the same as we did. Returns our clock of then, and its version.
+    /// Finishes exchange `number` after the peer answered `Same`. Returns the local clock and its version from the start of
+    /// the exchange.
     pub(crate) fn is_equal(
         &mut self,
         peer: NodeId,
@@ -177,7 +179,7 @@ impl Exchanges {
         Some((clock, version))
     }
 
-    /// The peer has sent a part of its clock, or `all` of it.
+    /// Records that the peer has sent a part of its clock. `all` means that the clock is now complete.
     pub(crate) fn reported(&mut self, peer: NodeId, all: bool, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
             (exchange.has_reported, exchange.answered) = (exchange.has_reported || all, now);
@@ -196,7 +198,7 @@ impl Exchanges {
         }
     }
 
-    /// Completes the exchanges whose peer has sent its clock and has nothing left, by `has_more`.
+    /// Completes each exchange whose peer has sent its clock, unless `has_more` says that the peer still has entries to fetch.
     pub(crate) fn finish_completed(&mut self, cx: &mut Context, mut has_more: impl FnMut(NodeId) -> bool) {
         let reported = self.open.iter().filter(|(_, exchange)| exchange.has_reported);
         for peer in reported.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -222,10 +224,10 @@ impl Exchanges {
         self.open.iter().filter(|(_, exchange)| is_over(exchange)).map(|(id, _)| *id).collect()
     }
 
-    /// Drops the exchange with a peer. Returns whether there was one.
+    /// Drops the open exchange with `peer`. Returns whether an exchange was open.
     pub(crate) fn abandon(&mut self, peer: NodeId, why: AbandonReason, now: Moment) -> bool {
         if why == AbandonReason::Timeout {
-            // This process may have been suspended: start again at once.
+            // The timeout may be due to a suspension of this process, so retry the exchange at once.
             self.plan(peer, now);
         }
         self.open.remove(&peer).is_some()

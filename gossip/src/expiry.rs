@@ -1,13 +1,13 @@
 //! Deleting expired leases.
 //!
-//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Once its
-//! ttl has elapsed in monotonic time, one member deletes it: its writer, or, if that is down or may no longer write,
-//! the live member with the lowest id that may. If views differ, two members may delete it at the same time, which is
+//! An expired lease hides its value from all readers at once, each by its own clock ([`chinwag_crdt::lease`]). Once the ttl
+//! has elapsed in monotonic time, the value's writer deletes the value. If the writer is down or may no longer write, the
+//! live writing member with the lowest id does. If views differ, two members may delete the value at the same time, which is
 //! harmless: both remove the same dots.
 //!
-//! An ephemeral value is deleted once its writer's generation has ended: it has shut down, or its node has
-//! started a new one or is no longer a member. While the node is merely down the value is hidden, and it is shown again if the
-//! process returns.
+//! An ephemeral value is deleted once its writer's generation has ended: the process has shut down, or its node has
+//! restarted or is no longer a member. While the node is merely down, the value is hidden, and is shown again if the process
+//! returns.
 
 use crate::context::Context;
 use crate::state::State;
@@ -33,7 +33,7 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 /// Expired values that this node should delete, at most one commit's. `began` is the start of this process.
 pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let (me, members) = (cx.me(), state.members());
-    // A writer that is down, or may no longer write, can't delete its values.
+    // A writer that is down, or may no longer write, can't delete its own values.
     let can_delete =
         |writer| members.get(writer).is_some_and(|member| member.alive && member.role.may_write());
     let is_ours = |writer: NodeId| {
@@ -45,7 +45,7 @@ pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, D
         (writer == me.node || *since >= TAKEOVER_DELAY) && is_ours(writer)
     };
     let by_time = state.replica().expired().filter(is_due).map(|(key, dot, _)| (key.clone(), dot));
-    // They are sorted by writer and may be many, so each writer is checked once.
+    // Ephemeral leases are sorted by writer and may be many, so cache the result for the current writer.
     let mut cached: Option<(ReplicaId, bool)> = None;
     let mut has_ended = |writer: ReplicaId| match cached {
         Some((cached, is_over)) if cached == writer => is_over,
@@ -60,7 +60,7 @@ pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, D
     by_time.chain(ephemeral).take(COMMIT_ENTRIES_MAX).collect()
 }
 
-/// Whether a generation can never return.
+/// Whether the process `writer` has ended for good, so that its ephemeral values may be deleted.
 fn has_ended(cx: &Context, state: &State, writer: ReplicaId, began: Moment) -> bool {
     if writer.node == cx.me().node {
         return writer != cx.me();

@@ -1,4 +1,4 @@
-//! The composition: inputs go to the parts, and [`Gossip::settle`] lets them continue afterwards.
+//! The top-level state machine: passes each input to its component, and then runs follow-up work in [`Gossip::settle`].
 
 use crate::acknowledged::Acknowledged;
 use crate::agreement::{Agreement, Convergence};
@@ -27,7 +27,8 @@ use std::time::Duration;
 
 /// The replica of one node, and its protocol with other replicas. See the crate documentation.
 ///
-/// Each part owns its state and knows no other part. This type passes inputs to them, and their results from one to the next.
+/// Each component owns its state and calls no other component. This type passes inputs to the components, and results
+/// between them.
 pub struct Gossip {
     cx: Context,
     state: State,
@@ -41,11 +42,11 @@ pub struct Gossip {
     traces: Traces,
     /// When this process started.
     began: Moment,
-    /// Our digests of clock and state when the peers were last compared with them.
+    /// The local clock digest and state digest when the peers were last compared with the local state.
     compared: (Digest, Digest),
 }
 
-/// Input and output.
+/// Construction.
 impl Gossip {
     /// A replica with the state recovered from disk. The generation in `me` must be new.
     pub fn new(
@@ -80,8 +81,8 @@ impl Gossip {
         }
     }
 
-    /// Continues the ttls of the recovered leases from an earlier process's [`Replica::lease_ages`]. Call it before the first
-    /// input.
+    /// Resumes the ttls of the recovered leases from an earlier process's [`Replica::lease_ages`]. Call this before the
+    /// first input.
     #[must_use]
     pub fn with_lease_ages(mut self, ages: &LeaseAges) -> Self {
         self.cx.resume_uptime(ages.uptime());
@@ -201,7 +202,7 @@ impl Core for Gossip {
 }
 
 impl Gossip {
-    /// Lets the parts continue after an input, in the order in which one gives work to the next.
+    /// Runs the follow-up work of all components after an input, in the order in which they produce work for each other.
     fn settle(&mut self) {
         self.propagate_peer_updates();
         self.commit();
@@ -227,7 +228,7 @@ impl Gossip {
         }
     }
 
-    /// Notifies the parts of the peers that are known to hold more than before, or have another state.
+    /// Notifies the components of each peer whose known clock or state has changed.
     fn propagate_peer_updates(&mut self) {
         let updated = self.state.take_updated();
         for peer in &updated {
@@ -238,7 +239,7 @@ impl Gossip {
         self.agreement.compare_peers(&mut self.state, updated);
     }
 
-    /// Starts commits, as long as the disk is free. An empty one is finished at once.
+    /// Starts commits as long as the disk is free. A batch with nothing to write is finished at once.
     fn commit(&mut self) {
         while self.commits.is_disk_free() {
             let Gossip { cx, state, .. } = self;
@@ -264,7 +265,7 @@ impl Gossip {
         self.state.replica()
     }
 
-    /// The connected peers, each with its distance to our state.
+    /// The connected peers, each with how far it is behind the local state.
     pub fn peers(&self) -> impl Iterator<Item = PeerView> + '_ {
         let lacked = self.missing_per_peer(self.replica().clock());
         self.state.peers().iter().zip(lacked).map(|((id, peer), (_, behind))| PeerView {
@@ -276,7 +277,8 @@ impl Gossip {
         })
     }
 
-    /// For each connected peer, how many of the writes in `clock` it isn't known to hold; `None` before its first report.
+    /// For each connected peer, the number of writes in `clock` that the peer isn't known to have; `None` before the peer's
+    /// first report.
     pub fn missing_per_peer<'a>(
         &'a self,
         clock: &'a Clock,
@@ -287,18 +289,18 @@ impl Gossip {
         })
     }
 
-    /// The other members from `first` on, online or not, in id order, each with whether it is known to hold a write.
+    /// The other members, online or not, in id order from the id `first`, each with whether it is known to have the write `dot`.
     pub fn holders(&self, dot: Dot, first: NodeId) -> impl Iterator<Item = (NodeId, bool)> + '_ {
         self.state.members().others_from(first).map(move |id| (id, self.state.holds(id, dot)))
     }
 
-    /// Number of writes that no other member has made or acknowledged, now or on an earlier connection. In an overlay of one,
-    /// these are all writes.
+    /// Number of writes that no other member has made or acknowledged, now or on an earlier connection. If this node is the
+    /// only member, every write counts.
     pub fn writes_only_here(&self) -> u64 {
         self.state.writes_only_here()
     }
 
-    /// Whether a peer has acknowledged all our durable writes on its present connection. False if it isn't connected.
+    /// Whether `peer` has acknowledged all durable local writes on its current connection. False for an unconnected peer.
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
         self.state.peers().get(&peer).is_some_and(|peer| {
             self.state.is_in_sync(peer)
@@ -306,17 +308,17 @@ impl Gossip {
         })
     }
 
-    /// Each other member's last acknowledged clock. The driver stores them now and then, for [`Recovered::acknowledged`].
+    /// Each other member's last acknowledged clock. The driver stores these clocks periodically, for [`Recovered::acknowledged`].
     pub fn acknowledged(&self) -> BTreeMap<NodeId, Clock> {
         self.state.acknowledged_clocks().collect()
     }
 
-    /// The connected peers whose difference is stuck ([`Event::Stuck`]), each with the time since the last progress.
+    /// The connected peers with which sync is stuck ([`Event::Stuck`]), each with the time since sync last advanced.
     pub fn stuck(&self) -> impl Iterator<Item = (NodeId, Duration)> + '_ {
         self.differences.stuck(&self.state)
     }
 
-    /// The difference to a connected peer; `None` if it isn't connected, because nothing is known about it.
+    /// Computes the difference to `peer`. Returns `None` for an unconnected peer, whose clock is unknown.
     pub fn diff(&self, peer: NodeId) -> Option<Diff> {
         diff::diff(&self.state, peer)
     }
@@ -331,19 +333,18 @@ impl Gossip {
         self.commits.queue().bytes() + self.replica().staged_bytes()
     }
 
-    /// Clients whose write is durable here and that wait for other members.
+    /// Number of clients whose write is durable locally and that still wait for other members.
     pub fn open_waits(&self) -> usize {
         self.commits.open_waits()
     }
 
-    /// Which members are known to hold our state now.
+    /// Which members are currently known to have the same state as this node.
     pub fn convergence(&self) -> Convergence {
         self.agreement.convergence(&self.state)
     }
 
-    /// Like [`Gossip::convergence`], but an online member agrees only if an exchange with it has begun after `since`.
-    /// Its last summary may be older than a write of its own, or than a cut. [`Input::CompareAll`] starts these
-    /// exchanges.
+    /// Like [`Gossip::convergence`], but an online member agrees only after an exchange that began after `since`, because
+    /// its last summary may predate a write or a partition. [`Input::CompareAll`] starts these exchanges.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
         let (members, known) = (self.state.members(), self.convergence());
         let agrees = |id: NodeId| self.state.agrees(id) && self.anti_entropy.has_exchanged_since(id, since);
@@ -353,7 +354,7 @@ impl Gossip {
         }
     }
 
-    /// Whether all members, online or not, are known to hold our state.
+    /// Whether all members, online or not, are known to have this node's state.
     pub fn is_converged(&self) -> bool {
         self.convergence() == Convergence::All
     }
@@ -363,7 +364,7 @@ impl Gossip {
         self.checkpoints.are_done()
     }
 
-    /// Members for which log entries are kept, because they aren't known to hold our whole state.
+    /// Members for which log entries are kept, because these members aren't known to have every logged entry.
     pub fn log_waits_for(&self) -> Vec<NodeId> {
         self.state.log_waits_for()
     }
@@ -373,8 +374,8 @@ impl Gossip {
         self.anti_entropy.transfer_progress()
     }
 
-    /// The number of received messages that took work and brought no new entry: requests for entries or cells, and bundles that
-    /// were known or refused. A peer can repeat them for free, so the driver limits their time.
+    /// The number of received messages that cost work and brought no new entry: requests for entries or cells, and duplicate
+    /// or refused bundles. A peer can repeat such messages for free, so the driver limits the time spent on them.
     pub fn unproductive_messages(&self) -> u64 {
         self.anti_entropy.requests() + self.broadcast.unproductive()
     }
@@ -385,7 +386,7 @@ impl Gossip {
     }
 }
 
-/// Time, members and messages.
+/// Handling of ticks, membership changes and messages.
 impl Gossip {
     fn on_tick(&mut self) {
         let Gossip { cx, state, commits, .. } = self;
@@ -396,7 +397,7 @@ impl Gossip {
         if !self.anti_entropy.on_tick(cx, state) {
             return;
         }
-        // Once per round.
+        // The rest of this function runs once per anti-entropy round.
         state.cut_log(cx.config().log_bytes_max);
         self.differences.check(
             cx,
@@ -404,7 +405,7 @@ impl Gossip {
             self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
         );
         if self.agreement.online_peers_agree() && state.replica().session().is_none() {
-            // Every online member has applied whatever our cells contain.
+            // Every online member has applied all writes that the local cells contain, so the cells are settled.
             state.replica_mut().settle_cells();
         }
         if commits.may_delete(cx) {
@@ -422,7 +423,7 @@ impl Gossip {
         self.commits.members_changed(&mut self.cx, &self.state);
     }
 
-    /// Starts the time until convergence at the oldest write from before this process that a member still lacks.
+    /// Makes the reported time until convergence start at the oldest recovered write that some member still lacks.
     fn note_recovered_writes(&mut self, wall: WallTime) {
         if let Some(entry) = self.state.oldest_unacknowledged() {
             let age = Duration::from_millis(wall.unix_ms().saturating_sub(entry.hlc.millis()));
@@ -433,7 +434,7 @@ impl Gossip {
     fn on_message(&mut self, from: NodeId, message: Message) {
         let Gossip { cx, state, .. } = self;
         if !state.peers().contains_key(&from) {
-            // The frame outlived its connection, whose state was already dropped.
+            // The frame arrived after its connection closed, and the peer's state was already dropped.
             return;
         }
         self.catch_up.on_message(from);
@@ -443,7 +444,7 @@ impl Gossip {
             Message::Prune => self.broadcast.on_prune(from),
             Message::Graft => self.broadcast.on_graft(cx, state, from),
             Message::Ack { clock } => match state.acknowledged(from, &clock) {
-                // An acknowledgement is also an announcement.
+                // An acknowledgement also announces entries that this node may lack.
                 Ok(()) if self.anti_entropy.lacks(state, from, &clock, self.commits.pending()) => {
                     self.broadcast.announced(cx, from);
                 }
@@ -468,7 +469,7 @@ impl Gossip {
         }
     }
 
-    /// Bundles that a peer has pushed or forwarded along the tree.
+    /// Handles bundles that a peer has pushed directly or forwarded along the tree.
     fn on_bundles(&mut self, from: NodeId, bundles: Vec<Arc<Bundle>>, path: Path) {
         let is_relayed = matches!(path, Path::Relayed { .. });
         let (mut durable, mut copies, mut new) = (BTreeSet::new(), Vec::new(), Vec::new());
@@ -501,7 +502,7 @@ impl Gossip {
                     }
                 }
                 has_new = true;
-                // An entry that will be refused never enters the clock, so it could circulate forever.
+                // Don't forward an entry that will be refused: it never enters the clock, so it could circulate forever.
                 let is_forwarded = is_relayed
                     && !self.broadcast.was_forwarded(&bundle)
                     && self.replica().would_accept(&bundle);
@@ -551,7 +552,7 @@ impl Gossip {
         bundle.dots().all(|dot| self.replica().clock().covers(dot))
     }
 
-    /// The dots of a bundle that are neither here nor on their way to the disk.
+    /// The dots of `bundle` that are neither applied nor queued for the disk.
     fn missing(&self, bundle: &Bundle) -> impl Iterator<Item = Dot> {
         let is_known = |dot: Dot| self.replica().clock().covers(dot) || self.commits.pending().contains(dot);
         bundle.dots().filter(move |dot| !is_known(*dot))
@@ -570,7 +571,7 @@ impl Gossip {
 
 /// Completed commits.
 impl Gossip {
-    /// Commits a durable batch: makes it visible, sends it and acknowledges it.
+    /// Commits a durable batch: applies its entries, sends and acknowledges them to peers, and answers its clients.
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
@@ -608,8 +609,8 @@ impl Gossip {
     fn applied(&mut self, change: Change, path: Path) {
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
-        // The writer's clock may be behind, but the write is newer than our last complete exchange with it. A state
-        // transfer also contains old writes, so their age is ignored.
+        // Cap the write's age at the time since the last complete exchange with its writer, because a slow writer's clock
+        // would inflate the age. Writes from a state transfer may be very old, so they count with age zero.
         let now = self.cx.now();
         let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
         let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });
@@ -619,7 +620,7 @@ impl Gossip {
         self.cx.event(Event::Applied { change, path, age_ms });
     }
 
-    /// Discards a batch that certainly wasn't written.
+    /// Discards a batch that the disk failed to write, and sends its clients an error.
     fn on_persist_failed(&mut self, id: BatchId, why: &str) {
         let Some(batch) = self.commits.written(id) else { return };
         let Gossip { cx, state, .. } = self;

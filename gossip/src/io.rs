@@ -13,7 +13,7 @@ pub use chinwag_base::RequestId;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(pub u64);
 
-/// An input.
+/// An input to the replication core.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// The deadline has passed.
@@ -29,24 +29,24 @@ pub enum Input {
     PeerUp {
         /// The peer.
         peer: NodeId,
-        /// Its role. Used until membership reports the peer as a member.
+        /// The peer's role, which applies until membership reports the peer as a member.
         role: Role,
     },
     /// The role of a connected peer has changed.
     PeerRole {
         /// The peer.
         peer: NodeId,
-        /// Its new role.
+        /// The peer's new role.
         role: Role,
     },
-    /// The nodes that may write, or once could, by a grant in the access list. If one of them is a reader now, its
-    /// earlier writes are still accepted from peers that may write.
+    /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes are still
+    /// accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
-    /// The former members whose guest grants have ended by this node's clock. That clock may be wrong, so their
+    /// The former members whose guest grants have expired by the local clock. The local clock may be wrong, so the guests'
     /// ephemeral values are hidden and not deleted.
     EndedGuests(BTreeSet<NodeId>),
-    /// The last connection to a peer closed. Its clock no longer counts for waits, because it may return as another
-    /// process with another disk.
+    /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer may return with
+    /// another disk.
     PeerDown {
         /// The peer.
         peer: NodeId,
@@ -63,10 +63,10 @@ pub enum Input {
         /// Nodes that are no longer members.
         gone: Vec<NodeId>,
     },
-    /// Whether the members given so far are all members of the overlay; true until this input says otherwise. While it is
-    /// false, as on a newcomer, no wait for other members is met and no convergence is reported.
+    /// Whether the member list given so far is complete; initially true. While it is false, as on a newcomer, no wait for
+    /// other members succeeds and no convergence is reported.
     MembersKnown(bool),
-    /// A wall-clock reading. The driver repeats it regularly, for example every second; in between, the monotonic clock
+    /// A wall-clock reading. The driver sends a reading regularly, for example every second; in between, the monotonic clock
     /// extrapolates.
     Wall(WallTime),
     /// A write request of a client.
@@ -75,21 +75,23 @@ pub enum Input {
         request: RequestId,
         /// The operations, applied atomically.
         ops: Vec<Op>,
-        /// The members that must hold it durably before the reply.
+        /// The members that must store the write durably before the reply.
         wait: Wait,
-        /// The client's timeout: the wait lasts until then even for offline members. With `None`, it ends as soon as the
-        /// online members can't meet it, and after [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the latest.
+        /// The client's deadline, until which even offline members are awaited. With `None`, the wait ends as soon as the
+        /// online members can't satisfy it, and after [`WAIT_DEFAULT_MS`](chinwag_base::limits::WAIT_DEFAULT_MS) at the
+        /// latest.
         wait_until: Option<Moment>,
     },
-    /// A client asks where the last write to a key went. Answered by [`Reply::Traced`].
+    /// A client asks how and when the last write to a key reached each member. Answered by [`Reply::Traced`].
     Trace {
         /// Request id, repeated in the reply.
         request: RequestId,
         /// The key.
         key: Key,
     },
-    /// Starts exchanges with the peers that haven't had one since a moment, for
-    /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat it while waiting: an exchange may fail.
+    /// Starts an exchange with each peer that has had no exchange after `since`, for
+    /// [`Gossip::convergence_since`](crate::Gossip::convergence_since). Repeat this input while waiting, because an exchange
+    /// may fail.
     CompareAll {
         /// Earlier exchanges don't count.
         since: Moment,
@@ -104,7 +106,8 @@ pub enum Input {
         /// The batch.
         batch: BatchId,
     },
-    /// A batch is certainly *not* durable. (If that is uncertain, the process must end instead.)
+    /// A batch is certainly *not* durable. If the driver can't tell whether the batch is durable, it must end the process
+    /// instead.
     PersistFailed {
         /// The batch.
         batch: BatchId,
@@ -113,7 +116,7 @@ pub enum Input {
     },
     /// Write a checkpoint now, and drop unneeded rows from the log. [`Gossip::is_checkpoint_done`] reports the completion.
     ///
-    /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_written_down
+    /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_checkpoint_done
     RequestCheckpoint,
     /// A checkpoint is durable.
     Checkpointed,
@@ -136,17 +139,17 @@ pub enum Input {
 pub struct Member {
     /// The member.
     pub node: NodeId,
-    /// Whether it is considered alive, which includes suspects.
+    /// Whether the member is considered alive, which includes suspects.
     pub alive: bool,
-    /// Whether its generation has ended with a goodbye. It is not alive then.
+    /// Whether the member's process has announced its shutdown. `alive` is false then.
     pub stopped: bool,
-    /// Its generation, as far as known.
+    /// The member's newest known generation.
     pub generation: Generation,
-    /// Its role. A reader's entries are refused, whichever peer sends them.
+    /// The member's role. A reader's entries are refused, whichever peer sends them.
     pub role: Role,
 }
 
-/// The members that must hold a write durably before the client is answered. This node counts.
+/// The members that must store a write durably before the client is answered. This node counts as one of the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Wait {
     /// This node only.
@@ -162,7 +165,7 @@ pub enum Wait {
     Online,
 }
 
-/// An output.
+/// An action that the replication core asks its driver to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
     /// Send a message to some peers.
@@ -179,23 +182,23 @@ pub enum Output {
     Persist {
         /// The batch.
         batch: BatchId,
-        /// The log position of its first row.
+        /// The log position of the batch's first row.
         first: u64,
-        /// Its rows.
+        /// The log rows to write.
         rows: Vec<Row>,
-        /// The values that these rows delete or overwrite, trusting one peer. Save them durably *before* the rows. If
-        /// that fails, the batch has failed.
+        /// The values that these rows delete or overwrite on the authority of a single peer. Save the values durably
+        /// *before* the rows; if saving fails, the batch has failed.
         replaced: Vec<Replaced>,
     },
-    /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or `CheckpointFailed`.
-    /// The next one follows only after that answer.
+    /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or `CheckpointFailed`. The
+    /// next checkpoint follows only after that answer.
     Checkpoint {
-        /// The cells that have changed since the last one.
+        /// The cells that have changed since the last checkpoint.
         checkpoint: Box<Checkpoint>,
         /// Log rows up to this position are no longer needed, once the checkpoint includes them.
         cut: u64,
     },
-    /// The answer to a client's request. Each one that wasn't cancelled gets exactly one.
+    /// The answer to a client's request. Each request that wasn't cancelled gets exactly one answer.
     Reply {
         /// The request.
         request: RequestId,
@@ -215,22 +218,22 @@ pub enum Reply {
     Traced(Result<Trace, TraceError>),
 }
 
-/// A write that is durable on this node and possibly on others.
+/// A write that is durable on this node and possibly on other members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     /// The write's dots, one per operation. A replica whose clock covers them has applied the write.
     pub token: Vec<Dot>,
     /// The outcome of each operation, as of the commit: concurrent increments get different sums.
     pub outcomes: Vec<Outcome>,
-    /// Number of members known to hold it durably, including this node.
+    /// Number of members known to store the write durably, including this node.
     pub holders: usize,
-    /// Number of members requested.
+    /// Number of members that the wait required.
     pub needed: usize,
     /// Number of all members, online or not.
     pub of: usize,
-    /// Whether enough members confirmed it. If not, the write still stands and keeps spreading.
+    /// Whether enough members confirmed the write. If not, the write is still applied and keeps replicating.
     pub met: bool,
-    /// If the wait was not met, the members that haven't confirmed the write, in id order.
+    /// If too few members confirmed the write, the members that haven't, in id order.
     pub lacking: Vec<NodeId>,
     /// Time since the request.
     pub after: Duration,

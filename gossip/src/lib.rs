@@ -5,11 +5,11 @@
 //!
 //! # Writes: from a client to the disk
 //!
-//! Client writes and received entries share a bounded queue. Whenever the disk is free, the whole queue becomes one
-//! batch (group commit): it is staged in the replica, invisible to readers, and emitted as [`Output::Persist`]. Once
-//! durable, it is committed in one step: visible, acknowledged, sent to peers. If the disk refuses it, nothing has
-//! happened, and its clients receive an error. An invalid operation fails only its own request. After several clients
-//! were answered together, the next batch waits a moment, so that they can share it again.
+//! Client writes and received entries share a bounded queue. Whenever the disk is free, the whole queue becomes one batch
+//! (group commit), which is staged in the replica, invisible to readers, and emitted as [`Output::Persist`]. Once durable,
+//! the batch is committed in one step: made visible, acknowledged, and sent to peers. If the disk write fails, the state is
+//! unchanged and the batch's clients receive an error. An invalid operation fails only its own request. After several
+//! clients were answered together, the next batch waits a moment, so that their next writes share a batch again.
 //!
 //! *Only durable writes are claimed* in acknowledgements, clocks and digests, and our own writes are sent only when
 //! durable. That makes an acknowledgement from a peer worth waiting for ([`Wait`]). Entries of other writers are
@@ -52,10 +52,11 @@
 //!
 //! # Knowledge about peers
 //!
-//! `known` is a clock that never covers more than the peer holds durably. It decides when a `--wait` is satisfied and
-//! which peers are behind. It is dropped with the connection, since the peer may return with another disk. A clock that
-//! covers writes that this node never made is refused, and a peer that doesn't deliver what it claims to hold is backed
-//! off from. If a clock exceeds the limits, its excess is processed after the accepted part has been fetched.
+//! `known` is a clock that never covers more than the peer has stored durably. This clock decides when a `--wait` is
+//! satisfied and which peers are behind. It is dropped with the connection, since the peer may return with another disk. A
+//! clock that covers writes that this node never made is refused, and a peer that doesn't deliver the entries that its clock
+//! covers gets no requests for a while. If a clock exceeds the size limits, the excess is processed after the accepted part
+//! has been fetched.
 //!
 //! Each member's last acknowledged clock outlives the connection, only to count the writes that are on this machine alone
 //! ([`Gossip::writes_only_here`]).

@@ -66,7 +66,7 @@ impl Members {
         self.iter().filter(|member| member.node != self.me)
     }
 
-    /// The ids of the other members from `first` on, in order.
+    /// The ids of the other members, in ascending order from the id `first`.
     pub(crate) fn others_from(&self, first: NodeId) -> impl Iterator<Item = NodeId> {
         self.all.range(first..).map(|(id, _)| *id).filter(|id| *id != self.me)
     }
@@ -125,8 +125,8 @@ impl Members {
         writers.next().is_none_or(|lowest| lowest.node >= self.me)
     }
 
-    /// Whether to report now that this writer's clock is wrong. Members only: peers could fill the memory with invented
-    /// ids.
+    /// Whether to report this writer's clock skew now, within the rate limit. Only members are reported, because peers could
+    /// fill the memory with invented ids.
     pub(crate) fn should_report_skew(&mut self, node: NodeId, now: Moment) -> bool {
         let is_recent = |at: &Moment| *at + CLOCK_AHEAD_SPACING > now;
         let is_due = self.all.contains_key(&node) && !self.clock_reported.get(&node).is_some_and(is_recent);

@@ -9,17 +9,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Digests of a replica's durable state: the first rung of the ladder.
+/// Digests of a replica's durable state. Comparing them is the first and cheapest step of anti-entropy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Increases with every summary that this node sends, so that a late one on another lane is recognised as old.
+    /// Increases with every summary that the node sends, so that a receiver can ignore a summary that was overtaken on
+    /// another lane.
     pub number: u32,
     /// Digest of the clock: the applied entries.
     pub clock: Digest,
     /// Digest of the live state.
     pub state: Digest,
-    /// Whether the state may contain more than the clock covers, after a state transfer. It may then differ
-    /// from another state with the same clock.
+    /// Whether the state may contain writes that the clock doesn't cover, after a state transfer. Two replicas with equal
+    /// clocks may then have different states.
     pub unsettled: bool,
 }
 
@@ -30,7 +31,7 @@ impl Summary {
     }
 }
 
-/// A message between two replicas. [`Message::lane`] gives its lane, whose frame size it fits.
+/// A message between two replicas. [`Message::lane`] gives the message's lane, and the message fits one frame of that lane.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
     /// Gossip: entries written by the sender, as soon as they are durable.
@@ -41,18 +42,17 @@ pub enum Message {
     },
     /// Gossip: the durable clock of the sender for some replicas, as an acknowledgement or an announcement.
     Ack {
-        /// Its clock, for these replicas only.
+        /// The sender's clock, restricted to the acknowledged replicas.
         clock: Clock,
     },
     /// Gossip: a summary of the sender's durable state, after a change has settled.
     Summary {
         /// The summary.
         summary: Summary,
-        /// Whether the sender requests our summary, because it doesn't know that we agree.
+        /// Whether the sender requests the receiver's summary, because it doesn't know whether the two states are equal.
         ask: bool,
     },
-    /// Bulk, rung 1: opens an exchange. Usually both sides hold the same state, so this contains only what is needed to
-    /// see that.
+    /// Bulk, rung 1: opens an exchange. Usually both sides have the same state, so the message carries only one combined digest.
     Compare {
         /// Number of the sender's summary; identifies the exchange.
         number: u32,
@@ -61,30 +61,30 @@ pub enum Message {
         /// See [`Summary::unsettled`].
         unsettled: bool,
     },
-    /// Bulk, rung 1: both sides hold the same state; the exchange is over.
+    /// Bulk, rung 1: both sides have the same state, which ends the exchange.
     Same {
         /// The number of the exchange.
         exchange: u32,
         /// See [`Summary::unsettled`].
         unsettled: bool,
     },
-    /// Bulk, rung 2: the sender's clock, or its changes.
+    /// Bulk, rung 2: the sender's whole clock, or the changes since the sender's last report.
     Report(Report),
-    /// Bulk, rung 2: requests the receiver's whole clock, because its last report has changes to another clock than the
-    /// sender of this has.
+    /// Bulk, rung 2: requests the receiver's whole clock. Sent when a report of changes refers to a base clock that the
+    /// sender lacks.
     WantClock,
     /// Bulk: requests entries, at most one chunk.
     Want {
         /// Identifies the answering chunk.
         chunk: u32,
-        /// The dots.
+        /// The dots of the requested entries.
         spans: Spans,
     },
     /// Bulk: the answer to a `Want`, as much of it as fits a chunk.
     Chunk {
         /// The number of the `Want`.
         chunk: u32,
-        /// The bundles that contain them.
+        /// The bundles that contain the requested entries.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
         /// Whether some of the requested entries are no longer in the log, so that a state transfer is needed.
@@ -96,20 +96,21 @@ pub enum Message {
         number: u32,
         /// Number of sketch symbols requested as well; 0 if all cells are to be sent.
         symbols: u32,
-        /// Whether only cells lost on the sender's disk are needed. The receiver may then lack cells itself.
+        /// Whether the sender needs only cells that were lost on its own disk. The receiver then answers even if it has
+        /// damaged cells too.
         repair: bool,
     },
-    /// Bulk, rungs 3 and 4: the answer to an `Open`. Also the answer to any request of a session if the sender can't
-    /// provide cells, because some of its own are damaged.
+    /// Bulk, rungs 3 and 4: the answer to an `Open`. A sender that can't provide cells, because some are damaged, also
+    /// answers any other transfer request with this message.
     Context {
         /// The number of the request.
         number: u32,
-        /// The clock and markers that the cells belong to; `None` if it can't provide cells.
+        /// The clock and markers that the cells belong to; `None` if the sender can't provide cells.
         #[serde(with = "compact_context")]
         context: Option<TransferContext>,
         /// Number of cells, for progress reports.
         cells: u64,
-        /// The sketch of the cells at the same moment.
+        /// The sketch of the sender's cells, taken at the same moment as the context.
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
@@ -120,7 +121,7 @@ pub enum Message {
         /// Cells of the receiver, by id.
         #[serde(with = "packed::ids")]
         ids: BTreeSet<CellId>,
-        /// Keys of the sender, for which the receiver returns its cells, even if empty.
+        /// Keys that the sender has. The receiver returns its own cell for each key, even if the cell is empty.
         keys: BTreeSet<Key>,
     },
     /// Bulk, rung 4: requests the next cells of the whole state.
@@ -130,14 +131,15 @@ pub enum Message {
         /// The position after which to continue; `None` for the beginning.
         after: Option<Cursor>,
     },
-    /// Bulk, rungs 3 and 4: the answer to a `More` or to `Cells`, as much as fits a chunk.
+    /// Bulk, rungs 3 and 4: the answer to `NextSlice` or `Cells`, with as many cells as fit a chunk.
     Slice {
         /// The number of the request.
         number: u32,
         /// The cells.
         #[serde(with = "packed::slice")]
         slice: Slice,
-        /// Requested keys that didn't fit. If no cell fits, the first one exceeds a frame, and all cells must be sent.
+        /// Requested keys whose cells didn't fit. If no cell fits, the first cell exceeds a frame, and the transfer falls
+        /// back to sending all cells.
         left: BTreeSet<Key>,
         /// Whether some ids are unknown to the sender. Then all cells must be sent.
         stale: bool,
@@ -155,10 +157,11 @@ pub enum Message {
         number: u32,
         /// Whether the sender has applied the write.
         holds: bool,
-        /// Its arrival, if the sender still has a record of that.
+        /// How and when the write arrived, if the sender still has that record.
         arrival: Option<Arrival>,
     },
-    /// Gossip: entries travelling along the tree, of any author. A receiver forwards those that are new to it.
+    /// Gossip: entries of any author that travel along the broadcast tree. A receiver forwards the entries that it hasn't
+    /// seen before.
     Relay {
         /// The entries, in bundles.
         #[serde(with = "packed::bundles")]
@@ -166,7 +169,7 @@ pub enum Message {
     },
     /// Gossip: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
     Prune,
-    /// Gossip: an announced entry didn't arrive otherwise; the connection becomes eager in both directions.
+    /// Gossip: an announced entry didn't arrive along the tree; the connection becomes eager in both directions.
     Graft,
     /// Bulk, rung 3: requests more symbols of a sketch.
     MoreSymbols {
@@ -174,13 +177,14 @@ pub enum Message {
         number: u32,
         /// Number of symbols already received.
         have: u32,
-        /// The first of them, which includes all cells: if it has changed, a new context and all symbols are needed.
+        /// The first symbol received, which sums all cells. If the receiver's first symbol differs, its cells have changed,
+        /// and it sends a new context with all symbols.
         #[serde(with = "packed::symbols::one")]
         first: Symbol,
         /// Total number of symbols wanted.
         symbols: u32,
     },
-    /// Bulk, rung 3: the answer to a `Further`, if the sender's cells haven't changed.
+    /// Bulk, rung 3: the answer to `MoreSymbols`, if the sender's cells haven't changed.
     Symbols {
         /// The number of the request.
         number: u32,
@@ -188,7 +192,7 @@ pub enum Message {
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
-    /// Bulk, rungs 3 and 4: a piece of a context that doesn't fit one frame. The last piece is sent as a `TransferContext`.
+    /// Bulk, rungs 3 and 4: a piece of a context that doesn't fit one frame. The last piece is sent as a `Context` message.
     Piece {
         /// The number of the request.
         number: u32,
@@ -202,19 +206,19 @@ pub enum Message {
     },
 }
 
-/// A clock in one or several parts. Clocks only grow within a connection, and each part is valid by itself.
+/// One part of a report of the sender's clock. Clocks only grow within a connection, so each part is valid by itself.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// The sender's summary; the complete clock of this report has its clock digest.
+    /// The sender's summary. Its clock digest is the digest of the complete reported clock.
     pub summary: Summary,
-    /// The digest of the sender's last complete report, if this one has only the changes since then.
+    /// The clock digest of the sender's last complete report, if this report has only the changes since then.
     pub since: Option<Digest>,
     /// The clock for the replicas that have changed.
     #[serde(with = "compact")]
     pub clock: Clock,
     /// Whether more parts follow.
     pub more: bool,
-    /// Whether the sender requests our report too.
+    /// Whether the sender requests a report from the receiver too.
     pub ask: bool,
 }
 
@@ -264,7 +268,7 @@ mod compact_context {
 }
 
 impl Message {
-    /// The lane of this message. On any other lane it is refused.
+    /// The lane of this message. A message that arrives on any other lane is refused.
     pub fn lane(&self) -> Lane {
         match self {
             Message::Push { .. }
@@ -293,7 +297,7 @@ impl Message {
         }
     }
 
-    /// The bundles in this message. Their signatures must be valid.
+    /// The bundles in this message. The caller must verify their signatures.
     pub fn bundles(&self) -> &[Arc<Bundle>] {
         match self {
             Message::Push { bundles } | Message::Relay { bundles } | Message::Chunk { bundles, .. } => {
@@ -362,7 +366,8 @@ pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane)
     frames
 }
 
-/// The clock of `replicas`, in parts of at most about `bytes_max` bytes each; at least one part, possibly empty.
+/// Splits `clock`, restricted to `replicas`, into parts of at most about `bytes_max` bytes. Returns at least one part, which
+/// may be empty.
 pub(crate) fn parts(clock: &Clock, replicas: &[ReplicaId], bytes_max: usize) -> Vec<Clock> {
     /// Worst-case encoded size of a replica's id, base and lengths, and of one gap.
     const REPLICA_BYTES: usize = 32 + 9 + 9 + 9;

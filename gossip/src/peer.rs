@@ -1,5 +1,5 @@
-//! Our knowledge of a connected peer: its clock, its summary, and our last report to it. Dropped with the connection,
-//! since the peer may return with another disk.
+//! What this node knows about a connected peer: the peer's clock and summary, and the last report sent to the peer. Dropped
+//! with the connection, since the peer may return with another disk.
 
 use crate::Summary;
 use crate::message::parts;
@@ -10,67 +10,68 @@ use chinwag_base::{Digest, Generation, Moment, NodeId, ReplicaId, Role};
 use chinwag_crdt::{Clock, Dot, Replica};
 use std::time::Duration;
 
-/// Minimum time between two full reports to a peer. A correct peer never needs two in a row.
+/// Minimum time between two full clock reports to a peer. A correct peer never needs two full reports in a row.
 const FULL_REPORT_SPACING: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// Its role by the grant that admission has verified.
+    /// The peer's role, from the grant that admission has verified.
     role: Role,
-    /// A clock of what it holds durably: never more than it holds, often slightly less.
+    /// A lower bound of the peer's durable clock, often slightly behind the real clock.
     known: Clock,
-    /// Our commit at which it was known to hold our whole state.
+    /// The number of the last local commit at which the peer was known to cover the whole local clock.
     covered_all_at: Option<u64>,
-    /// Our clock when it last held exactly our state. `known` may lack parts of it, if its summary arrived before the entries.
+    /// The local clock when the peer last had exactly the local state. `known` may be behind this clock, if the peer's
+    /// summary arrived before the entries.
     in_sync_at: Clock,
-    /// Whether its state differed from ours when the clocks were last equal.
+    /// Whether the peer's state differed from the local state when the two clocks were last equal.
     has_other_state: bool,
-    /// The digest of its last complete report, which its next changes refer to.
+    /// The clock digest of the peer's last complete report, which the peer's next report of changes refers to.
     reported: Option<Digest>,
-    /// Whether a part of its clock exceeded the limits since then.
+    /// Whether a part of the peer's clock has exceeded the size limits since the last complete report.
     is_truncated: bool,
     last_report: LastReport,
-    /// When it last requested our whole clock.
+    /// When the peer last requested the whole local clock.
     full_report_requested: Option<Moment>,
-    /// Its latest summary.
+    /// The peer's latest summary.
     summary: Option<Summary>,
-    /// The newest generation of which it has pushed entries.
+    /// The peer's newest generation among the entries that it has pushed.
     generation: Option<Generation>,
-    /// Whether it was reported as behind, and hasn't been in sync since.
+    /// Whether `Event::Behind` was emitted for the peer, and the peer hasn't been in sync since.
     behind_emitted: bool,
-    /// Since when its clock equals ours and its state differs, because one of them is unsettled.
+    /// Since when the peer has had the local clock but a different state, while either state is unsettled.
     differs_since: Option<Moment>,
-    /// Our state digest when it was reported as corrupt.
+    /// The local state digest when `Event::Corrupt` was last emitted for the peer.
     corrupt_at: Option<Digest>,
-    /// The position in our log up to which it is known to cover all entries.
+    /// The local log position up to which the peer is known to have all entries.
     covers_to: u64,
 }
 
-/// The content of our last report to a peer.
+/// How much of the local clock the last report to a peer contained.
 #[derive(Debug, Default)]
 enum LastReport {
     #[default]
     Nothing,
-    /// Our clock up to this replica, because all of it exceeds a report.
+    /// The local clock up to this replica, because the whole clock exceeds one report.
     UpTo(ReplicaId),
     Whole(Version),
 }
 
-/// The result of comparing a peer's summary with ours.
+/// The result of comparing a peer's summary with the local summary.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Comparison {
-    /// A newer summary has arrived before.
+    /// A newer summary from the same peer has already arrived.
     Outdated,
     OtherClock,
     Same,
     /// The clocks are equal, and the states may still become equal.
     Unsettled {
-        /// Whether that takes too long, so that a state transfer is needed.
+        /// Whether the states have differed for so long that a state transfer is needed.
         is_lasting: bool,
     },
-    /// Both have applied the same entries and hold different states.
+    /// Both nodes have applied the same entries and have different states.
     Corrupt {
-        /// Whether that wasn't reported for our state yet.
+        /// Whether the mismatch hasn't been reported yet for the current local state.
         is_new: bool,
     },
 }
@@ -92,7 +93,7 @@ impl Peer {
         self.summary
     }
 
-    /// A clock of what it holds durably, or less.
+    /// A lower bound of the peer's durable clock.
     pub(crate) fn known(&self) -> &Clock {
         &self.known
     }
@@ -101,17 +102,17 @@ impl Peer {
         self.known.covers(dot)
     }
 
-    /// Whether it has sent any part of its clock.
+    /// Whether the peer has sent any part of its clock.
     pub(crate) fn has_reported(&self) -> bool {
         self.summary.is_some() || self.reported.is_some() || !self.known.is_empty()
     }
 
-    /// Whether its whole clock has arrived, so that it lacks what `known` lacks.
+    /// Whether the peer's whole clock has arrived, so that a write missing from `known` is really missing on the peer.
     pub(crate) fn has_reported_all(&self) -> bool {
         self.reported.is_some()
     }
 
-    /// Whether its whole clock is known from this connection, by a report or by a comparison of digests.
+    /// Whether the peer's whole clock is known from this connection, by a report or by a comparison of digests.
     pub(crate) fn is_clock_known(&self) -> bool {
         self.reported.is_some() || self.covered_all_at.is_some() || !self.in_sync_at.is_empty()
     }
@@ -132,44 +133,45 @@ impl Peer {
         self.generation
     }
 
-    /// Whether a pushed entry belongs to the peer's newest generation. The process may have been replaced unnoticed,
-    /// but never by an earlier one.
+    /// Records the generation of a pushed entry, and returns whether it is the peer's newest. The peer may have restarted
+    /// unnoticed, but its generation never decreases.
     pub(crate) fn is_of_newest_generation(&mut self, dot: Dot) -> bool {
         self.generation = self.generation.max(Some(dot.replica.generation));
         self.generation == Some(dot.replica.generation)
     }
 }
 
-/// Its clock.
+/// Tracking the peer's clock.
 impl Peer {
-    /// It covers `clock`, as part of a report. `ours` is our clock.
+    /// Merges a part of the peer's report into the known clock. `ours` is the local clock.
     pub(crate) fn reports(&mut self, clock: &Clock, ours: &Clock) {
         self.is_truncated |= !merge_bounded(&mut self.known, clock, ours);
     }
 
-    /// It covers `clock`, by an acknowledgement or a transfer context.
+    /// Merges the clock of an acknowledgement or a transfer context into the known clock. `ours` is the local clock.
     pub(crate) fn acknowledges(&mut self, clock: &Clock, ours: &Clock) {
         merge_bounded(&mut self.known, clock, ours);
     }
 
-    /// The last part of a report has arrived: its clock with this digest, or the changes `since` an earlier one. Returns
-    /// whether the changes fit what is known.
+    /// Handles the last part of a report of the clock with this `digest`. Returns false if the report has only the changes
+    /// `since` a clock that this node doesn't have.
     pub(crate) fn completes_report(&mut self, since: Option<Digest>, digest: Digest) -> bool {
         let fits = since.is_none() || since == self.reported;
-        // If a part exceeded the limit, the next change won't fit, and the whole clock is sent again.
+        // After a truncated report, the next report of changes is rejected, so that the peer sends its whole clock again.
         let is_complete = !std::mem::take(&mut self.is_truncated);
         self.reported = (fits && is_complete).then_some(digest);
         fits
     }
 
-    /// It held exactly `clock`, our clock of this version, and both sides know that: the next reports refer to it.
+    /// Records that both sides have confirmed having `clock`, the local clock at `version`. The next reports are relative to
+    /// that clock.
     pub(crate) fn equals(&mut self, clock: &Clock, version: Version) {
         self.known.merge(clock);
         self.reported = Some(version.digest);
         self.last_report = LastReport::Whole(version);
     }
 
-    /// It covers `clock`, our clock of this version.
+    /// Records that the peer covers `clock`, the local clock at `version`.
     pub(crate) fn covers_all(&mut self, clock: &Clock, version: Version) {
         if self.covered_all_at != Some(version.commit) {
             self.covered_all_at = Some(version.commit);
@@ -177,32 +179,32 @@ impl Peer {
         }
     }
 
-    /// Drops its clock, because it was false.
+    /// Discards the peer's known clock, because the peer didn't deliver the entries that the clock covers.
     pub(crate) fn forget_clock(&mut self) {
         (self.known, self.covered_all_at, self.reported) = (Clock::default(), None, None);
         self.in_sync_at = Clock::default();
     }
 
-    /// It holds exactly our state, which has this clock.
+    /// Records that the peer has exactly the local state, whose clock is `ours`.
     pub(crate) fn note_in_sync(&mut self, ours: &Clock) {
         (self.in_sync_at, self.has_other_state) = (ours.clone(), false);
     }
 
-    /// The number of our writes that it isn't known to hold, if it wasn't reported as behind before.
+    /// Returns the number of writes in `ours` that the peer lacks; `None` if it lacks none or was already reported as behind.
     pub(crate) fn newly_behind(&mut self, ours: &Clock) -> Option<u64> {
         let ops = ours.count_minus(&self.known);
         let was_behind = std::mem::replace(&mut self.behind_emitted, ops > 0);
         (ops > 0 && !was_behind).then_some(ops)
     }
 
-    /// The position in our log up to which it is known to cover all entries.
+    /// Advances and returns the local log position up to which the peer is known to have all entries.
     pub(crate) fn covers_log(&mut self, replica: &Replica, now: Version) -> u64 {
         let after = self.covers_to.max(replica.log_floor());
         self.covers_to = self.covers_log_from(after, replica, now);
         self.covers_to
     }
 
-    /// Like [`Peer::covers_log`], given that it covers all entries up to `after`.
+    /// Like [`Peer::covers_log`], given that the peer has all entries up to the position `after`.
     pub(crate) fn covers_log_from(&self, after: u64, replica: &Replica, now: Version) -> u64 {
         if self.covered_all_at == Some(now.commit) {
             return replica.position();
@@ -212,9 +214,10 @@ impl Peer {
     }
 }
 
-/// Its state.
+/// Comparing the peer's state with the local state.
 impl Peer {
-    /// Compares its summary with `ours`. Its clock is known to equal ours unless the result is `OtherClock`.
+    /// Stores the peer's summary `theirs`, and compares it with the local summary `ours`. The clocks are equal unless the
+    /// result is `OtherClock` or `Outdated`.
     pub(crate) fn compare(
         &mut self,
         theirs: Summary,
@@ -236,28 +239,27 @@ impl Peer {
             return Comparison::Same;
         }
         if ours.unsettled || theirs.unsettled {
-            // An unsettled state may contain more than its clock covers. That ends by itself, unless the peer that sent
-            // the cells is gone.
+            // An unsettled state may contain more than its clock covers. The difference disappears as the entries arrive,
+            // unless the peer that sent the cells is gone.
             let is_lasting = *self.differs_since.get_or_insert(now) + settle_timeout <= now;
             return Comparison::Unsettled { is_lasting };
         }
-        // It is unknown which side is right, and joining cells would remove on both sides what one has lost. So this is
+        // It is unknown which side is right, and joining cells would spread either side's loss to both. So the mismatch is
         // only reported, for an operator to resolve.
         Comparison::Corrupt { is_new: self.corrupt_at.replace(ours.state) != Some(ours.state) }
     }
 
-    /// It answered that its state equals ours, which is still the one that it was asked about.
+    /// Records the local summary `ours` as the peer's summary, after the peer has confirmed that the two states are equal.
     pub(crate) fn has_state(&mut self, ours: Summary, unsettled: bool) {
         let number = self.summary.map_or(0, |newest| newest.number);
         self.summary = Some(Summary { number, unsettled, ..ours });
     }
 }
 
-/// Our clock, as sent to it.
+/// Reporting the local clock to the peer.
 impl Peer {
-    /// The next report: the changes since the last one, or the whole clock. If that exceeds one report, each report
-    /// continues with the replicas that follow those of the last one, cyclically. Returns the digest that the changes refer
-    /// to, and the parts.
+    /// Builds the next report, either changes or the whole clock, and returns the digest that the changes refer to, and the
+    /// parts. A clock that exceeds one report is sent over successive reports, cycling through its replicas.
     pub(crate) fn next_report(&mut self, clock: &Clock, versions: &Versions) -> (Option<Digest>, Vec<Clock>) {
         let (since, replicas): (_, Vec<ReplicaId>) = match self.last_report {
             LastReport::Whole(version) => (Some(version.digest), versions.changed_since(version).collect()),
@@ -274,11 +276,11 @@ impl Peer {
             None if matches!(self.last_report, LastReport::UpTo(_)) => LastReport::Nothing,
             None => LastReport::Whole(versions.now()),
         };
-        // A partial clock is valid by itself and relative to nothing.
+        // A truncated report is valid by itself, and doesn't refer to an earlier report.
         (since.filter(|_| !is_truncated), parts)
     }
 
-    /// It lacks the clock that our last report refers to. Returns whether a new report may be sent yet.
+    /// Handles the peer's request for the whole local clock. Returns whether the rate limit allows a full report now.
     pub(crate) fn requests_full_report(&mut self, now: Moment) -> bool {
         let is_due = self.full_report_requested.is_none_or(|at| at + FULL_REPORT_SPACING <= now);
         if is_due {
@@ -288,7 +290,7 @@ impl Peer {
         is_due
     }
 
-    /// It is unknown whether our last report arrived, so the next one contains the whole clock.
+    /// Makes the next report contain the whole clock, because the last report may not have reached the peer.
     pub(crate) fn may_lack_report(&mut self) {
         if let LastReport::Whole(_) = self.last_report {
             self.last_report = LastReport::Nothing;
@@ -301,12 +303,12 @@ impl Peer {
 pub struct PeerView {
     /// The peer.
     pub peer: NodeId,
-    /// The digest of its state, as last received.
+    /// The last state digest received from the peer.
     pub digest: Option<Digest>,
-    /// Number of entries that we hold and it isn't known to hold; `None` before its first report.
+    /// Number of local entries that the peer isn't known to have; `None` before the peer's first report.
     pub behind: Option<u64>,
-    /// Whether it is known to hold exactly our state.
+    /// Whether the peer is known to have exactly this node's state.
     pub in_sync: bool,
-    /// When the last exchange with it completed.
+    /// When the last exchange with the peer completed.
     pub last_exchange: Option<Moment>,
 }

@@ -1,9 +1,8 @@
-//! Fetching entries that a peer's clock covers and ours doesn't, in chunks.
+//! Fetching, in chunks, the entries that a peer's clock covers and the local clock doesn't.
 //!
-//! The side that lacks entries requests them by dot, so the sender keeps no state between chunks. It answers with the
-//! bundles that contain them, and thus with some entries that weren't requested. The next chunk is
-//! requested once the previous one is durable, which limits the data in flight; entries requested from one peer aren't
-//! requested from another.
+//! The side that lacks entries requests them by dot, so the sender keeps no state between chunks. The sender answers with
+//! whole bundles, which may include entries that weren't requested. The next chunk is requested once the previous chunk is
+//! durable, which limits the data in flight. Entries requested from one peer aren't requested from another.
 
 use crate::backoff::Backoff;
 use crate::context::Context;
@@ -20,7 +19,8 @@ use std::time::Duration;
 
 /// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
-/// The back-off for a dot refused only because it needs entries that haven't arrived, or counters that this node skips first.
+/// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters that this node
+/// must skip first.
 const EARLY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -30,11 +30,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Pull {
     /// Peers whose clock may cover entries that we lack.
     ahead: BTreeSet<NodeId>,
-    /// Peers whose entries that we lack are all in flight, so that they need not be asked. Cleared when a request fails.
+    /// Peers whose missing entries have all been requested already, so asking these peers is pointless. Cleared when a
+    /// request fails.
     exhausted: BTreeSet<NodeId>,
     open: BTreeMap<NodeId, BTreeMap<u32, Chunk>>,
     next_chunk: u32,
-    /// Since when a peer's log is known to lack entries that we need: a state transfer is needed.
+    /// Peers whose log no longer has entries that this node needs, each with the time of that answer. A state transfer is
+    /// needed then.
     cut: BTreeMap<NodeId, Moment>,
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
@@ -44,13 +46,13 @@ pub(crate) struct Pull {
     is_due: bool,
 }
 
-/// Requested entries.
+/// An open request for one chunk of entries.
 #[derive(Debug)]
 struct Chunk {
     spans: Spans,
     at: Moment,
     state: ChunkState,
-    /// Whether they were requested because an announced entry didn't arrive.
+    /// Whether the chunk was requested because an announced entry didn't arrive along the tree.
     is_graft: bool,
 }
 
@@ -64,21 +66,21 @@ enum ChunkState {
     Arrived,
 }
 
-/// The answer to a request.
+/// The result of handling a peer's answer to a request for entries.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// It was refused, or came too late.
+    /// The chunk was unsolicited, or its request had already been abandoned.
     Ignored,
     Entries(Fetched),
-    /// An empty chunk, though the peer claims to hold the entries.
+    /// The chunk was empty, although the peer's clock covers the requested entries.
     Undelivered,
 }
 
-/// Bundles with requested entries that aren't here.
+/// Received bundles with requested entries that aren't applied yet.
 #[derive(Debug, Default)]
 pub(crate) struct Fetched {
     pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// Whether they were requested because they had been announced and didn't arrive along the tree.
+    /// Whether the entries were requested because they had been announced and didn't arrive along the tree.
     pub(crate) is_graft: bool,
 }
 
@@ -107,7 +109,7 @@ impl Pull {
         !self.open.is_empty()
     }
 
-    /// Whether a full chunk is on its way, and not overdue: more is probably missing.
+    /// Whether a full-size chunk is requested and not overdue, which suggests that many more entries are missing.
     pub(crate) fn is_catching_up(&self) -> bool {
         let mut chunks = self.open.values().flat_map(BTreeMap::values);
         chunks.any(|chunk| {
@@ -133,18 +135,19 @@ impl Pull {
 
 /// Notifications about peers and the disk.
 impl Pull {
-    /// A peer has sent its clock.
+    /// Marks `peer` as a possible source of missing entries, after it has reported its clock.
     pub(crate) fn reported(&mut self, peer: NodeId) {
         self.ahead.insert(peer);
         self.is_due = true;
     }
 
-    /// Plans requests again after a tick.
+    /// Makes the next call of `plan` look for entries to request. Called on every tick.
     pub(crate) fn wake(&mut self) {
         self.is_due = true;
     }
 
-    /// A peer is known to hold more than before. New entries usually arrive by themselves, so it isn't asked yet.
+    /// Allows requests to `peer` again after its known clock has advanced. Nothing is requested yet, because new entries
+    /// usually arrive by push.
     pub(crate) fn learned(&mut self, peer: NodeId) {
         self.exhausted.remove(&peer);
     }
@@ -155,7 +158,7 @@ impl Pull {
         self.is_due = true;
     }
 
-    /// Drops the open requests to a peer; none follow before its next report. Returns whether there were any.
+    /// Drops the open requests to `peer`, and sends no more before the peer's next report. Returns whether any request was open.
     pub(crate) fn abandon(&mut self, peer: NodeId) -> bool {
         self.ahead.remove(&peer);
         self.reconsider();
@@ -167,7 +170,7 @@ impl Pull {
         true
     }
 
-    /// Returns whether requests were open.
+    /// Forgets a disconnected peer. Returns whether any request to the peer was open.
     pub(crate) fn disconnected(&mut self, peer: NodeId) -> bool {
         self.cut.remove(&peer);
         let was_open = self.abandon(peer);
@@ -175,7 +178,7 @@ impl Pull {
         was_open
     }
 
-    /// An entry was refused by the replica. It isn't requested again for a while.
+    /// Puts the dot of an entry that the replica refused into back-off, so that it isn't requested again for a while.
     pub(crate) fn refused(&mut self, dot: Dot, why: &chinwag_crdt::Refusal, now: Moment) {
         match why {
             chinwag_crdt::Refusal::Busy => {}
@@ -188,7 +191,7 @@ impl Pull {
         self.reconsider();
     }
 
-    /// The disk has refused entries.
+    /// Pauses all requests for `RETRY_DELAY`, after the disk failed to write entries.
     pub(crate) fn pause(&mut self, now: Moment) {
         self.reconsider();
         self.paused_until = Some(now + RETRY_DELAY);
@@ -199,12 +202,12 @@ impl Pull {
         self.paused_until.is_some()
     }
 
-    /// A peer can't serve a state transfer now. Its log is tried again.
+    /// Allows requests from the log of `peer` again, because the peer can't serve a state transfer now.
     pub(crate) fn try_log(&mut self, peer: NodeId) {
         self.cut.remove(&peer);
     }
 
-    /// A state transfer has ended: all peers may have entries that we lack.
+    /// Treats every peer with a known clock as a possible source of entries again. Called after a state transfer ends.
     pub(crate) fn reset(&mut self, state: &State) {
         self.reconsider();
         self.cut.clear();
@@ -213,10 +216,10 @@ impl Pull {
     }
 }
 
-/// Requests.
+/// Sending requests for entries.
 impl Pull {
-    /// Requests missing entries within the limits. `pending` received entries are on their way to the disk, and
-    /// `queued` entries and writes haven't been passed to it.
+    /// Requests missing entries within the flow-control limits. `pending` has the received dots that aren't durable yet, and
+    /// `queued` counts the entries and writes in the disk queue.
     pub(crate) fn plan(&mut self, cx: &mut Context, state: &State, pending: &Spans, queued: usize) {
         if !std::mem::take(&mut self.is_due) {
             return;
@@ -244,8 +247,8 @@ impl Pull {
                 }
                 let spans = self.lacking_of(from, state, &[&asked, pending], remaining);
                 if spans.is_empty() {
-                    // If nothing is missing at all, this peer needn't be checked again; if requests are open, not
-                    // before one of them fails.
+                    // If the peer has no missing entries, it leaves `ahead`. If they are all requested already, skip the
+                    // peer until a request fails.
                     if self.lacks_something_of(from, state) {
                         self.exhausted.insert(from);
                     }
@@ -265,8 +268,8 @@ impl Pull {
         cx.send(from, Message::Want { chunk: number, spans });
     }
 
-    /// Requests the latest entries that we have too, from a peer with the same clock and another state: its author may
-    /// have signed two versions of one.
+    /// Requests the latest local entries from a peer with the same clock and a different state, to detect an author that
+    /// signed two versions of one write.
     pub(crate) fn compare_latest(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         let replica = state.replica();
         let after = replica.position().saturating_sub(CHUNK_ENTRIES_MAX as u64 / 2);
@@ -277,8 +280,8 @@ impl Pull {
         }
     }
 
-    /// Requests entries that a peer has announced and that didn't arrive along the tree, unless this node lacks so much
-    /// that it is catching up: that says nothing about the tree.
+    /// Requests entries that a peer has announced and that didn't arrive along the tree. Does nothing while this node is
+    /// catching up, because missing entries then don't indicate a broken tree.
     pub(crate) fn graft(&mut self, cx: &mut Context, state: &State, from: NodeId, pending: &Spans) {
         let is_much = |spans: &Spans| spans.dots().is_none_or(|dots| dots >= CHUNK_ENTRIES_MAX as u64);
         if self.is_paused(cx.now()) || is_much(&self.asked()) {
@@ -299,8 +302,8 @@ impl Pull {
         asked
     }
 
-    /// Like [`Pull::asked`], without entries requested because they didn't arrive along the tree, unless the limit of parallel
-    /// requests is reached. Those may be requested from another peer too, since a frame or a peer was already lost.
+    /// The dots that must not be requested from a second peer: those of [`Pull::asked`], except graft requests below
+    /// `GRAFTS_AT_ONCE_MAX`. A graft may go to several peers, since a frame or a peer was already lost.
     fn requested_exclusively(&self) -> Spans {
         let (mut asked, mut times) = (Spans::default(), BTreeMap::<Dot, usize>::new());
         let chunks = self.open.values().flat_map(BTreeMap::values);
@@ -316,7 +319,8 @@ impl Pull {
         asked
     }
 
-    /// Up to `max` dots that the peer covers and that are neither here nor in `excluded`, nor requested from it.
+    /// Up to `max` dots that the peer `id` covers and that aren't applied, in `excluded`, refused, or already requested from
+    /// that peer.
     fn lacking_of(&self, id: NodeId, state: &State, excluded: &[&Spans], max: usize) -> Spans {
         let Some(peer) = state.peers().get(&id) else { return Spans::default() };
         let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
@@ -325,20 +329,20 @@ impl Pull {
         state.lacking(id, peer.known(), &excluded.collect::<Vec<_>>(), max)
     }
 
-    /// Whether the peer covers anything that isn't durable here, except refused entries.
+    /// Whether the peer `id` has any entry that isn't durable locally, ignoring refused entries.
     pub(crate) fn lacks_something_of(&mut self, id: NodeId, state: &State) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.ahead.contains(&id)) else { return false };
         let refused = [self.refused.dots(), self.early.dots()];
         let lacks = !state.lacking(id, peer.known(), &refused, 1).is_empty();
         if !lacks {
             self.ahead.remove(&id);
-            // Other peers had what its log lacked.
+            // Other peers have delivered the entries that this peer's log lacked.
             self.cut.remove(&id);
         }
         lacks
     }
 
-    /// Whether `clock`, which a peer covers, has an entry that is neither here nor on its way to the disk.
+    /// Whether `clock`, which `peer` covers, has an entry that is neither applied nor queued for the disk.
     pub(crate) fn lacks(
         &self,
         peer: NodeId,
@@ -349,8 +353,8 @@ impl Pull {
         !state.lacking(peer, clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
     }
 
-    /// A peer that covers entries which no log has any more, so that a state transfer is needed. Entries from a log are
-    /// cheaper, as long as one may have them. But a peer that writes constantly is always ahead.
+    /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are tried first,
+    /// but only for one round, because a peer that writes constantly is always ahead.
     pub(crate) fn transfer_source(&mut self, cx: &Context, state: &State, pending: &Spans) -> Option<NodeId> {
         if self.cut.is_empty() {
             return None;
@@ -371,7 +375,7 @@ impl Pull {
     }
 }
 
-/// Answers.
+/// Handling received chunks.
 impl Pull {
     pub(crate) fn on_chunk(
         &mut self,
@@ -384,7 +388,7 @@ impl Pull {
     ) -> Answer {
         let chunk = self.open.get_mut(&from).and_then(|chunks| chunks.get_mut(&number));
         let Some(chunk) = chunk.filter(|chunk| chunk.state != ChunkState::Arrived) else {
-            // The request may have been abandoned meanwhile: its entries are requested again.
+            // A late answer to an abandoned request is no violation. Its entries are requested again.
             let is_abandoned = number < self.next_chunk && !self.has_arrived(from, number);
             if !is_abandoned {
                 cx.refuse(from, Refusal::Unsolicited);
@@ -397,7 +401,7 @@ impl Pull {
         let mut forbidden = None;
         let mut taken = Vec::new();
         for bundle in bundles {
-            // It may contain other entries too, but not only such ones.
+            // A bundle may include unrequested entries, but must have at least one requested entry.
             if !bundle.dots().any(|dot| chunk.spans.contains(dot) && !given.contains(dot)) {
                 cx.refuse(from, Refusal::Unsolicited);
                 break;
@@ -432,7 +436,8 @@ impl Pull {
         Answer::Entries(Fetched { bundles: taken, is_graft })
     }
 
-    /// Entries that an answer omits may be in a bundle whose first entry was requested with another chunk, which brings them.
+    /// Moves each omitted dot to the open request that has the preceding dot. A bundle is sent with its first entry, so that
+    /// request's answer may include the omitted entry.
     fn move_to_adjacent_chunks(&mut self, omitted: Vec<Dot>) {
         for dot in omitted {
             let is_next = |chunk: &&mut Chunk| {
@@ -458,7 +463,7 @@ impl Pull {
         }
     }
 
-    /// Closes chunks without entries on their way to the disk, so that the next ones can be requested.
+    /// Closes the received chunks that have no entries left in the disk queue, so that further chunks can be requested.
     pub(crate) fn close_durable(&mut self, pending: &Spans) {
         let is_open = |chunk: &Chunk| chunk.state != ChunkState::Arrived || chunk.spans.meets(pending);
         for chunks in self.open.values_mut() {
@@ -469,7 +474,7 @@ impl Pull {
         self.open.retain(|_, chunks| !chunks.is_empty());
     }
 
-    /// Entries of late chunks may be requested from other peers too. Returns the peers that haven't answered at all.
+    /// Marks overdue requests as late, so that other peers may be asked too. Returns the peers whose request has timed out.
     pub(crate) fn expire(&mut self, cx: &Context) -> Vec<NodeId> {
         let (now, config) = (cx.now(), cx.config());
         let mut over = Vec::new();
@@ -489,8 +494,8 @@ impl Pull {
     }
 }
 
-/// The answer to a peer's request: the bundles that fit a frame. The others are requested again. Returns the number of
-/// entries.
+/// Answers a peer's `Want` with as many bundles as fit a frame; the peer requests the rest again. Returns the number of
+/// entries sent.
 pub(crate) fn on_want(cx: &mut Context, state: &State, from: NodeId, chunk: u32, spans: &Spans) -> usize {
     if spans.dots().is_none_or(|dots| dots > CHUNK_ENTRIES_MAX as u64) {
         cx.refuse(from, Refusal::MalformedWant);
@@ -498,8 +503,8 @@ pub(crate) fn on_want(cx: &mut Context, state: &State, from: NodeId, chunk: u32,
     }
     let replica = state.replica();
     let cut = dots(spans).any(|dot| replica.bundle(dot).is_none() && replica.clock().covers(dot));
-    // A bundle is sent with its first entry, so that two requests for parts of it don't bring it twice. If the requester
-    // has the first entries of all of them, it gets one.
+    // A bundle is sent only if its first entry is requested, so that two requests for parts of a bundle don't fetch it
+    // twice. If no first entry is requested, one bundle is sent anyway.
     let first = |dot: Dot| replica.bundle(dot).filter(|bundle| bundle.first() == dot).cloned();
     let mut bundles: Vec<Arc<Bundle>> = dots(spans).filter_map(first).collect();
     if bundles.is_empty() {

@@ -29,7 +29,7 @@ pub(crate) struct Received {
     pub(crate) path: Path,
 }
 
-/// Both queues. The total number of entries and bytes is bounded.
+/// The disk queues for client writes and for received bundles. Their total number of entries and bytes is bounded.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     writes: VecDeque<Write>,
@@ -79,7 +79,7 @@ impl Queue {
         fits
     }
 
-    /// Removes the next write, if it fits into these limits.
+    /// Removes and returns the next write, if it has at most `ops_max` operations and `bytes_max` bytes.
     pub(crate) fn pop_write(&mut self, ops_max: usize, bytes_max: usize) -> Option<Write> {
         self.writes.front().filter(|w| w.ops.len() <= ops_max && ops_bytes(&w.ops) <= bytes_max)?;
         let write = self.writes.pop_front()?;
@@ -87,7 +87,7 @@ impl Queue {
         Some(write)
     }
 
-    /// Removes the next received bundle, if it fits into this limit.
+    /// Removes and returns the next received bundle, if it has at most `bytes_max` bytes.
     pub(crate) fn pop_received(&mut self, bytes_max: usize) -> Option<Received> {
         self.received.front().filter(|r| r.bundle.weight() <= bytes_max)?;
         let received = self.received.pop_front()?;
@@ -121,7 +121,7 @@ impl Queue {
 
 /// Approximate size of the entries for these operations.
 fn ops_bytes(ops: &[Op]) -> usize {
-    /// A dot, a hybrid logical clock and the lengths.
+    /// Per-entry overhead: a dot, a hybrid logical clock and the length fields.
     const HEAD_BYTES: usize = 96;
     ops.iter()
         .map(|op| {
@@ -139,12 +139,12 @@ fn ops_bytes(ops: &[Op]) -> usize {
 
 /// Group-commit delay: the next batch waits for clients that are likely to write again.
 ///
-/// Without it each commit contains only half of the clients: a batch starts with the writes queued when the previous
-/// one ends, and the clients answered then miss it by a round trip and wait for the whole commit. (Compare
-/// `binlog_group_commit_sync_delay` in MySQL and `commit_delay` in PostgreSQL.)
+/// Without the delay, each commit contains only half of the clients: a batch starts as soon as the previous batch ends, so
+/// the clients just answered miss it by a round trip. (Compare `binlog_group_commit_sync_delay` in MySQL and `commit_delay`
+/// in PostgreSQL.)
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitDelay {
-    /// Number of expected writes: the clients just answered, plus those already queued.
+    /// Number of expected writes: one per client just answered, plus the writes already queued.
     pub(crate) writes: usize,
     /// When the batch starts at the latest.
     pub(crate) until: Moment,
@@ -157,13 +157,13 @@ pub(crate) type StagedWrite = (Vec<Dot>, Vec<Outcome>);
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) id: BatchId,
-    /// When it was passed to the disk.
+    /// When the batch was passed to the disk.
     pub(crate) submitted: Moment,
-    /// Its writes.
+    /// The client writes in the batch.
     pub(crate) writes: Vec<(Write, StagedWrite)>,
-    /// Requests cancelled after staging: the write stands, without an answer.
+    /// Requests cancelled after staging: the write is still committed, but gets no reply.
     pub(crate) cancelled: BTreeSet<RequestId>,
-    /// Its entries, as logged and sent to peers.
+    /// The batch's entries, as logged and sent to peers.
     pub(crate) bundles: Vec<Arc<Bundle>>,
     /// The path of each received entry.
     pub(crate) paths: BTreeMap<Dot, Path>,

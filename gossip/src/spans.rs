@@ -78,10 +78,10 @@ impl Spans {
         is_new
     }
 
-    /// Adds the counters from `first` to `last`, which must not be below it.
+    /// Adds the counters `first..=last` of `replica`. `last` must not be below `first`.
     pub(crate) fn insert_run(&mut self, replica: ReplicaId, first: u64, mut last: u64) {
         let runs = self.0.entry(replica).or_default();
-        // Absorbs the runs that overlap or touch it, from the highest down.
+        // Absorb the runs that overlap or touch the new run, from the highest down.
         while let Some((&start, end)) = runs.range_mut(..=last.saturating_add(1)).next_back()
             && end.saturating_add(1) >= first
         {

@@ -1,5 +1,5 @@
-//! The shared state: this node's replica, the members, and the clock of each connected peer. All parts read it. The
-//! parts that may change it take it as `&mut State`.
+//! The shared state: this node's replica, the members, and the clock of each connected peer. All components of `Gossip` read
+//! it, and those that change it take `&mut State`.
 
 use crate::Spans;
 use crate::acknowledged::Acknowledged;
@@ -20,11 +20,11 @@ pub(crate) struct State {
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
     acknowledged: Acknowledged,
-    /// Peers that aren't asked for anything until then, because they didn't deliver.
+    /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
-    /// Nodes of which something new is known since the last [`State::take_updated`].
+    /// Nodes whose clock, summary, connection or membership has changed since the last [`State::take_updated`].
     updated: BTreeSet<NodeId>,
-    /// The highest of our own counters that others have removed or covered.
+    /// The highest counter of this node's own dots that other members have removed or covered.
     claimed: u64,
 }
 
@@ -35,7 +35,7 @@ impl State {
         State { replica, versions, members, peers, acknowledged, backoffs, updated, claimed: 0 }
     }
 
-    /// Nodes that are known to hold more than before, or whose connection, membership or summary has changed.
+    /// Takes the nodes whose known clock, summary, connection or membership has changed since the last call.
     pub(crate) fn take_updated(&mut self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.updated)
     }
@@ -52,7 +52,7 @@ impl State {
         &self.versions
     }
 
-    /// Makes the staged entries visible, which are in these bundles. Returns their changes.
+    /// Applies the staged entries, which `bundles` must contain. Returns the resulting changes.
     pub(crate) fn commit(&mut self, bundles: &[Arc<Bundle>]) -> Vec<Change> {
         let changes = self.replica.commit();
         if !bundles.is_empty() {
@@ -61,23 +61,24 @@ impl State {
         changes
     }
 
-    /// Our clock has changed for these replicas.
+    /// Starts a new version of the local clock, after the clock has changed for `replicas`.
     pub(crate) fn bump_version(&mut self, replicas: impl IntoIterator<Item = ReplicaId>) {
         self.versions.commit(replicas, self.replica.clock_digest());
     }
 
-    /// Whether our state may differ from another one with the same clock.
+    /// Whether the local state may differ from a peer's state with the same clock, after a state transfer or disk damage.
     pub(crate) fn is_unsettled(&self) -> bool {
         self.replica.is_unsettled() || !self.replica.is_intact()
     }
 
-    /// A write of this bundle of which the log has another version.
+    /// Returns the dot of an entry in `bundle` that differs from the local log's entry with the same dot.
     pub(crate) fn forked(&self, bundle: &Bundle) -> Option<Dot> {
         let is_other = |entry: &&Arc<Entry>| self.replica.entry(entry.dot).is_some_and(|ours| ours != *entry);
         bundle.entries().iter().find(is_other).map(|entry| entry.dot)
     }
 
-    /// Other members have removed or covered our own dots up to `counter`, which we may not have used yet.
+    /// Records that other members have removed or covered this node's dots up to `counter`, so that unused counters are
+    /// skipped. An implausibly high counter is ignored.
     pub(crate) fn claim(&mut self, counter: u64) {
         let last = self.replica.clock().last(self.replica.me());
         if counter <= last.saturating_add(2 * COUNTER_AHEAD_MAX) {
@@ -85,7 +86,7 @@ impl State {
         }
     }
 
-    /// The counter up to which our own dots are to be skipped.
+    /// The counter up to which this node must skip its own dots, if any.
     pub(crate) fn to_skip(&self) -> Option<u64> {
         Some(self.claimed).filter(|claimed| *claimed > self.replica.clock().last(self.replica.me()))
     }
@@ -95,8 +96,8 @@ impl State {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
 
-    /// Up to `max` dots that `theirs`, the clock of `peer`, covers, that are neither here nor in any of `excluded`, and that
-    /// wouldn't be refused.
+    /// Up to `max` dots that `theirs`, the clock of `peer`, covers and the local clock lacks. Dots in `excluded` and dots
+    /// that would be refused are left out.
     pub(crate) fn lacking(&self, peer: NodeId, theirs: &Clock, excluded: &[&Spans], max: usize) -> Spans {
         let mut spans = Spans::default();
         let mut remaining = max as u64;
@@ -175,9 +176,9 @@ impl State {
 
     /// Whether an author's entries are accepted from this peer. All decisions about an author's rights are made here.
     ///
-    /// Most unknown authors are former members, whose entries stay valid, or new ones, whose record hasn't arrived. Their
-    /// entries are accepted from peers that may write themselves. So a reader can't write under an invented key. The same
-    /// holds for a reader that once could write.
+    /// Most unknown authors are former members, whose entries stay valid, or new members, whose record hasn't arrived. Their
+    /// entries are accepted only from peers that may write, so a reader can't write under an invented key. The same rule
+    /// applies to an author that is a reader now but once could write.
     pub(crate) fn accepts(&self, author: NodeId, peer: NodeId) -> Acceptance {
         match self.role_of(author) {
             Some(role) if role.may_write() => Acceptance::Accepted,
@@ -194,7 +195,8 @@ impl State {
         member.or_else(|| self.peers.get(&node).map(Peer::role))
     }
 
-    /// Whether a state transfer is accepted from a peer: it has the same effect as writes.
+    /// Whether a state transfer is accepted from `peer`. A transfer has the same effect as writes, so it needs the right to
+    /// write.
     pub(crate) fn may_send_cells(&self, peer: NodeId) -> bool {
         self.role_of(peer).is_none_or(Role::may_write)
     }
@@ -214,7 +216,7 @@ impl State {
         self.peers.insert(id, peer);
     }
 
-    /// Returns whether it was connected.
+    /// Removes a peer and stores its acknowledged clock. Returns whether the peer was connected.
     pub(crate) fn disconnect(&mut self, id: NodeId) -> bool {
         self.backoffs.remove(&id);
         self.updated.insert(id);
@@ -229,7 +231,7 @@ impl State {
         self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, _)| self.is_alive(*id))
     }
 
-    /// Sends a connected peer no requests until then.
+    /// Suspends requests to the connected peer `id` until the time `until`.
     pub(crate) fn back_off(&mut self, id: NodeId, until: Moment) {
         if self.peers.contains_key(&id) {
             self.backoffs.insert(id, until);
@@ -253,8 +255,8 @@ impl State {
         self.peers.contains_key(&id) && !self.is_backed_off(id) && self.may_send_cells(id)
     }
 
-    /// Peers from which a state transfer may be requested, the least likely to omit cells first: admins, and
-    /// then peers whose last state another peer has too.
+    /// Peers from which a state transfer may be requested, most trusted first: admins, then peers whose state another peer
+    /// shares, then the rest.
     pub(crate) fn transfer_sources(&self) -> Vec<(NodeId, &Peer)> {
         let state = |peer: &Peer| peer.summary().map(|summary| summary.both());
         let mut states: BTreeMap<Option<Digest>, usize> = BTreeMap::new();
@@ -273,24 +275,24 @@ impl State {
 
 /// Comparisons with peers.
 impl State {
-    /// A summary of our durable state, without a number.
+    /// A summary of the durable local state, with `number` left at zero.
     pub(crate) fn summary(&self) -> Summary {
         let (clock, state) = (self.replica.clock_digest(), self.replica.digest());
         Summary { number: 0, clock, state, unsettled: self.is_unsettled() }
     }
 
-    /// Whether a peer is known to hold exactly our state.
+    /// Whether `peer` is known to have exactly the local state.
     pub(crate) fn is_in_sync(&self, peer: &Peer) -> bool {
         let (clock, state) = (self.replica.clock_digest(), self.replica.digest());
         peer.summary().is_some_and(|theirs| theirs.clock == clock && theirs.state == state)
     }
 
-    /// Whether a peer is alive and holds exactly our state.
+    /// Whether the peer `id` is alive and has exactly the local state.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
         self.is_alive(id) && self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
     }
 
-    /// Records our clock as a peer's, if it holds exactly our state.
+    /// Records the local clock as the clock of the peer `id`, if that peer has exactly the local state.
     pub(crate) fn note_if_in_sync(&mut self, id: NodeId) {
         if self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
             && let Some(peer) = self.peers.get_mut(&id)
@@ -299,7 +301,7 @@ impl State {
         }
     }
 
-    /// A peer covers `clock`, by an acknowledgement or a transfer context.
+    /// Records that the peer `from` covers `clock`, as shown by an acknowledgement or a transfer context.
     ///
     /// # Errors
     /// If the clock covers writes that this node never made.
@@ -313,20 +315,22 @@ impl State {
     }
 
     fn check_clock(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
-        // No peer can hold a write of this node that isn't durable here, because it hasn't been sent.
+        // No peer can have a write of this node that isn't durable locally, because writes are sent only once durable.
         let me = self.replica.me();
         let claimed = clock.last(me);
         if claimed <= self.replica.clock().last(me) {
             return Ok(());
         }
-        // The peer may have believed a malicious member, and would then ignore these writes.
+        // A malicious member may have misled the peer, which would then ignore future writes with these counters. So skip
+        // the counters.
         if self.may_send_cells(from) {
             self.claim(claimed);
         }
         Err(Refusal::BogusClock)
     }
 
-    /// A part of a peer's clock has arrived. Returns whether it fits what is known, if it is the last part.
+    /// Merges a part of a peer's clock report. Returns false if the report is complete but refers to a base clock that this
+    /// node lacks.
     ///
     /// # Errors
     /// If the clock is impossible.
@@ -338,12 +342,12 @@ impl State {
         Ok(report.more || peer.completes_report(report.since, report.summary.clock))
     }
 
-    /// The number of our writes that a peer isn't known to hold, if it wasn't reported as behind before.
+    /// Returns the number of local writes that `peer` lacks; `None` if it lacks none or was already reported as behind.
     pub(crate) fn newly_behind(&mut self, peer: NodeId) -> Option<u64> {
         self.peers.get_mut(&peer)?.newly_behind(self.replica.clock())
     }
 
-    /// Compares a peer's summary with ours.
+    /// Compares a peer's summary with the local summary, and updates the peer's known clock.
     pub(crate) fn compare(
         &mut self,
         from: NodeId,
@@ -363,7 +367,8 @@ impl State {
         comparison
     }
 
-    /// A peer held exactly our clock of this version, and knows that. Returns whether that is still our clock.
+    /// Records that the peer `id` has confirmed having `clock`, the local clock at `version`. Returns whether that version
+    /// is still current.
     pub(crate) fn equals(&mut self, id: NodeId, clock: &Clock, version: Version) -> bool {
         if let Some(peer) = self.peers.get_mut(&id) {
             self.updated.insert(id);
@@ -372,7 +377,7 @@ impl State {
         version == self.versions.now()
     }
 
-    /// A peer holds our state.
+    /// Records that the peer `id` has the current local state.
     pub(crate) fn has_our_state(&mut self, id: NodeId, unsettled: bool) {
         let ours = self.summary();
         if let Some(peer) = self.peers.get_mut(&id) {
@@ -380,13 +385,13 @@ impl State {
         }
     }
 
-    /// The next report of our clock to a peer: the digest that the changes refer to, and the parts.
+    /// Builds the next report of the local clock for the peer `to`. Returns the digest that the changes refer to, and the parts.
     pub(crate) fn next_report(&mut self, to: NodeId) -> Option<(Option<Digest>, Vec<Clock>)> {
         Some(self.peers.get_mut(&to)?.next_report(self.replica.clock(), &self.versions))
     }
 }
 
-/// The writes that members hold, whether they are connected or not.
+/// Which writes each member has, whether the member is connected or not.
 impl State {
     /// Whether a member has made or acknowledged a write.
     pub(crate) fn holds(&self, member: NodeId, dot: Dot) -> bool {
@@ -431,8 +436,8 @@ impl State {
         self.drop_floors();
     }
 
-    /// The log position up to which every member is known to cover our log. Nothing is assumed of an unconnected
-    /// member, so the log is kept for its return.
+    /// The log position up to which every member is known to have all entries. An unconnected member counts as having none,
+    /// so the log is kept for its return.
     fn covered_by_all(&mut self) -> u64 {
         if !self.members.are_known() {
             return 0;
@@ -444,7 +449,7 @@ impl State {
         covered.min().unwrap_or(replica.position())
     }
 
-    /// Members for which log entries are kept, because they aren't known to hold our whole state.
+    /// Members for which log entries are kept, because these members aren't known to have every logged entry.
     pub(crate) fn log_waits_for(&self) -> Vec<NodeId> {
         let now = self.versions.now();
         let covers = |peer: &Peer| peer.covers_log_from(0, &self.replica, now) == self.replica.position();
@@ -452,9 +457,9 @@ impl State {
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }
 
-    /// Drops the reset markers (floors) of replicas that can't add to a reset counter any more: this node, or the
-    /// current generation of a peer that holds exactly our state. Markers of earlier generations stay, because a
-    /// member that was away for long may still hold their writes.
+    /// Drops the reset markers (floors) of replicas that can't add to a reset counter any more: this node, or the current
+    /// generation of a peer that is in sync. Markers of earlier generations stay, because a long-absent member may still
+    /// have writes of those generations.
     fn drop_floors(&mut self) {
         if !self.replica.has_floors() {
             return;

@@ -24,7 +24,7 @@ impl MemoryStore {
         self.rows.extend((first..).zip(rows.iter().cloned()));
     }
 
-    /// Applies a checkpoint atomically. Rows up to `cut` that it includes are dropped.
+    /// Applies a checkpoint atomically, and drops the log rows up to `cut` that the checkpoint includes.
     pub fn checkpoint(&mut self, mut checkpoint: Checkpoint, cut: u64) {
         for (key, parts) in std::mem::take(&mut checkpoint.cells) {
             if parts.is_empty() {
@@ -42,7 +42,7 @@ impl MemoryStore {
         self.acknowledged = clocks;
     }
 
-    /// The content, for recovery.
+    /// Returns the stored state, as a node would recover it at a start.
     pub fn read(&self) -> Recovered {
         let mut cells = CellStoreBuilder::default();
         for (key, parts) in &self.cells {
@@ -70,7 +70,7 @@ impl MemoryStore {
         self.cells.len()
     }
 
-    /// Damages the log rows and cells for which `is_bad` returns true, in that order. The damage is detectable.
+    /// Damages each log row, and then each cell, for which `is_bad` returns true. Recovery detects the damage.
     pub fn damage(&mut self, mut is_bad: impl FnMut() -> bool) {
         self.rows.values_mut().filter(|_| is_bad()).for_each(|row| *row = Row::Lost);
         let bad: Vec<Key> = self.cells.keys().filter(|_| is_bad()).cloned().collect();

@@ -1,12 +1,12 @@
-//! Detects a difference with a connected peer that makes no progress, whatever its cause.
+//! Detects that sync with a connected peer has stopped making progress, whatever the cause.
 //!
-//! Under load two replicas are never equal, and new writes may flow past one that is stuck. So neither "the states differ" nor
-//! "something arrives" is a usable test. Instead, both clocks are recorded when a difference is first seen, and the
-//! writes in them that either side still lacks are counted once per round. Progress means that this count falls. At
-//! zero, the clocks are recorded again.
+//! Under load two replicas are never equal, and new writes may flow past a write that is stuck. So neither "the states
+//! differ" nor "something arrives" is a usable test. Instead, both clocks are recorded when a difference is first seen, and
+//! each round counts the recorded writes that either side still lacks. Progress means that this count falls. At zero, the
+//! clocks are recorded again.
 //!
-//! Progress that this count can't show also counts: transferred cells that arrive on either side, and a peer whose summaries
-//! follow our own recent clocks. Only transferred cells count while equal clocks have unequal states.
+//! Two other signs also count as progress: transferred cells that arrive on either side, and peer summaries that follow
+//! recent local clocks. While the clocks are equal and the states differ, only transferred cells count.
 
 use crate::Event;
 use crate::context::Context;
@@ -20,25 +20,26 @@ use std::time::Duration;
 
 const STUCK_AFTER: Duration = Duration::from_millis(SYNC_STUCK_MS);
 
-/// The differences with online members. One survives a reconnect, which may be a symptom of it.
+/// The open state differences with online members. A difference survives a reconnect, because reconnects may be a symptom of
+/// stuck sync.
 #[derive(Debug)]
 pub(crate) struct Differences {
     open: BTreeMap<NodeId, Difference>,
     checked: Moment,
-    /// Cells that the running transfer had brought at the last check.
+    /// Number of cells that the running state transfer had received at the last check.
     cells: Option<usize>,
 }
 
 #[derive(Debug)]
 struct Difference {
-    /// Our clock and the peer's, as recorded.
+    /// The local clock and the peer's clock when the difference was recorded.
     ours: Clock,
     theirs: Clock,
-    /// The lowest count so far of the writes in them that one side lacks.
+    /// The lowest count so far of the writes in `ours` and `theirs` that one side still lacks.
     remaining: u64,
     /// The digests of clock and state in the peer's summary at the last check.
     digests: Option<(Digest, Digest)>,
-    /// Connected time since the last progress.
+    /// Time for which the peer has been connected since sync last advanced.
     idle: Duration,
 }
 
@@ -47,15 +48,16 @@ impl Differences {
         Differences { open: BTreeMap::new(), checked: now, cells: None }
     }
 
-    /// The connected peers whose difference is stuck, each with the time since its last progress.
+    /// The connected peers with which sync is stuck, each with the time since sync last advanced.
     pub(crate) fn stuck<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (NodeId, Duration)> + 'a {
         let idle = self.open.iter().map(|(id, difference)| (*id, difference.idle));
         idle.filter(|(id, idle)| *idle >= STUCK_AFTER && state.peers().contains_key(id))
     }
 
-    /// Checks all peers; call it once per round. `cells` have arrived in the running transfer, if there is one.
+    /// Checks sync progress with all peers; call this once per round. `cells` is the number of cells received in the running
+    /// state transfer, if any.
     pub(crate) fn check(&mut self, cx: &mut Context, state: &State, cells: Option<usize>) {
-        // A longer gap means that this process was paused or the machine slept.
+        // Count at most two rounds: a longer gap between checks means that this process was paused or the machine slept.
         let elapsed = cx.now().since(self.checked).min(cx.config().round * 2);
         let has_new_cells = cells > self.cells && cells > Some(0);
         (self.checked, self.cells) = (cx.now(), cells);
@@ -89,7 +91,7 @@ impl Difference {
         Difference { ours, theirs, remaining, digests, idle: Duration::ZERO }
     }
 
-    /// Returns whether there was progress since the last call.
+    /// Returns whether sync with `peer` has advanced since the last call.
     fn update(&mut self, state: &State, peer: &Peer) -> bool {
         let (mut is_following, mut receives_cells) = (false, false);
         if let Some(summary) = peer.summary()

@@ -10,7 +10,7 @@ use chinwag_base::{Moment, NodeId};
 pub(crate) struct Summaries {
     /// The number of the last summary.
     number: u32,
-    /// When to send the next one to all peers.
+    /// When to send the next summary to all peers.
     due: Option<Moment>,
     sent: Option<Moment>,
 }
@@ -20,18 +20,18 @@ impl Summaries {
         self.due
     }
 
-    /// A summary of our durable state.
+    /// Returns a summary of the durable local state, with the next summary number.
     pub(crate) fn next(&mut self, state: &State) -> Summary {
         self.number = self.number.wrapping_add(1);
         Summary { number: self.number, ..state.summary() }
     }
 
-    /// Our state has changed: plans a summary, once the state has settled.
+    /// Schedules a summary after a change of the local state. The delay lets a burst of writes share one summary.
     pub(crate) fn plan(&mut self, cx: &Context, peers: usize) {
         if self.due.is_some() || peers == 0 {
             return;
         }
-        // All members send summaries to all others, so in a larger overlay each sends them less often.
+        // Every member sends summaries to every other member, so the spacing grows with the size of the overlay.
         let factor = 1 + peers as u32 / PUSH_PEERS_MAX as u32;
         let spaced = self.sent.map(|sent| sent + cx.config().summary_spacing * factor);
         let settled = cx.now() + cx.config().settle;
@@ -46,7 +46,7 @@ impl Summaries {
         }
     }
 
-    /// Sends one to these peers. `ask` requests theirs.
+    /// Sends a summary to the peers `to`. With `ask`, each peer replies with its own summary.
     pub(crate) fn send(
         &mut self,
         cx: &mut Context,

@@ -13,17 +13,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// Timeout for answers, which come from memory.
+/// Timeout for the peers' answers to a trace. It is short, because peers answer from memory.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arrival of a write at one member, by that member's clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
-    /// The path.
+    /// The path by which the write arrived.
     pub path: Path,
-    /// When it was received, or requested by a client.
+    /// When the write was received from a peer, or requested by a client.
     pub arrived: WallTime,
-    /// When it became durable and visible; `None` if it hasn't yet.
+    /// When the write became durable and visible; `None` if it hasn't yet.
     pub durable: Option<WallTime>,
 }
 
@@ -36,13 +36,13 @@ pub enum TraceStatus {
     Forgotten,
     /// The member doesn't have the write.
     Lacks,
-    /// No answer.
+    /// The member didn't answer in time.
     Silent,
-    /// Alive but not connected to this node, so it wasn't asked.
+    /// The member is alive but not connected to this node, so it wasn't asked.
     Unconnected,
-    /// Down or stopped, so it wasn't asked.
+    /// The member is down or stopped, so it wasn't asked.
     Offline {
-        /// Whether it made or acknowledged the write before.
+        /// Whether the member made or acknowledged the write before it went offline.
         holds: bool,
     },
 }
@@ -50,11 +50,11 @@ pub enum TraceStatus {
 /// The path of the last write to a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trace {
-    /// The key written: the requested one, or a field of it.
+    /// The key that was written: the requested key, or one of its fields.
     pub key: Key,
     /// The write.
     pub dot: Dot,
-    /// When it was written, by its writer's clock.
+    /// The time of the write, by its writer's clock.
     pub hlc: Hlc,
     /// The answer of each member.
     pub members: BTreeMap<NodeId, TraceStatus>,
@@ -85,7 +85,7 @@ struct OpenTrace {
     until: Moment,
 }
 
-/// Recorded arrivals, and open traces. Nothing else depends on them.
+/// Recorded arrivals of writes, and open traces. They serve diagnosis only, and replication doesn't depend on them.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     records: BTreeMap<Dot, Record>,
@@ -95,9 +95,9 @@ pub(crate) struct Traces {
     number: u32,
 }
 
-/// Recording.
+/// Recording the arrival of writes.
 impl Traces {
-    /// A write has arrived. An earlier record stays, unless that write didn't become durable.
+    /// Records the arrival of a write. An earlier record of the same dot is replaced only if the write never became durable.
     pub(crate) fn arrived(&mut self, dot: Dot, path: Path, arrived: WallTime) {
         let record = Record { arrival: Arrival { path, arrived, durable: None }, write: None };
         match self.records.get_mut(&dot) {
@@ -115,7 +115,7 @@ impl Traces {
         }
     }
 
-    /// A write is durable and visible.
+    /// Records that a write has become durable and visible.
     pub(crate) fn applied(&mut self, change: &Change, path: Path, now: WallTime) {
         let (Some(dot), Some(hlc)) = (change.dot, change.hlc) else { return };
         if !self.records.contains_key(&dot) {
@@ -144,7 +144,7 @@ impl Traces {
     }
 }
 
-/// Requests.
+/// Trace requests of clients and peers.
 impl Traces {
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.open.values().map(|open| open.until).min()
@@ -173,12 +173,12 @@ impl Traces {
         self.open.insert(self.number, OpenTrace { request, trace, until: cx.now() + REPLY_TIMEOUT });
     }
 
-    /// Our answer to a peer.
+    /// Builds the reply to a peer's `Trace` request about the write `dot`.
     pub(crate) fn answer(&self, state: &State, number: u32, dot: Dot) -> Message {
         Message::Traced { number, holds: state.replica().clock().covers(dot), arrival: self.arrival(dot) }
     }
 
-    /// A peer's answer. Each one may answer once.
+    /// Records a peer's answer to a trace. Only the first answer of each asked peer counts.
     pub(crate) fn on_traced(&mut self, from: NodeId, number: u32, holds: bool, arrival: Option<Arrival>) {
         let open = self.open.get_mut(&number).and_then(|open| open.trace.members.get_mut(&from));
         if let Some(known) = open.filter(|known| **known == TraceStatus::Silent) {

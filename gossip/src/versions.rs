@@ -1,12 +1,12 @@
-//! The versions of our clock, one per commit: what reports to peers refer to.
+//! Versions of the local clock, one per commit. A clock report contains the changes since an earlier version.
 
 use chinwag_base::{Digest, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Recent digests kept: some seconds of commits. A peer that is further behind is worth an exchange.
+/// Number of recent clock digests kept, enough for some seconds of commits. A peer that is further behind gets an exchange.
 const RECENT_MAX: usize = 128;
 
-/// Our clock as of a commit.
+/// Identifies the local clock as of one commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Version {
     pub(crate) commit: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Version {
 #[derive(Debug)]
 pub(crate) struct Versions {
     now: Version,
-    /// The commit at which each replica's part of our clock last changed. Recovered parts are absent.
+    /// The commit at which each replica's part of the local clock last changed. Replicas unchanged since the start are absent.
     changed: BTreeMap<ReplicaId, u64>,
     recent: VecDeque<Digest>,
 }
@@ -27,7 +27,7 @@ impl Versions {
         Versions { now, changed: BTreeMap::new(), recent: VecDeque::from([digest]) }
     }
 
-    /// Our clock has this digest now, after a commit that changed its part for `replicas`.
+    /// Starts a new version with the clock digest `digest`, after a commit that changed the clock for `replicas`.
     pub(crate) fn commit(&mut self, replicas: impl IntoIterator<Item = ReplicaId>, digest: Digest) {
         self.now = Version { commit: self.now.commit + 1, digest };
         self.changed.extend(replicas.into_iter().map(|replica| (replica, self.now.commit)));
@@ -45,8 +45,8 @@ impl Versions {
         self.changed.iter().filter(move |(_, commit)| **commit > version.commit).map(|(replica, _)| *replica)
     }
 
-    /// Whether our clock recently had this digest. A peer that has it is merely behind: it will request what it lacks,
-    /// and has nothing new for us.
+    /// Whether the local clock recently had this digest. A peer with such a clock is merely behind, and has no entries that
+    /// this node lacks.
     pub(crate) fn had(&self, digest: Digest) -> bool {
         self.recent.contains(&digest)
     }

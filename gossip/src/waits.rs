@@ -1,8 +1,8 @@
-//! Clients that wait until other members hold their write durably.
+//! Clients that wait until other members have stored their write durably.
 //!
-//! A wait counts the members at the time of its answer, online or not. It ends when it is met, or at the client's
-//! timeout. Without a timeout it also ends when the online members can't meet it, as soon as they have confirmed the
-//! write: then the answer names exactly the offline members.
+//! A wait counts all current members, online or not, and ends when enough have confirmed the write or at the client's
+//! timeout. Without a timeout, a wait that the online members can't satisfy ends once they have all confirmed, so that the
+//! answer names exactly the offline members.
 
 use crate::context::Context;
 use crate::members::Members;
@@ -29,12 +29,12 @@ struct OpenWait {
     wait: Wait,
     /// The other members that have confirmed the write.
     confirmed: BTreeSet<NodeId>,
-    /// The online members that haven't.
+    /// The online members that haven't confirmed the write yet.
     expected: BTreeSet<NodeId>,
     /// For [`Wait::Online`]: the members that were online at the start and haven't confirmed. `None` before the member
     /// list is known.
     required: Option<BTreeSet<NodeId>>,
-    /// Whether the client gave no timeout and the online members can't meet the wait.
+    /// Whether the client gave no timeout and too few members are online to satisfy the wait.
     ends_early: bool,
     has_timeout: bool,
     asked: Moment,
@@ -47,7 +47,7 @@ impl Waits {
         self.open.len()
     }
 
-    /// Whether another wait may be opened, given that `queued` more are coming.
+    /// Whether another wait may be opened, given that `queued` writes may still open waits of their own.
     pub(crate) fn has_capacity(&self, queued: usize) -> bool {
         self.open.len() + queued < WAITS_MAX
     }
@@ -81,7 +81,7 @@ impl Waits {
         self.answer_or_keep(cx, members, write.request, wait)
     }
 
-    /// A member is known to hold `known` durably. Answers the waits that this ends.
+    /// Counts `member` as a holder of each write that its clock `known` covers, and answers the waits that end as a result.
     pub(crate) fn learn(&mut self, cx: &mut Context, members: &Members, member: NodeId, known: &Clock) {
         let mut over = Vec::new();
         for (request, wait) in &mut self.open {
@@ -92,7 +92,7 @@ impl Waits {
         over.into_iter().for_each(|request| self.answer(cx, members, request));
     }
 
-    /// The members or their states have changed. Answers the waits that this ends.
+    /// Re-evaluates all waits after a membership change, and answers the waits that end as a result.
     pub(crate) fn members_changed(&mut self, cx: &mut Context, members: &Members) {
         self.deadlines.clear();
         for (request, wait) in std::mem::take(&mut self.open) {
@@ -115,7 +115,7 @@ impl Waits {
         self.take(request).is_some()
     }
 
-    /// Returns whether the client was answered.
+    /// Answers the client if the wait is over, and otherwise keeps the wait open. Returns whether the client was answered.
     fn answer_or_keep(
         &mut self,
         cx: &mut Context,
@@ -148,7 +148,7 @@ impl Waits {
 }
 
 impl OpenWait {
-    /// Applies the present member list.
+    /// Recomputes from the current member list which confirmations are still expected, and whether the wait can succeed.
     fn recount(&mut self, members: &Members, now: Moment) {
         if self.wait == Wait::Local {
             return;
@@ -171,7 +171,7 @@ impl OpenWait {
         }
     }
 
-    /// Counts a member as a holder if `known` covers the write. Returns whether that is new.
+    /// Counts `member` as a holder if its clock `known` covers the write. Returns whether the member is a new holder.
     fn confirm(&mut self, member: NodeId, known: &Clock) -> bool {
         if self.confirmed.contains(&member) || !self.is_covered_by(known) {
             return false;
@@ -184,7 +184,7 @@ impl OpenWait {
     }
 
     fn is_covered_by(&self, known: &Clock) -> bool {
-        // The dots of a write are consecutive, so comparing the last one with the base is usually enough.
+        // The dots of a write are consecutive, so it is usually enough to compare the last dot with the clock's gap-free prefix.
         let by_base = self.token.last().is_some_and(|dot| known.base(dot.replica) >= dot.counter);
         by_base || self.token.iter().all(|dot| known.covers(*dot))
     }

@@ -5,14 +5,14 @@
 use chinwag_base::{Grant, NodeId, Role};
 use std::collections::BTreeMap;
 
-/// The connected peers.
+/// The grant and current role of each connected peer.
 #[derive(Debug, Default)]
 pub(crate) struct AdmittedPeers(BTreeMap<NodeId, AdmittedPeer>);
 
 #[derive(Debug)]
 struct AdmittedPeer {
     grant: Box<Grant>,
-    /// `None` once it is no member. Its connection is being closed then.
+    /// `None` once the peer is no longer a member. The peer's connection is then being closed.
     role: Option<Role>,
 }
 

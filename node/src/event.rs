@@ -26,13 +26,13 @@ pub enum Event {
 /// The reason why a frame was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// It can't be decoded.
+    /// The frame can't be decoded.
     #[error(transparent)]
     Wire(#[from] WireError),
-    /// Its kind isn't allowed on this lane.
+    /// This kind of frame isn't allowed on the lane on which it arrived.
     #[error("this kind of frame is not allowed on this lane")]
     Lane,
-    /// It contains entries that their author hasn't signed for this overlay.
+    /// The frame contains entries that their author hasn't signed for this overlay.
     #[error("it has entries without a valid signature of their author")]
     Signature,
 }

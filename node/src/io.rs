@@ -19,7 +19,7 @@ pub struct Config {
     pub gossip: chinwag_gossip::Config,
     /// Settings of the DHT.
     pub dht: chinwag_dht::Config,
-    /// Checks the signatures of received entries. A clone can check them ahead, on another thread.
+    /// Checks the signatures of received entries. Clones share a cache, so another thread can verify frames in advance.
     pub verifier: Verifier,
 }
 
@@ -36,8 +36,8 @@ pub struct Recovered {
     pub ages: Ages,
 }
 
-/// The ages of the values that expire, summed over its processes. It needn't be durable: an outdated or missing
-/// copy only delays deletions.
+/// The ages of the values that expire, summed over all processes of this node. The ages needn't be durable: an outdated or
+/// missing copy only delays deletions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Ages {
     /// The ages of leases in the replicated state.
@@ -46,7 +46,7 @@ pub struct Ages {
     pub records: chinwag_dht::Ages,
 }
 
-/// An input: of the node itself, or for one core.
+/// An input to the node, which either handles it or passes it to one of its three cores.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// The deadline has passed.
@@ -57,14 +57,15 @@ pub enum Input {
         from: NodeId,
         /// The lane.
         lane: Lane,
-        /// Its bytes, without the length.
+        /// The frame's bytes, without the length prefix.
         bytes: Vec<u8>,
     },
     /// The first connection to a peer opened.
     Connected {
         /// The peer.
         peer: NodeId,
-        /// The grant that it has shown, verified by admission. The node derives its role from it for as long as it is connected.
+        /// The peer's grant, verified by admission. The node derives the peer's role from this grant for as long as the peer
+        /// is connected.
         grant: Box<Grant>,
     },
     /// The last connection to a peer closed.
@@ -104,9 +105,9 @@ pub enum Input {
         /// Latest end of the hand-over; with `None` it lasts as long as it makes progress.
         until: Option<Moment>,
     },
-    /// The client disconnected, whichever core has its request.
+    /// Cancels the request of a client that disconnected, in whichever core has the request.
     Cancel {
-        /// Its request id.
+        /// The id of the cancelled request.
         request: RequestId,
     },
     /// For the membership: a client's request, addresses, tags, a failed dial, a stall.
@@ -144,7 +145,7 @@ pub enum Output {
         to: NodeId,
         /// The lane.
         lane: Lane,
-        /// The replacement slot: on the probe lane, the newest frame of a slot replaces a waiting one.
+        /// The replacement slot: on the probe lane, a new frame replaces a queued frame with the same slot.
         slot: u8,
         /// The frame's bytes, without a length.
         bytes: Vec<u8>,
@@ -153,11 +154,11 @@ pub enum Output {
     Dial {
         /// The member.
         peer: NodeId,
-        /// Its addresses, best first.
+        /// The member's addresses, best first.
         addresses: Vec<Address>,
     },
-    /// Open a connection through the first of these relays that reaches the member, in place of a relayed one that exists.
-    /// Answered by `Connected`, or not at all.
+    /// Open a connection through the first of these relays that reaches the member, replacing any existing relayed
+    /// connection. Answered by `Connected`, or not at all.
     DialThrough {
         /// The member.
         peer: NodeId,
@@ -173,18 +174,18 @@ pub enum Output {
     Persist {
         /// The batch.
         batch: BatchId,
-        /// The log position of its first row.
+        /// The log position of the batch's first row.
         first: u64,
-        /// Its rows.
+        /// The log rows to write.
         rows: Vec<Row>,
-        /// Values that these rows delete on a single peer's authority. Save them durably *before* the rows. If that fails, the batch
-        /// has failed.
+        /// Values that these rows delete on a single peer's authority. Save the values durably *before* the rows; if saving
+        /// fails, the batch has failed.
         replaced: Vec<Replaced>,
     },
     /// Write this checkpoint atomically, after all earlier batches; then answer gossip with `Checkpointed` or
     /// `CheckpointFailed`.
     Checkpoint {
-        /// The cells that have changed since the last one.
+        /// The cells that have changed since the last checkpoint.
         checkpoint: Box<Checkpoint>,
         /// Log rows up to this position are no longer needed, once the checkpoint includes them.
         cut: u64,
@@ -198,20 +199,20 @@ pub enum Output {
     },
     /// Read a blob's bytes, then answer the DHT with `Loaded`.
     LoadBlob {
-        /// The read.
+        /// The id of this read, repeated in `Loaded`.
         load: chinwag_dht::LoadId,
         /// The blob.
         id: chinwag_dht::Id,
     },
-    /// Store this snapshot of members and access list atomically in place of the previous one, then answer the membership with `Stored`. A
+    /// Atomically replace the stored snapshot of members and access list, then answer the membership with `Stored`. An older
     /// snapshot that still waits for the disk may be skipped.
     Store {
-        /// Its serial number.
+        /// The snapshot's serial number.
         serial: u64,
         /// The snapshot.
         members: Arc<StoredMembers>,
     },
-    /// These access changes are new. The access list has changed, and with it the peers that may connect.
+    /// These changes were added to the access list, which may change the set of peers that are allowed to connect.
     AccessChanged(Vec<Arc<AccessChange>>),
     /// The answer to a client's request.
     Reply {

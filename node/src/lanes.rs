@@ -1,6 +1,6 @@
 //! Send queues of one connection, by lane, with the policy for a slow peer: replace, drop or refuse.
 //!
-//! Pure, and shared by the daemon's connections and the simulator's.
+//! The queues do no I/O, so the daemon and the simulator share them.
 
 use chinwag_base::Lane;
 use chinwag_base::limits::{

@@ -15,7 +15,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for a peer to store the leave and confirm it, including one redial if the confirmation is lost with the connection.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The data that no other member is known to have.
+/// Counts of the writes and records that no other member is known to have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SoleCopies {
     /// Writes to the replicated state.
@@ -30,10 +30,11 @@ impl SoleCopies {
     }
 }
 
-/// The node has left. Its key may be erased.
+/// The result of a successful leave. The node's key may now be erased.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Left {
-    /// Whether another member has stored the leave. If not, the others count this node until an admin evicts it.
+    /// Whether another member has stored the leave. If not, the remaining members count this node as a member until an admin
+    /// evicts it.
     pub is_confirmed: bool,
     /// The data that was not handed over: none, unless the leave was forced.
     pub lost: SoleCopies,
@@ -42,12 +43,12 @@ pub struct Left {
 /// The reason why a node has not left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveError {
-    /// No other member is online that may write, is no guest and isn't leaving too.
+    /// No online member can take over the data. A successor must be a writer that is not a guest and isn't leaving too.
     NoSuccessor(SoleCopies),
     /// The hand-over made no progress, or ran out of time.
     Timeout(SoleCopies),
-    /// The data is handed over and the leave is sent, but no peer has confirmed it. It may still take effect, so the node
-    /// refuses writes from now on.
+    /// The data is handed over and the leave is sent, but no peer has confirmed the leave. The leave may still take effect,
+    /// so the node refuses writes from now on.
     Unconfirmed,
     /// Another request to leave is running.
     InProgress,
@@ -63,15 +64,15 @@ pub(crate) struct Leave {
 
 #[derive(Debug)]
 enum Phase {
-    /// `best` last improved at `since`.
+    /// The data is being handed over. `best` has the lowest remaining counts so far, which last fell at `since`.
     HandingOver { best: Remaining, since: Moment, until: Option<Moment> },
-    /// The leave is sent.
+    /// The signed leave is sent, and the node waits for a peer to confirm it.
     Confirming { lost: SoleCopies, until: Moment },
     /// The request has failed, but the leave may still take effect. So the node keeps refusing writes.
     Unconfirmed { lost: SoleCopies },
 }
 
-/// The sole writes, the sole records, and the fewest entries that a peer lacks.
+/// Progress counts of a hand-over: writes only on this node, records only on this node, and the fewest entries that a peer lacks.
 type Remaining = [u64; 3];
 
 /// The next step of a leave.
@@ -89,7 +90,8 @@ impl Leave {
         Leave { request, is_forced, phase: Phase::HandingOver { best: [u64::MAX; 3], since: now, until } }
     }
 
-    /// Lets a new request wait for the confirmation that the last one has missed. Returns false if the last one is still running.
+    /// Attaches a new request to an unconfirmed leave, to wait for the confirmation again. Returns false if the earlier
+    /// request is still running.
     pub(crate) fn retry(&mut self, request: RequestId, is_forced: bool, now: Moment) -> bool {
         let Phase::Unconfirmed { lost } = self.phase else { return false };
         *self = Leave { request, is_forced, phase: Phase::Confirming { lost, until: now + CONFIRM_TIMEOUT } };
@@ -146,10 +148,10 @@ impl Leave {
             }
         };
         if has_left && (self.is_forced || lost == SoleCopies::default()) {
-            // An earlier process has left, and ended before it erased the key.
+            // An earlier process of this node left the overlay, and ended before it erased the key.
             return Step::Finish(Ok(Left { is_confirmed: true, lost }));
         }
-        // A guest's copy is out of reach once its grant has ended.
+        // A guest can't be the successor, because its copy is unreachable once its grant expires.
         let is_lasting_writer = |grant: &Grant| grant.role() >= Role::Member && grant.until().is_none();
         let can_take_over = |peer: &NodeId| {
             let record = || membership.records().find(|record| record.id() == *peer);

@@ -1,8 +1,8 @@
 //! One overlay node as a single state machine.
 //!
-//! It composes `membership` (live members), `gossip` with `crdt` (replicated state) and `dht` (records). These crates
-//! don't import each other: information for another core passes through this one, and so does every byte, through the
-//! common codec [`wire`].
+//! The node composes `membership` (live members), `gossip` with `crdt` (replicated state) and `dht` (records). These crates
+//! don't import each other: this crate passes information between them, and encodes all their messages with the common codec
+//! [`wire`].
 //!
 //! A node is itself a [`Core`](chinwag_base::Core). The daemon runs it with sockets, a disk and a clock; the simulator
 //! runs the same type without them.

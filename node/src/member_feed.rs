@@ -1,4 +1,4 @@
-//! Feeds the membership's view to gossip and the DHT, which don't import it.
+//! Passes the member list to gossip and the DHT, which don't depend on the membership crate.
 
 use chinwag_base::{Core, Moment, NodeId};
 use chinwag_dht::Dht;
@@ -7,16 +7,16 @@ use chinwag_membership::{Member, Membership, State};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Time after a start for which the DHT waits for stored members. Long enough to connect to those that are online, and
-/// shorter than a client waits, so that a laptop that starts alone serves its records.
+/// Time after a start for which the DHT waits for stored members. It is long enough to connect to online members, and
+/// shorter than a client's timeout, so that a laptop that starts alone serves its records.
 const DHT_GRACE: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) struct MemberFeed {
-    /// Until then, stored members that haven't been heard yet count as alive for gossip, so that `--wait all` right after
-    /// a start doesn't mean this node alone.
+    /// Until this time, stored members that haven't been heard from count as alive for gossip, so that `--wait all` right
+    /// after a start doesn't mean this node alone.
     gossip_grace: Option<Moment>,
-    /// Until then, these members count as owners in the DHT.
+    /// Until this time, stored members that haven't been heard from count as owners in the DHT.
     dht_grace: Option<Moment>,
     /// Whether the member list was complete when it was last passed on.
     knows_all_members: bool,
@@ -32,7 +32,7 @@ impl MemberFeed {
         }
     }
 
-    /// Ends the grace periods that are over. Returns whether there was one; all members must be passed on again then.
+    /// Ends the expired grace periods. Returns whether any period ended, in which case the caller must pass on all members again.
     pub(crate) fn end_expired_grace(&mut self, now: Moment) -> bool {
         let graces = [&mut self.gossip_grace, &mut self.dht_grace];
         graces.into_iter().filter_map(|until| until.take_if(|until| *until <= now)).count() > 0
@@ -54,7 +54,7 @@ impl MemberFeed {
         let converted = membership.members(now).map(|member| self.convert(member));
         let (members, owners): (Vec<_>, Vec<_>) = converted.unzip();
         self.knows_all_members = membership.knows_all_members();
-        // In this order, so that no core takes a partial list for complete.
+        // Clear `MembersKnown` before passing the list and set it afterwards, so that no core treats a partial list as complete.
         if !self.knows_all_members {
             gossip.handle(now, chinwag_gossip::Input::MembersKnown(false));
         }
@@ -66,7 +66,7 @@ impl MemberFeed {
         pass_access(now, membership, gossip, dht);
     }
 
-    /// Passes on what has changed since the last call.
+    /// Passes the membership changes since the last call to gossip and the DHT.
     pub(crate) fn pass_changes(
         &mut self,
         now: Moment,
@@ -80,7 +80,7 @@ impl MemberFeed {
         }
     }
 
-    /// Passes changed members to gossip and DHT: in a large overlay, few of many.
+    /// Passes only the changed members to gossip and the DHT, which in a large overlay is much cheaper than the whole list.
     fn pass_changed_members(
         &self,
         now: Moment,
@@ -112,7 +112,7 @@ impl MemberFeed {
         }
     }
 
-    /// A member as gossip and DHT need it.
+    /// Converts a membership record into the member types of gossip and of the DHT.
     fn convert(&self, member: Member) -> (chinwag_gossip::Member, chinwag_dht::Member) {
         let is_unheard = member.unverified && member.heard.is_none();
         let [alive, is_owner] = [self.gossip_grace, self.dht_grace]
@@ -132,7 +132,7 @@ pub(crate) fn pass_access(now: Moment, membership: &Membership, gossip: &mut Gos
     pass_expired_guests(now, membership, gossip);
 }
 
-/// Gossip must know that a guest has expired before it learns that the guest is removed.
+/// Passes the expired guests to gossip, which must know that a guest has expired before it learns that the guest is removed.
 fn pass_expired_guests(now: Moment, membership: &Membership, gossip: &mut Gossip) {
     gossip.handle(now, chinwag_gossip::Input::EndedGuests(membership.expired_guests().collect()));
 }

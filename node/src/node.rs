@@ -1,4 +1,4 @@
-//! The composition: passes inputs to the cores, and information between them.
+//! The top-level state machine: passes inputs to the three cores, and information between the cores.
 
 use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameError};
@@ -24,24 +24,26 @@ pub struct Node {
     admitted: AdmittedPeers,
     pending_reads: PendingReads,
     feed: MemberFeed,
-    /// Undecodable and forged frames per peer, since it connected.
+    /// Number of undecodable or forged frames from each peer since the peer connected.
     bad_frames: BTreeMap<NodeId, u32>,
     /// The running request to leave.
     leave: Option<Leave>,
     overlay: OverlayId,
     verifier: Verifier,
-    /// Until [`Node::recover`]: the connected peers. `gossip` is still empty, and must not exchange state with them.
+    /// The peers that connected before [`Node::recover`]; `None` afterwards. Until then `gossip` is empty, and must not
+    /// exchange state with any peer.
     waiting: Option<BTreeMap<NodeId, WaitingPeer>>,
 }
 
 /// A peer that connected before the replicated state was recovered.
 struct WaitingPeer {
     role: Role,
-    /// Its first message of an exchange. Its other messages are dropped: the exchange makes up for them.
+    /// The peer's latest `Compare` message, replayed after recovery. Its other gossip messages are dropped, because the
+    /// exchange makes up for them.
     compare: Option<Message>,
 }
 
-/// With equal seeds, two cores would draw the same jitter.
+/// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
 const GOSSIP_SEED: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Node {
@@ -79,9 +81,9 @@ impl Node {
         node
     }
 
-    /// A node that takes part in membership and DHT while its replicated state is still being read; `recovered.state` is empty.
-    /// The returned function builds the argument of [`Node::recover`] from that state, on any thread. Until then the node
-    /// must not be given reads or writes of keys.
+    /// Creates a node that takes part in membership and DHT while its replicated state is still being read;
+    /// `recovered.state` must be empty. The returned function builds the argument of [`Node::recover`] on any thread. Until
+    /// `recover` is called, the node must not be given reads or writes of keys.
     pub fn without_state(
         config: Config,
         me: Identity,
@@ -138,7 +140,7 @@ impl Core for Node {
                 self.membership.handle(now, chinwag_membership::Input::Connected { peer });
                 match role {
                     Some(role) => self.peer_up(now, peer, role),
-                    // It was removed between its admission and now.
+                    // The peer was removed from the overlay after its admission.
                     None => self.outputs.push_back(Output::Close { peer }),
                 }
             }
@@ -229,7 +231,7 @@ impl Node {
         &self.dht
     }
 
-    /// The data that no other member is known to have. Until this node is leaving, that includes all its records.
+    /// Counts the data that no other member is known to have. All local DHT records count until a leave has started.
     pub fn sole_copies(&self) -> SoleCopies {
         SoleCopies::of(&self.gossip, &self.dht)
     }
@@ -251,7 +253,8 @@ impl Node {
                 if let Ok(Left { is_confirmed: false, .. }) = result {
                     self.membership.handle(now, chinwag_membership::Input::AccessChanges(vec![signed()]));
                 }
-                // After a success, peers that ask must still learn that this node is leaving.
+                // After a success, keep the cores in the leaving state, so that peers that ask still learn that this node is
+                // leaving.
                 match result {
                     Ok(_) => self.leave = None,
                     Err(LeaveError::Unconfirmed) => {}
@@ -263,14 +266,14 @@ impl Node {
         self.drain(now);
     }
 
-    /// Whether this node has sent its leave. A peer must not count on its copy of anything from then on.
+    /// Whether this node has sent its signed leave. From then on, no peer may count this node as a holder of any data.
     fn has_sent_leave(&self) -> bool {
         self.leave.as_ref().is_some_and(Leave::is_sent)
             || self.membership.access_list().leave(&self.membership.me()).is_some()
     }
 
-    /// The ages to store for the next process, regularly and at the end; `None` until the replicated state is recovered. It
-    /// visits every lease.
+    /// The ages to store for the next process, periodically and at shutdown; `None` until the replicated state is recovered.
+    /// The cost is linear in the number of leases.
     pub fn ages(&self, now: Moment) -> Option<Ages> {
         let is_recovered = self.waiting.is_none();
         is_recovered.then(|| Ages { leases: self.gossip.replica().lease_ages(), records: self.dht.ages(now) })
@@ -282,7 +285,7 @@ impl Node {
         } else {
             self.gossip.handle(now, chinwag_gossip::Input::PeerUp { peer, role });
         }
-        // The measurement may be from an earlier connection.
+        // Membership may know the round-trip time from an earlier connection.
         if let Some(rtt) = self.membership.round_trip(&peer) {
             self.dht.handle(now, chinwag_dht::Input::RoundTrips(vec![(peer, rtt)]));
         }
@@ -348,7 +351,7 @@ impl Node {
         }
     }
 
-    /// Drains the cores until all are idle. The output of one may be an input for another.
+    /// Drains the outputs of the cores until all cores are idle. One core's output may be another core's input.
     fn drain(&mut self, now: Moment) {
         loop {
             let mut is_idle = true;

@@ -36,7 +36,7 @@ fn keypair(n: u8) -> Keypair {
     Keypair::from_secret([n; 32])
 }
 
-/// Nodes connected by lossless links, for scenarios about the composition only.
+/// Nodes connected by lossless links, for tests of how the three cores work together.
 struct World {
     hosts: Hosts<Node, (NodeId, Lane, Vec<u8>)>,
     root: Keypair,
@@ -133,7 +133,8 @@ impl World {
         }
     }
 
-    /// Connects two running nodes if each admits the other. As in the daemon, a refusal contains the dialler's removal.
+    /// Connects two running nodes if each admits the other. As in the daemon, a refused dialler is sent the record of its
+    /// own removal.
     fn dial(&mut self, from: NodeId, to: NodeId) {
         let admits =
             |at: NodeId, peer: NodeId| self.node(at).membership().role(&self.grants[&peer]).is_some();
@@ -150,7 +151,7 @@ impl World {
         }
     }
 
-    /// Connects a peer that has no core, and never sends its member record: the test makes up its frames.
+    /// Connects the node `at` to a fake peer that never sends its member record. The test forges the peer's frames.
     fn admit(&mut self, at: NodeId, peer: NodeId, role: Role) {
         self.input(at, Input::Connected { peer, grant: Box::new(Grant::by_root(&self.root, peer, role)) });
     }
@@ -163,7 +164,7 @@ impl World {
         }
     }
 
-    /// Whether `to` takes an entry that `from` pushes, or passes on if it is another's.
+    /// Sends `entry` from the peer `from` to the node `to`, and returns whether `to` applied the entry.
     fn accepts(&mut self, to: NodeId, from: NodeId, entry: chinwag_crdt::Entry) -> bool {
         let dot = entry.dot;
         let bundle = self.signed(dot.replica.node, entry);
@@ -178,7 +179,7 @@ impl World {
         is_accepted
     }
 
-    /// `from` sends a bundle to `to`: as its own, or as another's that it passes on.
+    /// Delivers a bundle from `from` to `to`: as a `Push` if `from` is the author, and otherwise as a `Relay`.
     fn send(&mut self, to: NodeId, from: NodeId, bundle: Arc<Bundle>) {
         use chinwag_gossip::Message::{Push, Relay};
         let (author, bundles) = (bundle.author(), vec![bundle]);
@@ -187,7 +188,7 @@ impl World {
         self.input(to, Input::Frame { from, lane: Lane::Gossip, bytes });
     }
 
-    /// An entry with the signature of this node, for this overlay.
+    /// Signs `entry` for this overlay with the key of the node `by`.
     fn signed(&self, by: NodeId, entry: Entry) -> Arc<Bundle> {
         let keypair = (0..20).map(|n| Keypair::from_secret([n; 32])).find(|keypair| keypair.id() == by);
         let signer = Signer::new(keypair.unwrap(), OverlayId::of_root(&self.root.id()));
@@ -307,7 +308,7 @@ fn a_write_reaches_both_of_two_connected_nodes() {
     assert!(world.events.iter().any(converged));
 }
 
-/// An entry of a hostile or a former member.
+/// Builds an entry whose author is `node`, to play a hostile or a former member.
 fn entry_by(node: NodeId) -> chinwag_crdt::Entry {
     let replica = chinwag_base::ReplicaId { node, generation: Generation::new(3) };
     chinwag_crdt::Entry {
@@ -338,7 +339,7 @@ fn a_readers_write_is_refused_before_its_member_record_arrives() {
     assert!(world.accepts(a, b, entry_by(former)), "and so is that of a member that left before we came");
 }
 
-/// Otherwise a reader could write under a key of its own that no member knows.
+/// Without this rule, a reader could write under an invented key that no member knows.
 #[test]
 fn an_unknown_nodes_write_is_accepted_only_from_a_peer_that_may_write() {
     let mut world = World::new();
@@ -369,7 +370,7 @@ fn forged_bundles_are_refused_and_close_the_senders_connection() {
     let mut changed = valid.clone();
     *changed.iter_mut().rev().find(|byte| **byte == b'v').unwrap() = b'w';
     let elsewhere = Signer::new(Keypair::from_secret([3; 32]), OverlayId::from_bytes([7; 16]));
-    // In the name of another member, and of the receiver itself; and a bundle of another overlay.
+    // Forge a bundle in the name of another member, a bundle in the receiver's name, and a bundle of another overlay.
     let forged = [
         world.signed(b, entry.clone()),
         world.signed(b, entry_by(a)),
@@ -397,7 +398,7 @@ fn a_readers_writes_are_refused() {
     world.write(b, 1, set("k", "v"), Wait::Local);
     let refused = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::ReadOnly)));
     assert_eq!(world.replies[&(b, RequestId(1))], refused);
-    // Entries of a reader that doesn't check its own role are refused by others.
+    // If a reader skips its own role check, other members still refuse its entries.
     assert!(!world.accepts(a, b, entry_by(b)));
     // A reader stores the writes of other members.
     world.write(a, 2, set("k", "v"), Wait::All);
@@ -427,7 +428,7 @@ fn the_longest_probe_frames_fit_their_lane() {
         let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, updates };
         for message in [Message::Ping(ping), Message::Ack(ack)] {
             if message.weight() <= max {
-                // However full the frame is, the reserved head has space for the envelope.
+                // However full the frame is, the message's weight reserves enough space for the version byte and the tag.
                 let bytes = wire::encode(&wire::Frame::Membership(message.clone()));
                 assert!(bytes.len() <= message.weight(), "{} {}", bytes.len(), message.weight());
                 longest = longest.max(bytes.len());
@@ -451,7 +452,7 @@ fn a_read_waits_for_a_write_on_another_node() {
     );
     world.input(b, Input::Await { request: RequestId(9), token: vec![], until });
     assert_eq!(world.replies[&(b, RequestId(9))], Reply::Visible(Some(true)), "nothing to wait for");
-    // The members redial only after a back-off, so the first wait ends before.
+    // The members redial only after a back-off, so the first read times out before they reconnect.
     world.links.clear();
     let deadline = world.node(b).next_deadline().unwrap();
     assert!(deadline <= until);
@@ -462,7 +463,7 @@ fn a_read_waits_for_a_write_on_another_node() {
     assert_eq!(world.replies.get(&(b, RequestId(8))), Some(&Reply::Visible(Some(true))));
 }
 
-/// Answered as soon as the last write is visible, and not at the next timer.
+/// The read is answered as soon as the last write is visible, and not at the next timer.
 #[test]
 fn a_read_that_awaits_two_writes_is_answered_with_the_second() {
     let mut world = World::new();
@@ -479,7 +480,8 @@ fn a_read_that_awaits_two_writes_is_answered_with_the_second() {
     assert_eq!(world.replies.get(&(a, RequestId(7))), Some(&Reply::Visible(Some(true))), "without a tick");
 }
 
-/// A member alone keeps no log, so a newcomer receives a state transfer. Nothing is left of a deleted key, so no event names it.
+/// A sole member keeps no log, so a newcomer receives a state transfer. The awaited write is a delete, which leaves no cell
+/// and so causes no event.
 #[test]
 fn a_read_sees_a_write_from_a_state_transfer_whose_peer_disconnected() {
     let mut world = World::new();
@@ -556,7 +558,7 @@ fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
         assert!(matches!(cell.read(), Some(Read::Register { value: stored, .. }) if stored == value));
     }
     assert_eq!(world.ask(ids[2], put).result, Err(DhtError::Reader));
-    // A reader owns no records, and neither does a member that left.
+    // Neither a reader nor a stopped member owns records.
     assert_eq!(world.node(ids[0]).dht().members(), 2);
     world.input(ids[1], Membership::Stop);
     world.run(Duration::from_secs(1));
@@ -616,7 +618,7 @@ fn a_peer_sees_a_node_that_shuts_down_as_stopped() {
 }
 
 proptest! {
-    /// No bytes from a peer make a node panic, on any lane; a decoded frame is encoded as itself.
+    /// No bytes from a peer make the decoder panic, on any lane, and every decoded frame survives re-encoding.
     #[test]
     fn random_bytes_round_trip_or_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200), lane in 0usize..3) {
         let lane = Lane::ALL[lane];
@@ -626,7 +628,7 @@ proptest! {
         }
     }
 
-    /// Slightly damaged real frames reach deeper than random bytes.
+    /// Slightly damaged real frames exercise more of the node than random bytes do.
     #[test]
     fn a_node_survives_damaged_frames(damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..6), seed in 0usize..1_000) {
         let (mut world, a, b) = pair();

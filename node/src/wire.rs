@@ -22,10 +22,10 @@ pub enum Frame {
 /// The reason why a frame can't be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// No bytes.
+    /// The frame is empty.
     #[error("an empty frame")]
     Empty,
-    /// Another version than the one agreed on at admission.
+    /// The version byte differs from the protocol version agreed on at admission.
     #[error("version {0} of the protocol")]
     Version(u8),
     /// The body can't be decoded.
@@ -46,8 +46,8 @@ pub fn encode(frame: &Frame) -> Vec<u8> {
     codec::encode(&(VERSION, frame))
 }
 
-/// Checks the signatures in a received frame ahead, on another thread than the node's. The node, which accepts or refuses
-/// the frame, then finds them in the verifier's cache.
+/// Verifies the signatures in a received frame in advance, off the node's thread. The node then finds the results in the
+/// verifier's cache when it accepts or refuses the frame.
 pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) {
     if lane != Lane::Probe
         && may_be_signed(bytes)
@@ -57,7 +57,7 @@ pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: Over
     }
 }
 
-/// Whether an encoded frame is of a kind that carries signatures of authors, by the indices of its variants.
+/// Whether an encoded frame is of a kind that carries authors' signatures. Reads only the enum tags, without decoding the frame.
 pub(crate) fn may_be_signed(bytes: &[u8]) -> bool {
     const GOSSIP: u8 = 1;
     const DHT: u8 = 2;
@@ -86,7 +86,7 @@ pub fn decode(lane: Lane, bytes: &[u8]) -> Result<Frame, WireError> {
 }
 
 impl Frame {
-    /// The replacement slot on the probe lane. On the bulk lane it identifies the core of a refused frame.
+    /// The frame's replacement slot on the probe lane. On the bulk lane, the slot identifies which core sent a refused frame.
     pub fn slot(&self) -> u8 {
         match self {
             Frame::Membership(message) => message.slot(),

@@ -1,4 +1,4 @@
-//! The client of the API: HTTP/1.1 over a daemon's Unix socket, one connection a request.
+//! The client of the API: HTTP/1.1 over a daemon's Unix socket, with one connection per request.
 //!
 //! Every error is a [`Failure`]: either the daemon's error reply, or a *transport error* (`unreachable`, `gone`,
 //! `timeout`, `incompatible`). The size of each reply is bounded before it is parsed.
@@ -29,14 +29,14 @@ use crate::write::{WriteReply, WriteRequest};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The size limit of a reply without cells. It guards against a server that is not a daemon.
+/// The size limit of a reply without cells. The limit guards against a server that is not a chinwag daemon.
 const REPLY_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The default timeout for requests on which the daemon doesn't wait.
+/// The default timeout for requests that the daemon answers without waiting for other members.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The margin that the client adds to a timeout that it passes to the daemon.
+/// The extra time that the client waits beyond a timeout that it has passed to the daemon.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
-/// A client of one daemon. It holds no connection and costs nothing to make.
+/// A client of one daemon. It opens a connection per request, so creating a client is cheap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Client {
     socket: PathBuf,
@@ -77,7 +77,7 @@ impl Client {
         self.get(paths::STATUS, self.timeout).await
     }
 
-    /// Waits until the members hold the same state. A time-out is no error: the reply says which members don't.
+    /// Waits until the members have the same state. A timeout is not an error: the reply lists the members that differ.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -118,8 +118,8 @@ impl Client {
         self.get(paths::REACH, self.timeout).await
     }
 
-    /// The recorded states of the members. `after` is the last second that the caller has, with the `rows_rev` of its
-    /// rows; the reply then has only what came since, unless the rows have changed.
+    /// Returns the recorded states of the members. With `after`, the caller's last second and its `rows_rev`, the reply has
+    /// only the newer seconds, unless the rows have changed.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -129,7 +129,7 @@ impl Client {
         self.get(&(paths::HISTORY.to_owned() + &query), self.timeout).await
     }
 
-    /// The latest changes, newest first, and which members have them.
+    /// Returns the latest changes, newest first, and which members have each change.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -173,7 +173,7 @@ impl Client {
         self.get(&path, self.timeout_for(query.after_write.as_ref().and(query.timeout_ms))).await
     }
 
-    /// Applies a write. An unmet wait is not an error: the write is durable, and the reply has `met: false`.
+    /// Applies a write. If too few members confirm in time, the write is still durable locally, and the reply has `met: false`.
     ///
     /// # Errors
     /// After an error reply, nothing is written. After a transport error, the write may have been applied.
@@ -206,18 +206,18 @@ impl Client {
         self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms)).await
     }
 
-    /// Makes the daemon hand over its data, leave the overlay and exit. It replies before it exits. Dropping the future
-    /// cancels the hand-over.
+    /// Makes the daemon hand over its data, leave the overlay and exit; the daemon replies before it exits. Dropping the
+    /// future cancels the hand-over.
     ///
     /// # Errors
     /// `refused` or `timeout` if the hand-over fails; the daemon then stays a member.
     pub async fn leave(&self, request: crate::LeaveRequest) -> Result<crate::LeaveReply, Failure> {
-        // The daemon ends a hand-over that makes no progress.
+        // The client's timeout can be very long, because the daemon itself ends a hand-over that makes no progress.
         const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
         self.post(paths::LEAVE, &request, HAND_OVER_TIMEOUT).await
     }
 
-    /// Returns the data that a leave has still to hand over.
+    /// Returns how many writes and records the daemon must still hand over before it can leave.
     ///
     /// # Errors
     /// A transport error.
@@ -225,7 +225,7 @@ impl Client {
         self.get(paths::LEAVE, self.timeout).await
     }
 
-    /// As [`Client::members`], with the former members.
+    /// Like [`Client::members`], but also lists the former members.
     ///
     /// # Errors
     /// A transport error.
@@ -233,7 +233,7 @@ impl Client {
         self.get(&format!("{}?all=true", paths::MEMBERS), self.timeout).await
     }
 
-    /// Stops or restarts the daemon, which stays a member. It replies before it exits.
+    /// Stops or restarts the daemon, which stays a member. The daemon replies before it exits.
     ///
     /// # Errors
     /// `refused` if a service manager runs the daemon, or a transport error.
@@ -241,7 +241,7 @@ impl Client {
         self.post(paths::STOP, &request, self.timeout).await
     }
 
-    /// Returns the unparsed JSON reply to a `GET` of this path and query, of at most `bytes_max` bytes. For proxies.
+    /// Returns the unparsed JSON reply, of at most `bytes_max` bytes, to a `GET` of this path and query. Proxies use this method.
     ///
     /// # Errors
     /// An error reply, or a transport error.

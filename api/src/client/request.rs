@@ -1,4 +1,4 @@
-//! One request and its reply.
+//! Sending one HTTP request to the daemon, and parsing the reply.
 
 use super::{Client, REPLY_BYTES_MAX};
 use crate::failure::{Failure, Kind};
@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use std::future::Future;
 use std::time::Duration;
 
-/// The name of this client in its requests.
+/// The `User-Agent` header of this client's requests.
 const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 
 /// The content type of every body except blobs.
@@ -100,7 +100,7 @@ impl Client {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|e| connection_lost(&e))?;
-        // The task ends when the reply is read or dropped. Its errors surface in the reply.
+        // The connection task ends when the reply is read or dropped. Connection errors surface when the reply is read.
         tokio::spawn(connection);
         let mut request =
             Request::builder().method(method).uri(path).header(HOST, "chinwag").header(ACCEPT, accept);
@@ -120,7 +120,7 @@ impl Client {
     }
 }
 
-/// The daemon ended, or closed the connection, before it had answered.
+/// Builds the failure for a daemon that exited, or closed the connection, before it answered.
 pub(super) fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
     Failure::new(Kind::Gone, "chinwagd ended, or closed the connection, before it answered")
         .because(error.to_string())
@@ -138,7 +138,7 @@ async fn with_timeout<T>(
     })
 }
 
-/// Parses an error reply; `incompatible` if the body isn't one.
+/// Parses an error reply. Returns an `incompatible` failure if the body is not a valid error reply.
 async fn error_reply(response: Response<Incoming>) -> Failure {
     let status = response.status();
     match read_body(response.into_body(), REPLY_BYTES_MAX).await {

@@ -5,10 +5,11 @@
 //! starts with a colon is a comment, which keeps a stream alive. `id` and `retry` are ignored: a broken stream is an
 //! error, and the caller decides whether to reconnect.
 
-/// Bytes of one event, its comments included; the largest is a change with a few concurrent values of 64 KiB.
+/// The maximum size of one event in bytes, including comments. The largest real event is a change with a few concurrent
+/// values of 64 KiB.
 pub const EVENT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// One event.
+/// A parsed server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     /// The event's name; empty if it has none.
@@ -17,7 +18,7 @@ pub struct Event {
     pub data: String,
 }
 
-/// An event over [`EVENT_BYTES_MAX`].
+/// The error for an event that exceeds [`EVENT_BYTES_MAX`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("an event has more than {EVENT_BYTES_MAX} bytes")]
 pub struct TooLarge;
@@ -28,7 +29,8 @@ pub struct Parser {
     line: Vec<u8>,
     name: String,
     data: Vec<String>,
-    /// Bytes since the last event, so that neither one endless line nor endless lines grow the buffers.
+    /// Bytes read since the last event. The count is limited, so that neither a very long line nor very many lines exhaust
+    /// memory.
     size: usize,
 }
 
@@ -38,7 +40,7 @@ impl Parser {
         Parser::default()
     }
 
-    /// Takes bytes and returns the events that they complete.
+    /// Parses more bytes of the stream, and returns the events that these bytes complete.
     ///
     /// # Errors
     /// [`TooLarge`], after which the parser must not be used.
@@ -70,7 +72,7 @@ impl Parser {
         match field {
             "event" => text.clone_into(&mut self.name),
             "data" => self.data.push(text.to_owned()),
-            // A comment (an empty field), `id`, `retry`, or what a later standard adds.
+            // Ignore comments (an empty field name), `id`, `retry` and unknown fields.
             _ => {}
         }
         None

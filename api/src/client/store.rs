@@ -33,7 +33,7 @@ impl Client {
         self.post(paths::COMPACT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
-    /// Writes all keys to a snapshot in the daemon's data directory, unless the newest one has the same content.
+    /// Writes all keys to a snapshot in the daemon's data directory, unless the newest snapshot has the same content.
     ///
     /// # Errors
     /// `storage` if the disk is full, or a transport error.
@@ -41,7 +41,7 @@ impl Client {
         self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
-    /// Cuts a daemon of a lab off from these members, and from no others.
+    /// Makes a lab daemon drop all traffic with the members `ids`, replacing any earlier cut.
     ///
     /// # Errors
     /// `refused` if no lab has started it, or a transport error.
@@ -57,7 +57,7 @@ impl Client {
         self.get(paths::GRANTS, self.timeout).await
     }
 
-    /// Gives a member another grant.
+    /// Changes a member's role or expiry by issuing a new grant.
     ///
     /// # Errors
     /// `not_admin`, `no_such_member`, or a transport error.
@@ -81,7 +81,7 @@ impl Client {
         self.get(&format!("{}/{}", paths::DIFF, paths::escape(member)), self.timeout).await
     }
 
-    /// Traces the last write to a key or field to each member.
+    /// Reports how and when the last write to a key or field reached each member.
     ///
     /// # Errors
     /// `no_such_key` if no write to it is remembered, `busy`, or a transport error.

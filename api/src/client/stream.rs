@@ -13,7 +13,7 @@ use std::marker::PhantomData;
 
 /// An item that can be decoded from a server-sent event.
 pub trait StreamItem: Sized {
-    /// Reads the server-sent event of this name; `None` for a name that this build does not know.
+    /// Decodes the server-sent event `name`; `None` for a name that this build does not know.
     ///
     /// # Errors
     /// If the data is not of the name's schema.
@@ -35,7 +35,7 @@ impl StreamItem for WatchItem {
 /// An item of the stream `GET /v1/events`.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EventItem {
-    /// The subscription is in place, and every later event follows.
+    /// The subscription is active, and every later event will be sent.
     Ready(Ready),
     /// An event of the log.
     Event(NodeEvent),
@@ -54,7 +54,7 @@ impl StreamItem for EventItem {
     }
 }
 
-/// A stream of server-sent events. Dropping it closes it.
+/// A stream of server-sent events. Dropping the stream closes its connection.
 #[derive(Debug)]
 pub struct Stream<T> {
     body: Incoming,
@@ -63,13 +63,13 @@ pub struct Stream<T> {
     item: PhantomData<fn() -> T>,
 }
 
-/// The changes of some keys.
+/// A stream of changes to the watched keys.
 pub type Watch = Stream<WatchItem>;
-/// The events of a node.
+/// A stream of a daemon's log events.
 pub type Events = Stream<EventItem>;
 
 impl Client {
-    /// Watches the keys that match `pattern`, or all.
+    /// Watches the keys that match `pattern`, or all keys if `pattern` is `None`.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -99,7 +99,8 @@ impl Client {
         self.events_of(EventsQuery::default()).await
     }
 
-    /// Like [`Client::events`], with a lowest level and past events. Past events precede [`EventItem::Ready`].
+    /// Like [`Client::events`], but `query` can set a minimum level and request past events. Past events precede
+    /// [`EventItem::Ready`].
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -113,7 +114,7 @@ impl<T: StreamItem> Stream<T> {
         Stream { body, parser: sse::Parser::new(), pending: VecDeque::new(), item: PhantomData }
     }
 
-    /// Returns the next item. It is cancel-safe.
+    /// Returns the next item. This method is cancel-safe.
     ///
     /// # Errors
     /// `connection_lost` when the stream ends, because a running daemon never ends it.

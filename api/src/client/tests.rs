@@ -1,4 +1,4 @@
-//! The client against a fake daemon.
+//! Tests of the client against a fake daemon.
 
 use super::stream::EventItem;
 use super::*;
@@ -100,7 +100,7 @@ async fn each_transport_error_has_its_own_kind() {
         let _fake = Fake::listen(&socket, move |_| response.clone());
         assert_eq!(kind(client.status().await), expected, "{respond:?}");
     }
-    // The last fake has ended, and its socket file remains.
+    // The last fake daemon has stopped, but its socket file remains.
     tokio::task::yield_now().await;
     assert_eq!(kind(client.status().await), Kind::Unreachable, "a socket without a listener");
 }

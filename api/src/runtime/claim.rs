@@ -11,20 +11,20 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// A name that this process holds until it drops the claim, which removes the entry and the socket.
+/// This process's exclusive claim on a daemon name. Dropping the claim frees the name, and removes the entry and the socket.
 #[derive(Debug)]
 pub struct Claim {
     name: Name,
     file: PathBuf,
     socket: PathBuf,
-    /// Locked as long as the claim lives. The system unlocks it however the process ends, so that a name is never
-    /// held by a process that is gone, nor lost to a process that is slow.
+    /// The lock file, locked for as long as the claim lives. The operating system unlocks it whenever the process ends, so a
+    /// dead process never keeps a name and a slow process never loses its name.
     _lock: File,
 }
 
 impl Runtime {
-    /// Takes `wanted`, or the first of `wanted-2`, `wanted-3`, … that no daemon has. Removes stale files of that name,
-    /// and creates the directory if it is missing.
+    /// Claims the name `wanted`, or the first free name of `wanted-2`, `wanted-3`, …. Removes stale files of that name, and
+    /// creates the directory if it is missing.
     ///
     /// # Errors
     /// If the directory is not usable, or all suffixes are taken.
@@ -55,7 +55,8 @@ impl Runtime {
         }
         let file = self.path().join(format!("{name}.json"));
         let socket = self.socket_of(&name)?;
-        // The lock is free, so the files here are stale, unless a cleaner has deleted the lock file of a running daemon.
+        // The lock is free, so the name's files are stale, unless a temp-file cleaner has deleted the lock file of a running
+        // daemon.
         if read(&file).is_ok_and(|e| process::is_running(e.pid) && socket::is_listening(&e.socket)) {
             return Ok(None);
         }
@@ -87,18 +88,18 @@ impl Claim {
         &self.socket
     }
 
-    /// Whether the entry is there for others to find.
+    /// Whether the daemon's entry file exists, so that clients can find the daemon.
     pub fn is_published(&self) -> bool {
         self.file.exists()
     }
 
-    /// Removes the entry, so that no program takes a daemon that is ending for a running one. The name stays taken.
+    /// Removes the entry, so that clients don't connect to a daemon that is shutting down. The name stays claimed.
     pub fn withdraw(&self) {
         let _ = remove(&self.file);
     }
 
-    /// Publishes the entry, or a new version of it. Call it only once the socket listens: a program that finds
-    /// the entry connects at once. The file appears whole or not at all.
+    /// Writes or replaces the entry file atomically. Call this only once the socket listens, because a client that finds the
+    /// entry connects at once.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -114,8 +115,8 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        // The entry first, so that no program connects to a socket that is about to go. The lock's file stays: removed
-        // while another process opens it, two processes could hold the lock of one name.
+        // Remove the entry first, so that no client connects to a socket that is about to be removed. Keep the lock file:
+        // removing it while another process opens it would let two processes lock the same name.
         let _ = remove(&self.file);
         let _ = remove(&self.socket);
     }
@@ -128,14 +129,14 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The name with its number, cut so that it stays a name.
+/// Appends `-NUMBER` to the name, truncating the name to stay within the length limit. Number 1 leaves the name unchanged.
 fn suffixed(name: &Name, number: u32) -> Name {
     if number == 1 {
         return name.clone();
     }
     let suffix = format!("-{number}");
     let kept = name.as_str().len().min(NAME_BYTES_MAX - suffix.len());
-    // A name is ASCII, so every byte is a boundary.
+    // A name is ASCII, so slicing at any byte is safe.
     format!("{}{suffix}", &name.as_str()[..kept])
         .parse()
         .expect("a name, because it starts as one, fits, and a suffix has a dash and digits only")
@@ -192,7 +193,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("r"));
         let claim = runtime.claim(&name("alpha")).unwrap();
-        // Killed with -9: the lock is gone, the entry and the socket are not.
+        // Simulate `kill -9`: the lock is released, but the entry and the socket remain.
         drop(UnixListener::bind(claim.socket()).unwrap());
         claim.publish(&entry(&claim)).unwrap();
         let json = std::fs::read(runtime.path().join("alpha.json")).unwrap();

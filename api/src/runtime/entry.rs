@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-/// `NAME.json`: a daemon that runs.
+/// The content of `NAME.json`, which describes a running daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The daemon's name on this machine, which is also the file's stem.
     pub name: Name,
     /// The daemon's process id.
     pub pid: u32,
-    /// The socket of its API.
+    /// The path of the daemon's API socket.
     pub socket: PathBuf,
     /// The daemon's data directory.
     pub data: PathBuf,
@@ -32,13 +32,13 @@ pub struct Entry {
 /// The contents of a runtime directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Listing {
-    /// The daemons that run, by name.
+    /// The running daemons, sorted by name.
     pub live: Vec<Entry>,
-    /// Files that lead to no daemon.
+    /// Files that don't describe a running daemon.
     pub stale: Vec<StaleFile>,
 }
 
-/// A file that was skipped.
+/// A file in the runtime directory that doesn't describe a running daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StaleFile {
     /// The file's name.
@@ -48,7 +48,7 @@ pub struct StaleFile {
 }
 
 impl Runtime {
-    /// The daemons of this user that run. A missing directory holds none.
+    /// Lists this user's running daemons. A missing directory gives an empty listing.
     ///
     /// # Errors
     /// If the directory is not the user's own, or cannot be read. A single bad file is no error.
@@ -70,7 +70,8 @@ impl Runtime {
         Ok(listing)
     }
 
-    /// The daemons that run, for each directory: this one first, then those [elsewhere](Self::elsewhere) that this user may read.
+    /// Lists the running daemons per runtime directory: this directory first, then the [other directories](Self::elsewhere)
+    /// that this user may read.
     ///
     /// # Errors
     /// As [`list`](Self::list), for this directory.
@@ -80,7 +81,7 @@ impl Runtime {
         Ok(places)
     }
 
-    /// The entry that this process has published, whether its socket answers or not.
+    /// The entry that the process `pid` has published, whether or not its socket accepts connections.
     ///
     /// # Errors
     /// If the directory is not the user's own, or cannot be read.

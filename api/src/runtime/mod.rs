@@ -6,7 +6,8 @@
 //! publishes its [`Entry`] as `NAME.json`. Readers [list](Runtime::list) the directory; an entry whose process is gone or
 //! whose socket refuses is stale, and files that are no entries are skipped.
 //!
-//! Daemons of other users, such as the system service, are [elsewhere](Runtime::elsewhere). Only root can ask them.
+//! Daemons of other users, such as the system service, are in [other directories](Runtime::elsewhere). Only root can connect
+//! to those daemons.
 
 mod claim;
 mod entry;
@@ -21,13 +22,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Overrides the directory.
+/// The environment variable that overrides the runtime directory.
 pub const RUNTIME_DIR_ENV: &str = "CHINWAG_RUNTIME_DIR";
-/// The most files that a listing reads; a user runs a few daemons, a lab a few dozen.
+/// The maximum number of files that a listing reads. A user runs a few daemons, and a lab a few dozen.
 pub const ENTRIES_MAX: usize = 1_024;
-/// Bytes of one entry's file: sixteen addresses and three paths fit many times over.
+/// The maximum size of an entry file. Sixteen addresses and three paths fit many times over.
 pub const ENTRY_BYTES_MAX: u64 = 64 * 1024;
-/// Suffixes tried for a name that is taken: `alpha-2` up to `alpha-99`.
+/// The highest suffix tried for a name that is taken: `alpha-2` up to `alpha-99`.
 pub const SUFFIX_MAX: u32 = 99;
 
 /// The reason why the runtime directory can't be used.
@@ -111,14 +112,14 @@ impl From<RuntimeError> for Failure {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Runtime {
     path: PathBuf,
-    /// Root may list it although it belongs to another user.
+    /// Whether root may list this directory even if it belongs to another user.
     root_may_list: bool,
     elsewhere: Vec<Runtime>,
 }
 
 impl Runtime {
-    /// The directory of the user that runs this process, and those [elsewhere](Self::elsewhere) unless
-    /// `$CHINWAG_RUNTIME_DIR` names the only one. Nothing is created.
+    /// Returns the current user's runtime directory, without creating it. [Other users' directories](Self::elsewhere) are
+    /// included unless `$CHINWAG_RUNTIME_DIR` is set.
     pub fn of_user() -> Self {
         Runtime::resolve(std::env::var_os(RUNTIME_DIR_ENV).map(PathBuf::from))
     }
@@ -140,8 +141,8 @@ impl Runtime {
         Runtime { path: path.into(), root_may_list: false, elsewhere: Vec::new() }
     }
 
-    /// Directories of other users that may hold daemons: the system service's, and for root those of all users. The
-    /// user that called `sudo` comes first among these.
+    /// Runtime directories of other users: the system service's, and for root those of all users. The directory of the user
+    /// that called `sudo` comes first.
     pub fn elsewhere(&self) -> &[Runtime] {
         &self.elsewhere
     }
@@ -161,21 +162,21 @@ impl Runtime {
         }
         match create_private_dir_all(&self.path) {
             Ok(()) => {}
-            // The check reports what is in the way.
+            // The check below reports what kind of file occupies the path.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(RuntimeError::Io { what: "create", path: self.path.clone(), error }),
         }
-        // Also for root: a daemon that publishes in another user's directory could be replaced there.
+        // Even root must own the directory, because another user could replace a daemon's entry in that user's own directory.
         Runtime::at(&self.path).check().map(|_| ())
     }
 
-    /// Whether the directory exists. A missing one is no error.
+    /// Checks the directory's owner and permissions, and returns whether the directory exists.
     ///
     /// # Errors
     /// If it is not the user's own and closed to others.
     pub fn check(&self) -> Result<bool, RuntimeError> {
         let path = || self.path.clone();
-        // Not through a symbolic link, which another user could redirect.
+        // Don't follow a symbolic link, which another user could redirect.
         let meta = match std::fs::symlink_metadata(&self.path) {
             Ok(meta) => meta,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),

@@ -1,4 +1,4 @@
-//! The numbers of writes that go each way when members meet again.
+//! Tests of the counts of writes received and sent when members reconnect.
 
 use super::world::*;
 use crate::{Convergence, Event, Input};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The catch-ups of a node that moved anything: the number of peers, and of writes received and sent.
+/// Returns, for each catch-up of `node` that moved a write, the numbers of peers, of writes received and of writes sent.
 fn catch_ups(world: &World, node: usize) -> Vec<(usize, u64, u64)> {
     let events = world.events.iter().filter(|(_, at, _)| *at == node);
     let all = events.filter_map(|(_, _, event)| match event {
@@ -16,7 +16,7 @@ fn catch_ups(world: &World, node: usize) -> Vec<(usize, u64, u64)> {
     all.filter(|(_, received, sent)| received + sent > 0).collect()
 }
 
-/// Node 2 is cut off and has made five writes; the others have made two each.
+/// Builds three nodes, of which node 2 is partitioned and has made five writes. Nodes 0 and 1 have made two writes each.
 fn apart(seed: u64) -> World {
     let mut world = World::new(3, seed);
     world.run(5 * SECOND);
@@ -82,7 +82,7 @@ fn convergence_since_a_moment_needs_a_new_exchange_with_each_member() {
     world.write(1, vec![set("k", "v")]);
     assert!(world.gossip(0).is_converged(), "node 0 doesn't know of the write yet");
     assert!(matches!(world.gossip(0).convergence_since(since), Convergence::Differing { .. }));
-    // Rounds alone would take at least seven seconds.
+    // Without `CompareAll`, regular rounds would need at least seven seconds to reach all seven peers.
     for _ in 0..20 {
         world.handle(0, Input::CompareAll { since });
         world.run(SECOND / 20);

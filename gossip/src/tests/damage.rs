@@ -16,8 +16,8 @@ fn damage_cell(world: &mut World, node: usize, n: usize) {
     world.nodes[node].disk.damage(|| rows.next() == Some(nth));
 }
 
-/// Node 2's cell is damaged. Node 1, its only peer, was away when the cell was written; node 0, which isn't connected
-/// to it, holds it.
+/// Builds a world where node 2's cell `aaa` is damaged. Node 2's only peer, node 1, never got that write; node 0 has it but
+/// isn't connected to node 2.
 fn with_a_peer_that_lacks_the_write() -> World {
     let mut world = with_short_log(3, 21, 2_000);
     world.write(0, vec![set("old", "x")]);
@@ -45,7 +45,7 @@ fn with_a_peer_that_lacks_the_write() -> World {
     world
 }
 
-/// Node 0 is connected to node 2 and has sent it a summary with this clock digest, but nothing else.
+/// Connects the suspended node 0 to node 2, and delivers only a summary with this clock digest from node 0.
 fn only_summarises(world: &mut World, clock: Digest) {
     let state = Digest::of("a test", &[2]);
     let summary = Summary { number: 1_000_000, clock, state, unsettled: false };
@@ -55,7 +55,7 @@ fn only_summarises(world: &mut World, clock: Digest) {
     world.handle(2, Input::Message { from: id(0), message: Message::Summary { summary, ask: false } });
 }
 
-/// Node 2's cell must not be repaired before node 0 sends its clock; then all nodes have its content.
+/// Asserts that node 2's cell is still damaged, then resumes node 0 and asserts that every node gets the cell's value.
 fn all_have_it_in_the_end(world: &mut World) {
     assert_eq!(damaged(world, 2), ["aaa"]);
     world.resume(0);
@@ -76,7 +76,7 @@ fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
 }
 
-/// All nodes are connected, but of node 0 it is only known that its clock differs.
+/// All nodes are connected, but node 2 knows only that node 0's clock differs, not which writes the clock covers.
 #[test]
 fn a_summary_alone_does_not_qualify_a_peer_for_repair() {
     let mut world = with_a_peer_that_lacks_the_write();
@@ -85,12 +85,12 @@ fn a_summary_alone_does_not_qualify_a_peer_for_repair() {
     all_have_it_in_the_end(&mut world);
 }
 
-/// Node 0 sent its summary before we reached the same clock through another peer.
+/// Node 0 sent its summary before node 2 reached the same clock through another peer.
 #[test]
 fn repair_prefers_a_peer_with_our_clock() {
     let mut world = with_a_peer_that_lacks_the_write();
     world.run(2_000 * MS);
-    // Node 0 has received the next write of node 1 before us.
+    // Node 0 has received the next write of node 1 before node 2 has.
     let mut clock = world.gossip(2).replica().clock().clone();
     let writer = dot(1, world.nodes[1].generation, 1).replica;
     assert!(clock.insert(Dot::new(writer, clock.last(writer) + 1)));
@@ -101,7 +101,7 @@ fn repair_prefers_a_peer_with_our_clock() {
     all_have_it_in_the_end(&mut world);
 }
 
-/// `chinwag check` compares such a replay with the running replica.
+/// `chinwag check` compares a replay of the store with the running replica, so the two must be equal after a repair.
 #[test]
 fn a_replay_includes_the_repair_of_a_lost_row() {
     let mut world = World::new(2, 1);
@@ -227,7 +227,7 @@ fn a_reset_survives_the_removal_of_a_member_from_the_view() {
     world.write(2, vec![increment("n", 5)]);
     world.write(0, vec![delete("n")]);
     world.run(5_000 * MS);
-    // Three days later it leaves the others' views, while its process is suspended.
+    // Node 2 is removed from the member lists of nodes 0 and 1, as after days offline, while its process lives on.
     let shown: Vec<_> = world.members().into_iter().filter(|m| m.node != id(2)).collect();
     for n in [0, 1] {
         world.handle(n, Input::Members { members: shown.clone() });
@@ -261,7 +261,7 @@ fn a_transfer_survives_a_full_disk() {
     assert_eq!(world.gossip(1).replica().len(), 1_501);
 }
 
-/// A failure of our own disk is no fault of the peer that sends its cells.
+/// A failure of the receiver's disk must not put the sending peer into back-off.
 #[test]
 fn a_transfer_resumes_as_soon_as_the_disk_recovers() {
     let mut world = behind(1_500);

@@ -15,14 +15,14 @@ fn queued_writes_share_a_commit() {
     world.conditions.fsync_us = 10_000..=10_000;
     let requests: Vec<RequestId> = (0..500).map(|_| world.write(0, vec![increment("n", 1)])).collect();
     assert_eq!(world.read(0, "n"), None, "what is not durable is not visible");
-    // The first write takes an fsync alone; all others share the second.
+    // The first write gets an fsync of its own; the remaining writes share the second fsync.
     world.run(20 * MS);
     assert!(requests.iter().all(|r| world.written(*r).met));
     assert_eq!(world.read(0, "n"), Some(Read::Counter(500)));
     assert_eq!(world.gossip(0).queued_entries(), 0);
 }
 
-/// The answers come from the commit: a read after it would give several clients the same sum.
+/// Each sum comes from the commit itself. Reading the counter after the commit would give several clients the same sum.
 #[test]
 fn concurrent_increments_return_distinct_consecutive_sums() {
     let mut world = World::new(3, 46);
@@ -70,8 +70,8 @@ fn an_invalid_write_fails_alone() {
     assert!(matches!(world.reply(many), Some(Err(WriteError::TooManyOps { .. }))));
 }
 
-/// The first write is committed alone; both conditional ones are staged together in the next batch, when neither is
-/// visible to readers. The condition is evaluated against the staged state.
+/// The first write is committed alone, and the conditional writes are staged together in the next batch. Each condition must
+/// be evaluated against the staged state, which readers can't see yet.
 #[test]
 fn two_conditional_writes_in_one_commit_exclude_each_other() {
     let mut world = World::new(1, 45);
@@ -138,7 +138,7 @@ fn a_full_disk_fails_every_client_and_nothing_leaks() {
             world.write_and_wait(0, vec![set("k", "lost"), increment("n", 1)], wait_of(i), Some(50 * MS))
         })
         .collect();
-    // Other nodes keep writing; their entries can't be stored here either, and are fetched later.
+    // Node 1 keeps writing. Node 0 can't store those entries either, and fetches them later.
     world.write(1, vec![increment("elsewhere", 1)]);
     world.run(300 * MS);
     for request in &requests {
@@ -178,7 +178,7 @@ fn a_slow_disk_refuses_excess_writes() {
     world.conditions.fsync_us = 400_000..=400_000;
     let ops = || (0..1_024).map(|i| set(&format!("k{i}"), "v")).collect::<Vec<_>>();
     let requests: Vec<RequestId> = (0..14).map(|_| world.write(0, ops())).collect();
-    // One batch is being written, eight writes are queued, and the others were refused at once.
+    // One batch is being written, eight writes are queued, and the remaining five were refused at once.
     let refused: Vec<bool> =
         requests.iter().map(|r| matches!(world.reply(*r), Some(Err(WriteError::Busy { .. })))).collect();
     assert_eq!(refused.iter().filter(|refused| **refused).count(), 5, "{refused:?}");
@@ -242,8 +242,7 @@ fn clients_that_write_again_at_once_share_commits() {
     assert!(world.gossip(0).commits() <= 104, "{} commits", world.gossip(0).commits());
     assert!(took <= 101 * (Duration::from_millis(4) + 2 * TURN), "{took:?}");
     assert!(alone <= 1, "{alone}");
-    // A client that doesn't write again delays the others by a millisecond at most, and a single client is never
-    // delayed.
+    // A client that doesn't write again delays the next commit by a millisecond at most, and a single client is never delayed.
     world.run(Duration::from_millis(20));
     let one = write(&mut world);
     let took = world.run_until(Duration::from_millis(20), "it is answered", |w| w.reply(one).is_some());

@@ -15,7 +15,7 @@ fn is_shown(world: &World, node: usize) -> bool {
     world.read(node, "k").is_some()
 }
 
-/// Number of nodes that store anything, visible or not.
+/// Number of running nodes that store any value, including hidden values.
 fn holders(world: &World) -> usize {
     (0..world.nodes.len()).filter(|n| world.is_up(*n) && !world.gossip(*n).replica().is_empty()).count()
 }
@@ -58,7 +58,7 @@ fn a_lease_lasts_no_longer_than_its_ttl_despite_clock_skew() {
     world.run(S);
     world.crash(3);
     assert!((0..3).all(|node| is_shown(&world, node)));
-    // One restarts and one is new: to both of them the lease arrives anew.
+    // Node 1 restarts and node 4 joins, so both start counting the lease's ttl from now.
     world.crash(1);
     world.start(1);
     world.join();
@@ -72,7 +72,7 @@ fn a_lease_lasts_no_longer_than_its_ttl_despite_clock_skew() {
     assert_eq!(world.digests().len(), 1);
 }
 
-/// Its own clock is set right while a lease stands, forwards or backwards.
+/// The writer's clock jumps by an hour, backwards or forwards, while the lease is active.
 #[test]
 fn a_lease_ends_although_its_writers_clock_is_set_back() {
     for (before, after) in [(3_600_000, 0), (0, 3_600_000)] {
@@ -84,7 +84,7 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
         world.nodes[1].skew_ms = after;
         world.send_wall(1);
         world.run_until(4 * S, "one write ends it on all members", |w| holders(w) == 0);
-        // A clock that was set back does not spoil what follows.
+        // A lease written after the clock jump is visible and expires normally.
         world.write(1, with_lease(Term::Ms(3_000), set("k", "again")));
         world.run(S);
         assert!(is_shown(&world, 1) && is_shown(&world, 0));

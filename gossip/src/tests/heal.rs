@@ -67,7 +67,8 @@ fn write_many(world: &mut World, nodes: &[usize], count: usize) {
     world.run(100 * MS);
 }
 
-/// Entries from before a join have no signature. The node signs them at its next start, so peers pull them from its log.
+/// Entries written before a join have no signature. The node signs them at its next start, so that peers can fetch them from
+/// its log.
 #[test]
 fn entries_from_before_the_join_reach_other_members() {
     let mut world = World::new(2, 24);
@@ -143,7 +144,7 @@ fn a_node_whose_disk_is_lost_gets_its_own_old_writes_back() {
     world.lose_disk(0);
     world.start(0);
     assert_eq!(world.gossip(0).replica().len(), 0);
-    // It writes before its first exchange: the generation is new, so the dots are too.
+    // Node 0 writes before its first exchange. Its generation is new, so the new dot can't collide with a lost write.
     world.write(0, vec![increment("n", 1)]);
     world.run(20 * MS);
     world.connect_all();
@@ -159,7 +160,7 @@ fn a_reconnect_discards_the_known_clock_of_a_peer() {
     let mut world = World::new(2, 26);
     world.write(0, vec![set("a", "1")]);
     world.run(1_000 * MS);
-    // The disk is empty again: reports must not refer to earlier ones.
+    // Node 1 returns with an empty disk, so clock reports must not be relative to earlier reports.
     world.crash_with(1, false);
     world.lose_disk(1);
     world.start(1);
@@ -188,7 +189,7 @@ fn a_mismatching_report_is_followed_by_the_whole_clock() {
     // Node 1 drops what it knows of node 0, which doesn't notice.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
     world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
-    // The exchange that follows finds equality; that is dropped as well.
+    // Reset the peer again, to discard what node 1 learned from the exchange that the first reconnect started.
     world.handle(1, crate::Input::PeerDown { peer: id(0) });
     world.handle(1, crate::Input::PeerUp { peer: id(0), role: Role::Member });
     world.conditions.loss = 1.0;
@@ -216,7 +217,7 @@ fn a_silent_peer_delays_no_transfer() {
     world.run_until(200 * MS, "it was asked", |w| w.traffic.by_name.get("want").is_some_and(|n| *n >= 2));
     world.stop(2);
     world.connect(0, 1);
-    // The entries requested from it are requested from another peer after a moment.
+    // After a timeout, the entries requested from node 2 are requested from node 1.
     let here = |w: &World| w.gossip(0).replica().clock() == w.gossip(1).replica().clock();
     world.run_until(4_000 * MS, "the other one gives it all", here);
     world.resume(2);
@@ -243,7 +244,7 @@ fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
         let mut world = World::new(nodes, 30);
         let others: Vec<usize> = (1..nodes).collect();
         world.run(500 * MS);
-        // It is suspended during an exchange, so that many deadlines are overdue when it resumes.
+        // Node 0 is suspended during an exchange, so that many deadlines are overdue when it resumes.
         world.write(1, vec![set("k", "v")]);
         world.conditions.loss = 1.0;
         world.write(1, vec![set("k", "w")]);
@@ -262,8 +263,7 @@ fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
     }
 }
 
-/// Without waiting for a round, entries requested from a disconnected peer are requested from another one that holds
-/// them.
+/// Entries requested from a peer that disconnects are requested from another peer without waiting for a round.
 #[test]
 #[ignore = "slow"]
 fn requests_to_a_lost_peer_move_to_another_at_once() {
@@ -296,7 +296,7 @@ fn requests_to_a_lost_peer_move_to_another_at_once() {
     assert!(asked >= 3, "the cut fell between the asking and the last answer {asked} times");
 }
 
-/// The other half returns at once, and all of its members hold the same state.
+/// When a partition heals, each node gets ten new peers at once, which all have the same state.
 #[test]
 #[ignore = "slow"]
 fn one_or_two_exchanges_are_enough_when_half_the_overlay_returns() {
@@ -316,7 +316,7 @@ fn one_or_two_exchanges_are_enough_when_half_the_overlay_returns() {
         let met = (world.traffic.by_name["compare"] - before) as f64 / 20.0;
         assert!((0.5..=3.0).contains(&met), "{met} exchanges a node");
         assert!(took <= 50 * MS, "seed {seed}: {took:?}");
-        // And each member knows that the others hold it.
+        // Each member learns that all members have the same state.
         world.run(2_000 * MS);
         assert!((0..20).all(|n| world.gossip(n).is_converged()));
     }

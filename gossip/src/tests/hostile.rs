@@ -68,7 +68,7 @@ fn invalid_messages_are_refused_with_their_violation() {
     world.run(20 * MS);
     use Refusal::*;
     assert_eq!(refusals(&world), [Unsolicited, NotAuthor, NotAuthor, BogusClock, BogusClock, MalformedWant]);
-    // It skips the write that its peer may have covered. It doesn't believe that it could have made all of them.
+    // Node 0 skips the one counter that its peer claimed to cover, and ignores the implausible claim of `u64::MAX`.
     let ours = Clock::up_to(dot(0, 1, ours.last(dot(0, 1, 1).replica) + 1));
     assert_eq!(world.gossip(0).replica().clock(), &ours);
     // Messages of an unconnected node are ignored.
@@ -80,7 +80,7 @@ fn invalid_messages_are_refused_with_their_violation() {
     assert_eq!(world.gossip(0).replica().clock(), &ours);
 }
 
-/// Otherwise members that believe it would ignore the next writes.
+/// Without the skip, members that applied the forged removal would ignore the node's next writes.
 #[test]
 fn a_node_skips_writes_that_others_have_removed_before_it_made_them() {
     let mut world = World::new(3, 72);
@@ -141,7 +141,7 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
     let mut world = World::new(2, 64);
     world.run(1_000 * MS);
     let mut bad = Entry::clone(&entry(dot(1, 1, 1)));
-    // It claims to have seen a write of ours that doesn't exist.
+    // The entry claims to remove a write of node 0 that doesn't exist.
     bad.removed.insert(dot(0, 1, 50));
     receive(&mut world, Message::Push { bundles: vec![signed(bad)] });
     world.run(50 * MS);
@@ -166,7 +166,7 @@ fn clocks_do_not_grow_without_bound() {
         let known = world.gossip(0).known(id(1)).replicas().count();
         assert_eq!(known, CLOCK_REPLICAS_MAX.min((round as usize + 1) * 4_000), "the rest is left out");
     }
-    // Gaps are bounded too, of one replica and of several.
+    // The number of gaps is bounded too, both per replica and in total.
     for round in 0..9_u64 {
         for replica in 0..6 {
             let mut clock = Clock::new();
@@ -178,7 +178,7 @@ fn clocks_do_not_grow_without_bound() {
         assert!((0..6).all(|replica| known.gaps_of(unknown_replica(replica)) <= CLOCK_GAPS_MAX));
         assert!(known.gaps() <= PEER_CLOCK_GAPS_MAX);
     }
-    // Replicas in our own clock are still accepted.
+    // Replicas that node 0's own clock has are still accepted.
     world.write(0, vec![set("k", "v")]);
     world.run(1_000 * MS);
     assert!(world.gossip(0).known(id(1)).covers(dot(0, 1, 1)));
@@ -189,7 +189,7 @@ pub(super) fn unknown_replica(generation: u64) -> ReplicaId {
     ReplicaId { node: NodeId::from_bytes([200; 32]), generation: Generation::new(generation) }
 }
 
-/// Former nodes with this many generations in total.
+/// Returns the first dot of each of `count` generations, spread over made-up former members.
 pub(super) fn generations(count: u64) -> impl Iterator<Item = Dot> {
     (0..count).map(|n| {
         let node = NodeId::from_bytes([100 + (n / 4_000) as u8; 32]);
@@ -261,7 +261,7 @@ fn forged_generations_do_not_stop_their_node_from_writing() {
     world.crash_with(2, false);
     world.start(2);
     world.connect_all();
-    // It could be in a crash loop.
+    // With so many generations, node 2 seems to be in a crash loop, so it refuses writes for a minute.
     let early = world.write(2, vec![set("k", "too early")]);
     assert_eq!(world.reply(early), Some(&Err(WriteError::RestartedTooOften)));
     world.run(60_000 * MS);
@@ -296,7 +296,7 @@ fn a_push_of_an_earlier_generation_is_refused() {
 fn a_readers_writes_are_refused_from_any_peer() {
     let mut world = World::new(3, 70);
     world.run(1_000 * MS);
-    // Node 1 doesn't know that it is a reader, and neither does node 2.
+    // Only node 0 knows that node 1 is a reader.
     world.make_reader(1, &[2]);
     let write = world.write_and_wait(1, vec![set("forbidden", "v")], Wait::All, None);
     world.run(5_000 * MS);
@@ -324,7 +324,7 @@ fn a_readers_writes_are_refused_from_any_peer() {
     world.write(2, vec![set("allowed too", "v")]);
     world.run(2_000 * MS);
     assert!((0..3).all(|n| world.read(n, "allowed").is_some() && world.read(n, "allowed too").is_some()));
-    // Once it knows its role, it refuses its own clients.
+    // Once node 1 knows that it is a reader, it refuses its own clients' writes.
     world.make_reader(1, &[]);
     world.handle(1, Input::Members { members: world.members() });
     let write = world.write(1, vec![set("k", "v")]);
@@ -398,7 +398,7 @@ fn equal_clocks_with_unequal_states_are_reported_once() {
     assert!(!world.gossip(0).is_converged());
 }
 
-/// Both have the same clock then, and only their latest entries show why they differ.
+/// Nodes 0 and 2 end up with the same clock, so only comparing their latest entries shows why their states differ.
 #[test]
 fn two_versions_of_one_write_are_reported_as_a_fork() {
     let mut world = World::new(3, 73);

@@ -1,4 +1,4 @@
-//! The largest state that each limit admits reaches a newcomer, although no log has its entries.
+//! Tests that a state transfer delivers the largest state that each limit allows to a newcomer.
 
 use super::hostile::{deletion, generations, unknown_replica};
 use super::world::*;
@@ -14,7 +14,7 @@ fn longest_key(n: u64) -> Key {
     format!("{n:0>KEY_BYTES_MAX$}").parse().unwrap()
 }
 
-/// A single node that has a key and these entries, and has dropped its log.
+/// Builds a single node that has the key `k` and these entries, and has dropped its log.
 fn holder_of(entries: impl IntoIterator<Item = Entry>) -> World {
     let mut world = World::unconnected(1, 1);
     world.crash_with(0, false);
@@ -26,7 +26,7 @@ fn holder_of(entries: impl IntoIterator<Item = Entry>) -> World {
     world
 }
 
-/// The world checks that every frame fits its lane, and every row its bound.
+/// Joins a newcomer and asserts that it receives and keeps the state. `World` also checks the size of every frame and row.
 fn assert_a_newcomer_gets_the_state(world: &mut World) {
     world.join();
     let newcomer = world.nodes.len() - 1;
@@ -104,7 +104,7 @@ fn a_transfer_that_is_cut_between_two_pieces_starts_again() {
     assert!(world.gossip(1).replica().session().is_none() && world.gossip(1).replica().clock().is_empty());
     world.connect_all();
     world.run_until(30 * SECOND, "both agree", |w| w.is_settled() && w.digests().len() == 1);
-    // A request for a piece without a context is answered, but with nothing.
+    // A `NextPiece` request without an open context gets no piece in reply.
     let before = world.traffic.by_name["piece"];
     world.handle(0, Input::Message { from: id(1), message: Message::NextPiece { number: 1 } });
     assert_eq!(world.traffic.by_name["piece"], before);

@@ -1,4 +1,4 @@
-//! Offline members: waits, convergence and acknowledged clocks count them. And differences that make no progress.
+//! Tests of how waits, convergence and acknowledged clocks count offline members, and of the detection of stuck sync.
 
 use super::world::*;
 use crate::{Convergence, Event, Input, Path, RequestId, TraceStatus, Wait};
@@ -7,7 +7,7 @@ use std::time::Duration;
 const MS: Duration = Duration::from_millis(1);
 const S: Duration = Duration::from_secs(1);
 
-/// Members that share one write.
+/// Builds a converged overlay whose members all have one write.
 fn converged(members: usize, seed: u64) -> World {
     let mut world = World::new(members, seed);
     world.write(0, vec![set("first", "v")]);
@@ -17,7 +17,7 @@ fn converged(members: usize, seed: u64) -> World {
     world
 }
 
-/// Cuts a node off, and makes each side declare the other down.
+/// Partitions the node `isolated`, and makes both sides of the partition declare each other down.
 fn isolate(world: &mut World, isolated: usize) {
     world.partition(&[isolated]);
     for node in 0..world.nodes.len() {
@@ -35,7 +35,7 @@ fn heal(world: &mut World) {
     world.run(2 * S);
 }
 
-/// `after` of each convergence that a node has reported, in whole seconds.
+/// The `after` duration of each `Converged` event of `node`, in whole seconds.
 fn convergences(world: &World, node: usize) -> Vec<u64> {
     let after = |(_, at, event): &(_, usize, Event)| match event {
         Event::Converged { after, .. } if *at == node => Some(after.as_secs()),
@@ -184,7 +184,7 @@ fn the_time_until_convergence_survives_a_restart_of_the_writer() {
 #[test]
 fn old_writes_do_not_count_as_lacked_by_a_newcomer() {
     let mut world = converged(2, 9);
-    // Keeps the log, so that the newcomer receives entries with their times.
+    // An incomplete member list keeps node 0 from cutting its log, so the newcomer receives entries with their timestamps.
     world.handle(0, Input::MembersKnown(false));
     world.write(0, vec![set("k", "v")]);
     world.run(100 * S);

@@ -1,5 +1,4 @@
-//! Operators' requests: traces, diffs, immediate checkpoints. And the effect of a clock that is an hour ahead, which is
-//! small.
+//! Tests of operators' requests (traces, diffs, immediate checkpoints), and of a wall clock that is an hour ahead.
 
 use super::world::*;
 use crate::{Arrival, Diff, Event, Input, Path, RequestId, Trace, TraceError, TraceStatus, Wait};
@@ -76,7 +75,7 @@ fn a_trace_lists_members_without_an_answer() {
     assert_eq!(trace(&mut world, 0, "k"), Err(TraceError::Unknown));
     world.write(0, vec![set("k", "v")]);
     world.run(500 * MS);
-    // One restarts, one doesn't answer, one isn't connected to the node that traces.
+    // Node 1 restarts, node 2 doesn't answer, and node 3 isn't connected to node 0, which runs the trace.
     world.crash(1);
     world.start(1);
     world.connect_all();
@@ -150,7 +149,7 @@ fn a_diff_shows_what_each_side_lacks() {
     assert!(!found.in_sync && found.has_reported && found.we_lack.is_empty());
 }
 
-/// Writes that a peer claims to hold but couldn't deliver.
+/// Node 0 knows from node 1's clock that it lacks five writes, but its full disk can't store them.
 #[test]
 fn a_diff_names_whose_writes_we_lack() {
     let mut world = World::new(2, 67);
@@ -189,7 +188,7 @@ fn a_checkpoint_is_written_on_request() {
         world.write(0, vec![set(&format!("k{n}"), "v")]);
         world.run(10 * MS);
     }
-    // By then each node knows that the other one holds the writes.
+    // After three seconds, each node knows that the other node has the writes.
     world.run(3_000 * MS);
     assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (0, 20));
     assert!(world.gossip(0).is_checkpoint_done());
@@ -198,7 +197,7 @@ fn a_checkpoint_is_written_on_request() {
     world.run_until(100 * MS, "it is", |w| w.gossip(0).is_checkpoint_done());
     assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (20, 0));
     assert!(world.gossip(0).log_waits_for().is_empty());
-    // Without changes there is nothing to write.
+    // Without new writes, a requested checkpoint is done at once.
     world.handle(0, Input::RequestCheckpoint);
     assert!(world.gossip(0).is_checkpoint_done());
 
@@ -213,7 +212,7 @@ fn a_checkpoint_is_written_on_request() {
         "a member lacks it"
     );
     assert_eq!(world.gossip(0).log_waits_for(), [id(1)]);
-    // A former member doesn't count.
+    // The log isn't kept for a former member.
     world.handle(0, Input::MembersChanged { members: Vec::new(), gone: vec![id(1)] });
     assert!(world.gossip(0).log_waits_for().is_empty());
     world.write(0, vec![set("last", "v")]);
@@ -225,7 +224,8 @@ fn a_checkpoint_is_written_on_request() {
     assert!(!world.nodes[0].disk.rows().any(lost));
 }
 
-/// Runs a scenario with one of two clocks ahead. Returns all results, except which of two concurrent writes is shown.
+/// Runs causally ordered writes with node 1's clock `skew_ms` ahead. Returns the final values, each write's dots, and
+/// whether each wait succeeded.
 fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crdt::Dot>>, Vec<bool>) {
     let mut world = World::new(2, seed);
     world.nodes[1].skew_ms = skew_ms;
@@ -238,7 +238,7 @@ fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crd
         let written = world.written(request);
         waited.push((written.token.clone(), written.met));
     };
-    // Each write has seen the previous one, whichever clock is ahead.
+    // Each write has seen the previous write, whichever clock is ahead.
     write(&mut world, 1, set("seen", "ahead"));
     write(&mut world, 0, set("seen", "later"));
     write(&mut world, 0, set("again", "first"));
@@ -257,7 +257,7 @@ fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crd
     let mut reads = Vec::new();
     for node in 0..2 {
         for key in ["seen", "again", "gone", "n", "s"] {
-            // Values only, without their times.
+            // Compare only the values, because their timestamps depend on the skew.
             reads.push(world.read(node, key).map(|read| match read {
                 Read::Register { value, siblings } => {
                     assert_eq!(siblings.len(), 1, "{key}");
@@ -282,7 +282,7 @@ fn clock_skew_does_not_affect_causally_ordered_writes() {
     }
 }
 
-/// The only effect: which of two concurrent writes is shown. Both are kept, and both sides agree.
+/// Skew only decides which of two concurrent writes a read shows. Both values are kept, and both nodes show the same winner.
 #[test]
 fn clock_skew_orders_concurrent_writes_and_nothing_else() {
     for skew_ms in [0, 3_600_000] {
@@ -307,7 +307,7 @@ fn clock_skew_orders_concurrent_writes_and_nothing_else() {
             .collect();
         let winner = if skew_ms == 0 { "five seconds later" } else { "ahead" };
         assert_eq!(shown.into_iter().collect::<Vec<_>>(), [winner]);
-        // A write that has seen both replaces them, regardless of its clock.
+        // A write that has seen both values replaces them, regardless of its timestamp.
         world.write(0, vec![set("k", "settled")]);
         world.run_until(3_000 * MS, "both agree", |w| w.is_settled());
         for node in 0..2 {

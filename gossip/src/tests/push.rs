@@ -19,14 +19,14 @@ fn a_write_reaches_all_members_by_push() {
     world.run(500 * MS);
     world.traffic = Traffic::default();
     let request = world.write(2, vec![set("app/greeting", "hello"), increment("app/visits", 3)]);
-    // One fsync here, one hop, one fsync there.
+    // The time limit allows for the writer's fsync, one hop, and the receiver's fsync.
     world.run_until(13 * MS, "all have it", |w| w.is_settled());
     assert_eq!(world.written(request).token, [dot(2, 1, 1), dot(2, 1, 2)]);
     assert_eq!(world.count(pushed), 8);
     assert_eq!(world.traffic.pulled, 0);
     assert_eq!(world.traffic.by_name["push"], 4, "both entries share a frame");
     assert_eq!(world.read(4, "app/visits"), Some(Read::Counter(3)));
-    // Pushed entries aren't requested, neither then nor later.
+    // Anti-entropy never requests entries that were pushed, not even in later rounds.
     world.run(3_000 * MS);
     assert_eq!(world.traffic.pulled, 0);
 }
@@ -69,9 +69,9 @@ fn an_idle_round_costs_thirty_bytes() {
     assert!(traffic.by_name["compare"] >= 24, "{traffic:?}");
     assert_eq!(traffic.by_name["compare"], traffic.by_name["same"]);
     assert_eq!(traffic.by_name.len(), 2, "nothing else is said: {traffic:?}");
-    // The node adds two bytes to each.
+    // The node's frame header adds two bytes to each of the two messages.
     assert!(traffic.longest["compare"] + traffic.longest["same"] <= 30 - 4, "{traffic:?}");
-    // Numbers grow during the life of a daemon.
+    // Exchange numbers grow during the life of a daemon, so also check the size with the largest number.
     let compare = Message::Compare { number: u32::MAX, both: Digest::of("all", b"k"), unsettled: true };
     let same = Message::Same { exchange: u32::MAX, unsettled: true };
     let encoded = |message| chinwag_base::codec::encode(message).len();
@@ -108,7 +108,7 @@ fn a_summary_reveals_a_lost_push_that_leaves_no_gap() {
     world.write(0, vec![set("k", "v")]);
     world.run(6 * MS);
     world.conditions.loss = 0.0;
-    // Without any round, the summary shows that the two differ, repeatedly.
+    // No round runs in this test, so only the summaries can show that the two nodes differ.
     world.run_until(300 * MS, "it is fetched", |w| w.is_settled());
     assert_eq!(world.traffic.pulled, 1);
 }
@@ -141,7 +141,7 @@ fn waits_are_met_by_durable_holders() {
     assert_eq!(world.written(requests[0]).holders, 1);
     assert_eq!(world.written(requests[3]).holders, 5);
 
-    // Two of five are down: there is still a majority, and all live members answer too.
+    // Two of five members are down: waits for a majority and for the online members still succeed.
     world.crash(3);
     world.crash(4);
     let requests = [Wait::Majority, Wait::Online, Wait::Count(4)].map(|wait| ask(&mut world, wait));
@@ -153,7 +153,7 @@ fn waits_are_met_by_durable_holders() {
     assert_eq!(answers, [(true, 3, 3, 5), (true, 3, 3, 5), (false, 3, 4, 5)]);
     assert!(world.written(requests[2]).after >= 2_000 * MS);
 
-    // With a third one down there is no majority. The write stands and is reported accordingly.
+    // With a third member down there is no majority. The wait fails, but the write is still applied.
     world.crash(2);
     let request = ask(&mut world, Wait::Majority);
     world.run(3_000 * MS);
@@ -211,7 +211,7 @@ fn a_wrong_clock_is_reported_occasionally_and_its_writes_are_kept() {
         world.run(20 * MS);
     }
     assert_eq!(world.count(|e| matches!(e, Event::ClockAhead { ms, .. } if *ms > 3_000_000)), 1);
-    // A write that has seen the other one is later, whatever the clocks say.
+    // A write that has seen an earlier write replaces it, whatever the wall clocks say.
     world.write(1, vec![set("k", "after")]);
     world.run(100 * MS);
     assert!(matches!(world.read(0, "k"), Some(Read::Register { value, siblings })
@@ -223,7 +223,7 @@ fn entries_too_large_for_a_gossip_frame_travel_by_anti_entropy() {
     let mut world = World::new(2, 11);
     world.run(500 * MS);
     let value = "x".repeat(60_000);
-    // Both add the same elements at the same time, so that a delete names twice as many dots.
+    // Both nodes add the same elements concurrently, so that a delete names twice as many dots.
     world.cut(0, 1);
     for batch in 0..10 {
         for node in 0..2 {
@@ -272,7 +272,7 @@ fn steady_writes_cause_few_duplicates() {
     world.run_until(200 * MS, "all is here", |w| w.is_settled());
     let traffic = &world.traffic;
     assert!(traffic.pulled <= writes * 4 / 40, "{} of {} entries came twice", traffic.pulled, writes * 4);
-    // Rounds and some additional exchanges, but not one for each difference that is merely in flight.
+    // Allow for regular rounds and some additional exchanges, but not for an exchange per entry in flight.
     assert!(traffic.by_name["compare"] <= 400, "{traffic:?}");
     assert!(traffic.by_name.get("want-clock").is_none_or(|n| *n <= 10), "{traffic:?}");
     assert_eq!(world.count(|e| matches!(e, Event::Overflow { .. } | Event::ExchangeAbandoned { .. })), 0);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Counts of a run, to reject runs without any event.
+/// Event counts of a random run, used to check that the runs exercise every kind of fault.
 #[derive(Debug, Default, Clone, PartialEq)]
 struct Stats {
     acknowledged: usize,
@@ -35,7 +35,7 @@ fn run(seed: u64, steps: usize) -> Stats {
         ..Conditions::default()
     };
     if rng.random_bool(0.7) {
-        // Applies to nodes that start later too.
+        // The configuration takes effect at a node's start, so restart all nodes.
         world.config.log_bytes_max = [0, 700, 5_000][rng.random_range(0..3)];
         world.config.slice_bytes_max = [1, 300, 2_000][rng.random_range(0..3)];
         world.config.checkpoint_rows = [1, 7, 50][rng.random_range(0..3)];
@@ -67,7 +67,7 @@ fn run(seed: u64, steps: usize) -> Stats {
                 elements.insert(request, element);
             }
             60..62 if world.is_up(node) => _ = world.write(node, vec![delete("reg0")]),
-            // An element removed here must stay removed everywhere.
+            // An element that one node removes must stay removed on all nodes.
             62..64 if world.is_up(node) => {
                 world.write(node, vec![add("gone", &format!("g{step}"))]);
                 if let Some(Read::Set(held)) = world.read(node, "gone") {
@@ -122,8 +122,8 @@ fn heal(world: &mut World) {
     }
     world.connect_all();
     world.run(500 * MS);
-    // Three rounds; a node whose disk has just failed skips one of them. With short logs, a state transfer follows slice by
-    // slice, possibly after a rest, from one peer or another.
+    // Allow three rounds, of which a node whose disk has just failed skips one. Short logs need much longer, for a state
+    // transfer slice by slice and possibly a back-off.
     let is_short = world.config.log_bytes_max < 10_000;
     let timeout = if is_short { 60_000 } else { 4_000 };
     world.run_until(timeout * MS, "equal clocks after healing", |w| w.is_settled());
@@ -138,7 +138,7 @@ fn heal(world: &mut World) {
     }
 }
 
-/// Events that correct replicas never cause.
+/// Whether `event` is one that correct replicas never cause.
 fn is_wrong(event: &Event) -> bool {
     matches!(
         event,
@@ -162,7 +162,7 @@ fn check(world: &World, increments: &BTreeMap<RequestId, i64>, elements: &BTreeM
         match world.reply(*request) {
             Some(Ok(_)) => assert!(is_held, "an acknowledged write is lost: {element}"),
             Some(Err(_)) => assert!(!is_held, "a refused write was made: {element}"),
-            // Its node crashed before it could answer: both outcomes are valid.
+            // The client's node crashed before it could answer, so the write may be present or absent.
             None => {}
         }
         // The counter was part of the same batches, so it must equal the sum of the writes that are present.
@@ -208,7 +208,7 @@ fn the_runs_contain_all_kinds_of_events() {
     assert!(sum.lost > 50 && sum.failed_commits > 5, "{sum:?}");
 }
 
-/// 48 unless the environment says otherwise: `PROPTEST_CASES=10000 cargo test --release -p chinwag-gossip random`.
+/// The number of proptest cases, 48 by default: `PROPTEST_CASES=10000 cargo test --release -p chinwag-gossip random`.
 fn cases() -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(48)
 }

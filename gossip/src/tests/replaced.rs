@@ -21,7 +21,7 @@ fn value(read: &Read) -> &str {
     }
 }
 
-/// Three honest nodes with `count` keys, and a fourth that has stopped.
+/// Builds three honest nodes with `count` keys, and a crashed node 3 that the test can impersonate.
 fn overlay(count: usize) -> World {
     let mut world = World::new(4, 90);
     for i in 0..count {
@@ -36,12 +36,13 @@ fn receive(world: &mut World, message: Message) {
     world.handle(0, Input::Message { from: id(3), message });
 }
 
-/// The last request for cells that node 0 has asked.
+/// The number of node 0's last request for cells.
 fn last_cell_request(world: &World) -> u32 {
     world.gossip(0).last_request_numbers().1
 }
 
-/// The fourth claims a write, says that its log is cut, sends a context that covers everything, and sends no cells.
+/// Impersonates node 3 to erase node 0's state: claims a write, reports a cut log, and transfers a context that covers all
+/// writes but no cells.
 fn lie(world: &mut World) {
     let mut clock = world.gossip(0).replica().clock().clone();
     clock.insert(dot(3, 1, 1));
@@ -127,7 +128,7 @@ fn a_transfer_deletes_nothing_if_saving_fails() {
     assert_eq!(world.gossip(0).replica().len(), 20);
     assert_eq!(world.count(|event| matches!(event, Event::Replaced { .. })), 0);
     assert!(world.count(|event| matches!(event, Event::StorageFailed { .. })) > 0);
-    // And it goes on as before.
+    // Node 0 still replicates normally afterwards.
     world.cut(0, 3);
     world.write(1, vec![set("new", "v")]);
     world.run_until(40_000 * MS, "it still hears the others", |w| w.read(0, "new").is_some());
@@ -149,7 +150,7 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     world.cut(0, 1);
     world.write(0, (50..60).map(|i| delete(&format!("k{i:03}"))).collect());
     world.write(0, vec![remove("set", "goes"), add("set", "comes"), delete("n"), increment("m", 1)]);
-    // After it, so that it is in no log any more.
+    // Write a large batch after the deletes, so that the deletes drop out of the short log.
     world.write(0, batch(0, "new"));
     world.run(2_000 * MS);
     world.connect_all();
@@ -159,7 +160,7 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     let (overwritten, replaced): (Vec<_>, Vec<_>) =
         world.nodes[1].replaced.iter().cloned().partition(|replaced| replaced.is_overwritten);
     assert_eq!(keys(&replaced), expected);
-    // The last few are still in the log, and come as entries.
+    // The last few overwrites are still in the log, and arrive as entries instead of cells.
     let newer: BTreeSet<String> = (0..50).map(|i| format!("k{i:03}")).chain(["m".to_owned()]).collect();
     let overwritten = keys(&overwritten);
     assert!(overwritten.is_subset(&newer) && overwritten.len() > 40, "{overwritten:?}");

@@ -26,7 +26,7 @@ fn a_nearly_empty_peer_gets_the_whole_clock_at_once() {
     world.connect_all();
     world.run_until(5_000 * MS, "the newcomer has all of it", |w| w.is_settled() && know_each_other(w));
     assert!(!world.traffic.by_name.contains_key("want-clock"));
-    // After that, only changes are sent.
+    // After the first report, only clock changes are sent.
     let before = world.traffic.bytes[&Lane::Bulk];
     world.write(0, vec![set("k", "v")]);
     world.run(3_000 * MS);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Nodes with a very short log.
+/// Builds connected nodes whose log keeps only 1,000 bytes, so that a lagging node needs a state transfer.
 pub(super) fn with_short_log(nodes: usize, seed: u64, slice_bytes: usize) -> World {
     let mut world = World::unconnected(nodes, seed);
     world.config.log_bytes_max = 1_000;
@@ -22,7 +22,7 @@ pub(super) fn with_short_log(nodes: usize, seed: u64, slice_bytes: usize) -> Wor
     world
 }
 
-/// Two nodes that have just been connected: node 0 holds this many keys, and node 1 none.
+/// Builds two nodes that have just been connected: node 0 has `keys` keys, and node 1 has none.
 pub(super) fn behind(keys: usize) -> World {
     let mut world = with_short_log(2, 7, 300);
     world.cut(0, 1);
@@ -114,7 +114,7 @@ fn a_sketch_finds_many_changed_cells() {
     }
 }
 
-/// All pieces of a sketch must describe the same cells. If the sender's cells change meanwhile, it makes a new context.
+/// All pieces of a sketch must describe the same cells. If the sender's cells change meanwhile, the sender makes a new context.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     let mut world = with_short_log(2, 3, usize::MAX);
@@ -151,7 +151,7 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     assert!(bytes < 60_000, "{bytes}");
 }
 
-/// The peer of a session dies, and another one continues it.
+/// The sender crashes during a state transfer, and another peer continues the same session.
 #[test]
 fn a_transfer_continues_with_another_peer() {
     let mut world = with_short_log(3, 5, 300);
@@ -175,7 +175,7 @@ fn a_transfer_continues_with_another_peer() {
     assert!(slices < 2_500 * 110 / 300 + 40, "nothing was sent twice: {slices} slices");
 }
 
-/// Three nodes, the last of which lacks 2,500 writes that the others' logs no longer have.
+/// Builds three nodes, of which node 2 is partitioned and lacks 2,500 writes that are no longer in any log.
 fn one_far_behind() -> World {
     let mut world = with_short_log(3, 5, 300);
     world.partition(&[2]);
@@ -187,13 +187,12 @@ fn one_far_behind() -> World {
     world
 }
 
-/// The only peer that covers the context loses its disk: the session is abandoned, and the next one starts with another
-/// peer.
+/// The only peer that covers the context loses its disk. The session is abandoned, and a new session starts with another peer.
 #[test]
 fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     let mut world = one_far_behind();
     world.cut(0, 1);
-    // More than its log keeps, so that no other node will ever cover them.
+    // Node 0 writes more than its log keeps, so that no other node will ever cover these writes.
     for i in 0..60 {
         world.write(0, vec![set("z", &i.to_string())]);
         world.run(10 * MS);
@@ -205,7 +204,7 @@ fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     assert!(first.is_some() && world.gossip(2).replica().len() < 2_000);
     world.crash(0);
     world.lose_disk(0);
-    // While alone, the node keeps its context, because a suitable peer may still connect.
+    // While node 2 has no peer, it keeps its transfer context, because a suitable peer may still connect.
     world.run(10_000 * MS);
     assert_eq!(transfer_clock(&world), first);
     world.start(0);
@@ -215,7 +214,7 @@ fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
     assert_eq!(world.gossip(2).replica().len(), 2_500);
 }
 
-/// A reader may cover the whole context, but isn't asked, because its cells would be accepted unchecked.
+/// A reader may cover the whole context, but isn't asked for cells, because unsigned cells would let the reader write.
 #[test]
 fn a_transfer_is_not_continued_with_a_reader() {
     let mut world = one_far_behind();
@@ -286,8 +285,8 @@ fn a_long_absent_member_revives_nothing_and_loses_nothing() {
     }
 }
 
-/// Ten thousand keys are created and deleted, on one node and on three, one of them down half of the time: nothing
-/// remains in memory or on disk except the cost of one generation.
+/// Ten thousand keys are created and deleted, on a single node and on three nodes of which one is often down. Only one
+/// generation's clock entry remains in memory and on disk.
 #[test]
 #[ignore = "slow"]
 fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
@@ -319,7 +318,7 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
         }
         settle(&mut world);
         world.run(5_000 * MS);
-        // A few more rows, so that a checkpoint follows the last cut.
+        // Write a few more rows, so that a checkpoint follows the last cut of the log.
         for _ in 0..300 {
             world.write(0, vec![set("last", "v")]);
             world.run(5 * MS);
@@ -336,8 +335,7 @@ fn deleted_keys_leave_nothing_in_memory_or_on_disk() {
     }
 }
 
-/// Equal clocks with different states, as an undetected disk fault causes them, are reported, and the loss doesn't
-/// spread to other members.
+/// An undetected disk fault loses a cell on node 1. The mismatch is reported, and the loss doesn't spread to other members.
 #[test]
 fn equal_clocks_with_different_states_are_reported_without_further_loss() {
     let mut world = with_short_log(3, 13, 2_000);

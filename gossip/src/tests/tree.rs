@@ -25,7 +25,7 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
     }
 }
 
-/// `nodes` nodes on links of 5 to 25 ms, with enough writes to have formed a tree.
+/// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed. `links == 0` means a full mesh.
 fn grown(nodes: usize, links: usize, seed: u64) -> World {
     let mut world = World::unconnected(nodes, seed);
     (world.conditions.link_us, world.conditions.latency_us) = (5_000..=25_000, 0..=500);
@@ -60,7 +60,7 @@ fn relayed(world: &World) -> usize {
 #[test]
 #[ignore = "slow"]
 fn eager_connections_form_a_tree_without_duplicates() {
-    // Each with a few connections; and a full mesh that is too large for direct pushes.
+    // Two topologies: a few connections per node, and a full mesh that is too large for direct pushes.
     for (nodes, links) in [(60, 8), (PUSH_PEERS_MAX + 28, 0)] {
         let mut world = grown(nodes, links, 1);
         assert_eq!(edges(&world), nodes - 1, "{nodes} nodes");
@@ -68,13 +68,13 @@ fn eager_connections_form_a_tree_without_duplicates() {
         world.events.clear();
         for i in 0..10 {
             world.write(i * 11 % nodes, vec![set("k", &format!("{i}"))]);
-            // Within the maximum depth, and without an exchange.
+            // The time limit allows for the tree's maximum depth, but not for an exchange.
             world.run_until(350 * MS, "all have it", |w| w.is_settled());
             world.run(1_000 * MS);
         }
         assert_eq!(named(&world, "relay"), 10 * (nodes - 1), "each of them once");
         assert_eq!(relayed(&world), 10 * (nodes - 1), "and none by an exchange");
-        // A round may coincide with a write that is spreading.
+        // A few entries may be fetched, because a round may coincide with a write that is spreading.
         assert!(world.traffic.pulled <= nodes / 10, "{}", world.traffic.pulled);
         assert_eq!(named(&world, "prune") + named(&world, "graft") + named(&world, "push"), 0);
     }
@@ -99,7 +99,7 @@ fn forwarding_does_not_wait_for_the_disk() {
     (world.conditions.latency_us, world.conditions.fsync_us) = (1_000..=1_000, 40_000..=40_000);
     world.write(0, vec![set("k", "v")]);
     let took = world.run_until(500 * MS, "the far end has it", |w| w.is_settled());
-    // The writer's fsync, seven hops, and the last node's fsync.
+    // The total is the writer's fsync, seven hops, and the last node's fsync.
     assert_eq!(took, 87 * MS);
 }
 
@@ -107,12 +107,12 @@ fn forwarding_does_not_wait_for_the_disk() {
 #[ignore = "slow"]
 fn the_tree_repairs_itself_around_dead_nodes() {
     let mut world = grown(60, 8, 4);
-    // The nodes with the most branches.
+    // Pick the six nodes with the most eager connections.
     let branches = |w: &World, n: usize| w.gossip(n).eager();
     let mut by_branches: Vec<usize> = (1..60).collect();
     by_branches.sort_by_key(|n| std::cmp::Reverse(branches(&world, *n)));
     for node in &by_branches[..6] {
-        // They hang: their connections stay open, and frames sent to them are lost.
+        // The node hangs: its connections stay open, but it forwards nothing.
         world.stop(*node);
     }
     let up: Vec<usize> = (0..60).filter(|n| !by_branches[..6].contains(n)).collect();
@@ -127,7 +127,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
         world.write(up[i * 7 % up.len()], vec![set("k", &format!("next {i}"))]);
         world.run(350 * MS);
     }
-    // Nodes that the old tree no longer reached are part of the new one, which is a tree again.
+    // Once the second paths have expired, the eager connections form a tree again, which reaches all running nodes.
     world.run(world.config.dual_path_duration + 2_000 * MS);
     for i in 0..10 {
         world.write(up[i * 11 % up.len()], vec![set("k", &format!("then {i}"))]);
@@ -158,7 +158,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
             world.run(500 * MS);
         }
         assert!(world.traffic.lost > 100 && named(&world, "graft") > 10, "{:?}", world.traffic);
-        // Along two paths at least, so that few entries had to be fetched, and soon.
+        // After a loss, entries arrive along two paths, so few have to be fetched and delivery stays fast.
         assert!(slowest <= 500 * MS, "{slowest:?}");
         world.conditions.loss = 0.0;
         world.run(world.config.dual_path_duration + 2_000 * MS);
@@ -172,7 +172,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
         relays += named(&world, "relay");
         edges_left += edges(&world);
     }
-    // On a very long branch, announcements overtake the entries, and it is occasionally replaced.
+    // On a very long branch, announcements overtake the entries, so the branch is occasionally replaced and leaves extra edges.
     assert!((3 * 59..=3 * 62).contains(&edges_left), "{edges_left} edges");
     let duplicates = relays as f64 / (3 * 590) as f64 - 1.0;
     assert!(duplicates <= 0.05, "{duplicates} duplicates a message");
@@ -214,7 +214,7 @@ fn a_readers_writes_are_not_forwarded() {
     assert!((1..4).all(|n| world.read(n, "k").is_none()));
 }
 
-/// A refused entry never enters the clock, so nothing else would stop it from circulating.
+/// A refused entry never enters the clock, so duplicate detection wouldn't stop it from circulating.
 #[test]
 fn entries_that_will_be_refused_are_not_forwarded() {
     let mut world = World::unconnected(4, 10);
@@ -249,7 +249,7 @@ fn impossible_relays_are_refused_with_their_violation() {
         let message = Message::Relay { bundles: vec![signed(entry.clone())] };
         world.handle(1, Input::Message { from: id(0), message });
     };
-    // A write of this node that doesn't exist, and one of an earlier generation of the sender.
+    // Relay a write that the receiver never made, and a write of an earlier generation of the sender.
     relay(&mut world, dot(1, 1, 9));
     relay(&mut world, dot(0, 0, 1));
     let refused: Vec<Refusal> = world
@@ -267,7 +267,7 @@ fn impossible_relays_are_refused_with_their_violation() {
 #[ignore = "slow"]
 fn malicious_grafts_prunes_and_announcements_cost_little() {
     let mut world = grown(40, 0, 9);
-    // All peers graft themselves to one node: it forwards to a limited number.
+    // All peers send grafts to node 0, which still forwards to a limited number of peers.
     for _ in 0..3 {
         for from in 1..40 {
             world.handle(0, Input::Message { from: id(from), message: Message::Graft });
@@ -275,14 +275,14 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
     }
     let eager = world.gossip(0).eager();
     assert!(eager <= PUSH_PEERS_MAX, "{eager}");
-    // All peers prune it: its writes are announced, and fetched.
+    // All peers prune node 0, whose writes are then announced and fetched.
     for from in 1..40 {
         world.handle(0, Input::Message { from: id(from), message: Message::Prune });
         world.handle(from, Input::Message { from: id(0), message: Message::Prune });
     }
     world.write(0, vec![set("k", "v")]);
     world.run_until(1_000 * MS, "all have it", |w| w.is_settled());
-    // A peer repeatedly announces an entry that doesn't exist. It is asked for it, and then left alone.
+    // A peer repeatedly announces an entry that doesn't exist. Node 0 requests the entry, and then backs off from the peer.
     world.traffic = Traffic::default();
     for _ in 0..50 {
         let mut clock = Clock::default();

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 pub(super) const WALL_START_MS: u64 = 1_800_000_000_000;
 
-/// Properties of the world, which may be changed while it runs.
+/// Simulated network and disk conditions, which a test may change while the world runs.
 #[derive(Debug, Clone)]
 pub(super) struct Conditions {
     /// Latency of each frame.
@@ -73,9 +73,9 @@ pub(super) struct Node {
     transfer_clock: Clock,
     in_flight: Option<(BatchId, u64, Vec<Row>)>,
     pub(super) disk_is_full: bool,
-    /// The values saved before a transfer replaced them.
+    /// The values saved before a state transfer deleted or overwrote them.
     pub(super) replaced: Vec<Replaced>,
-    /// Whether saving such values fails.
+    /// Whether saving the values that a transfer replaces fails.
     pub(super) cannot_save: bool,
     pub(super) generation: u64,
     pub(super) skew_ms: u64,
@@ -104,11 +104,11 @@ pub(super) struct World {
     asked: BTreeMap<RequestId, (usize, u64)>,
     /// Nodes whose role is reader.
     readers: BTreeSet<usize>,
-    /// Number of connections and requests so far.
+    /// Counter from which connection ids and request ids are drawn.
     number: u64,
-    /// The current connection of two nodes; none while they are cut off.
+    /// The id of the current connection of each pair of nodes; absent while the pair is disconnected.
     connections: BTreeMap<(usize, usize), u64>,
-    /// Arrival of the last bulk frame, because that lane keeps its order.
+    /// Arrival time of the last bulk frame per direction, used to keep the bulk lane in order.
     bulk_arrives: BTreeMap<(usize, usize), Moment>,
 }
 
@@ -136,7 +136,7 @@ impl World {
         World::with(n, seed, Config::default())
     }
 
-    /// Unconnected nodes with another configuration.
+    /// Builds `n` running, unconnected nodes with this configuration.
     pub(super) fn with(n: usize, seed: u64, config: Config) -> Self {
         let mut world = World {
             hosts: Hosts::new(seed, 0..0),
@@ -200,7 +200,7 @@ impl World {
         self.send_wall(node);
     }
 
-    /// kill -9. The batch being written may or may not survive.
+    /// Crashes a node as `kill -9` would. The batch being written may or may not survive.
     pub(super) fn crash(&mut self, node: usize) {
         let survives = self.hosts.rng().random_bool(0.5);
         self.crash_with(node, survives);
@@ -227,12 +227,12 @@ impl World {
         self.start(node);
     }
 
-    /// SIGSTOP: connections stay open, frames are queued, the clock continues.
+    /// Suspends a node as SIGSTOP would: connections stay open, frames are queued, and the clock continues.
     pub(super) fn stop(&mut self, node: usize) {
         self.hosts.suspend(node);
     }
 
-    /// SIGCONT. Only the newest frames of the gossip lane are left.
+    /// Resumes a suspended node as SIGCONT would. Of the queued gossip-lane frames, only the newest are delivered.
     pub(super) fn resume(&mut self, node: usize) {
         let mut held = self.hosts.resume(node);
         let is_gossip = |due: &Due<_, _>| match due {
@@ -274,7 +274,7 @@ impl World {
         }
     }
 
-    /// Makes a node a reader, which all nodes but itself and the `unaware` know.
+    /// Makes a node a reader, and informs all nodes except the reader itself and the nodes in `unaware`.
     pub(super) fn make_reader(&mut self, reader: usize, unaware: &[usize]) {
         self.readers.insert(reader);
         let members = self.members();
@@ -306,7 +306,7 @@ impl World {
         self.handle(b, Input::PeerUp { peer: id(a), role: Role::Member });
     }
 
-    /// Connects a node with a peer that is down: messages to it vanish, and the test makes up those that come from it.
+    /// Connects `node` to the crashed node `impostor`. Messages to the impostor are dropped, and the test forges its replies.
     pub(super) fn connect_impostor(&mut self, node: usize, impostor: usize) {
         assert!(!self.is_up(impostor));
         self.number += 1;
@@ -331,7 +331,7 @@ impl World {
         }
     }
 
-    /// Cuts every link between the two groups.
+    /// Cuts every link between the nodes in `left` and the remaining nodes.
     pub(super) fn partition(&mut self, left: &[usize]) {
         for a in 0..self.nodes.len() {
             for b in 0..a {
@@ -389,8 +389,7 @@ impl World {
             Message::Push { .. } | Message::Chunk { .. } => {
                 assert!(dots.all(|dot| durable.covers(dot)), "an entry left before it was durable");
             }
-            // Entries of other authors are forwarded before they are durable here. They are, or were, durable at their
-            // author.
+            // A relayed entry may not be durable at the forwarding node yet, but must be durable at its author.
             Message::Relay { .. } => {
                 for dot in dots {
                     let is_durable = self.nodes.iter().any(|node| node.durable.covers(dot));
@@ -470,7 +469,7 @@ impl World {
         self.gossip(node).replica().get(&key.parse().unwrap())
     }
 
-    // ---- what can be seen
+    // ---- inspection
 
     pub(super) fn digests(&self) -> BTreeSet<Digest> {
         self.hosts.up().into_iter().map(|n| self.gossip(n).replica().digest()).collect()
@@ -599,7 +598,7 @@ impl Node {
         self.disk.commit(first, rows);
     }
 
-    /// The entries in its log.
+    /// The entries in the node's log on disk.
     pub(super) fn logged(&self) -> Vec<Arc<Entry>> {
         let bundle = |row: &Row| match row {
             Row::Bundle(bundle) => Some(bundle.clone()),
@@ -608,14 +607,14 @@ impl Node {
         self.disk.rows().filter_map(bundle).flat_map(|bundle| bundle.entries().to_vec()).collect()
     }
 
-    /// Puts an entry on its disk, as a malicious member could.
+    /// Writes an entry directly to the node's disk, as a malicious member could.
     pub(super) fn plant(&mut self, entry: Entry) {
         let first = self.disk.log_len() as u64 + 1;
         self.persist(first, &[Row::Bundle(signed(entry))]);
     }
 }
 
-/// The disk as a node without an overlay writes it: no entry is signed.
+/// Returns a copy of `disk` with all signatures removed, as a node without an overlay would have written it.
 pub(super) fn without_signatures(disk: &MemoryStore) -> MemoryStore {
     let entries = disk.rows().flat_map(|row| match row {
         Row::Bundle(bundle) => {
@@ -628,12 +627,12 @@ pub(super) fn without_signatures(disk: &MemoryStore) -> MemoryStore {
     old
 }
 
-/// Signs for every node. Signatures are checked before messages reach a core.
+/// The one signer that all test nodes share. `Gossip` itself doesn't verify signatures.
 pub(super) fn signer() -> Signer {
     Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]))
 }
 
-/// An entry in a bundle of its own.
+/// Wraps an entry in a signed bundle of its own.
 pub(super) fn signed(entry: impl Into<Arc<Entry>>) -> Arc<Bundle> {
     signer().sign(&[entry.into()]).remove(0)
 }

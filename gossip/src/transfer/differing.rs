@@ -1,4 +1,4 @@
-//! Rung 3 of the ladder: finding the cells that differ, with a sketch that is extended until it can be decoded.
+//! Rung 3 of anti-entropy: finding the cells that differ, with a sketch that is extended until it can be decoded.
 
 use crate::state::State;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, REQUESTED_CELLS_MAX};
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// Symbols requested in addition to those for missing writes, because some other cells usually differ too.
 pub(crate) const SYMBOLS_MIN: usize = 8;
 
-/// Differing cells: the peer's by id, ours by key.
+/// The cells that differ and are still to be requested: the peer's cells by id, and the local cells by key.
 #[derive(Debug)]
 pub(crate) struct Differing {
     ids: BTreeSet<CellId>,
@@ -25,12 +25,13 @@ impl Differing {
         Differing { ids, keys, left_max }
     }
 
-    /// The number of cells, as far as known: most ids also have one of our keys.
+    /// Estimates the number of differing cells. Most ids and keys name the same cells, so the counts aren't added.
     pub(crate) fn len(&self) -> usize {
         self.ids.len().max(self.keys.len())
     }
 
-    /// Cells have arrived, and the peer has postponed those of the keys `left`. Returns false if it postpones too many.
+    /// Removes the received `cells`, and adds back the keys `left` that didn't fit the answer. Returns false if the peer has
+    /// postponed too many keys.
     pub(crate) fn received<'a>(&mut self, cells: impl Iterator<Item = &'a Key>, left: BTreeSet<Key>) -> bool {
         for key in cells {
             self.keys.remove(key);
@@ -45,8 +46,7 @@ impl Differing {
         self.ids.is_empty() && self.keys.is_empty()
     }
 
-    /// Takes the cells for one request. Cells with ids first: most of them also have one of our keys, so that one
-    /// answer covers both.
+    /// Takes the ids or keys for one request. Ids go first, because their answer usually covers most of the keys too.
     pub(crate) fn take(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
         let ids: BTreeSet<CellId> =
             std::iter::from_fn(|| self.ids.pop_first()).take(REQUESTED_CELLS_MAX).collect();
@@ -59,7 +59,7 @@ impl Differing {
 #[derive(Debug)]
 pub(crate) enum SketchResult {
     Differing(Differing),
-    /// This many symbols may be enough.
+    /// The sketch can't be decoded yet. A total of `enough` symbols may suffice.
     Undecoded {
         enough: usize,
     },
@@ -82,8 +82,8 @@ pub(crate) fn symbols_for(state: &State, peer: NodeId) -> usize {
     }
 }
 
-/// Which cells differ between the peer's sketch as of its context and ours now, once all entries covered by the context
-/// have been handled.
+/// Finds the cells that differ, by decoding the peer's sketch `symbols` against the replica's current sketch. Call this once
+/// the transfer context has been applied.
 pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> SketchResult {
     let mut decoder = Decoder::new(replica.sketch());
     if decoder.extend(symbols).is_err() {
@@ -94,7 +94,7 @@ pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> SketchResult {
     }
     let Ok(difference) = decoder.finish() else { return SketchResult::Undecodable };
     let ours: BTreeSet<CellId> = difference.ours_only.into_iter().collect();
-    // A malicious peer could name cells that we don't have.
+    // A malicious peer's sketch could decode to local cell ids that don't exist.
     let (keys, all_found) = replica.keys_of(&ours);
     let theirs = difference.theirs_only.into_iter().collect();
     if all_found { SketchResult::Differing(Differing::new(theirs, keys)) } else { SketchResult::Undecodable }

@@ -1,4 +1,4 @@
-//! Rungs 3 and 4 of the ladder: a state transfer, for a replica that lacks entries that are in no log any more.
+//! Rungs 3 and 4 of anti-entropy: a state transfer, for a replica that lacks entries that are in no log any more.
 //!
 //! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a transfer context: its clock, and
 //! the removals that this clock doesn't cover. Once the context is durable, the replica requests cells, merges
@@ -36,15 +36,15 @@ use std::time::Duration;
 
 /// Timeout after which a session is abandoned if no peer can continue it.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout of a session in rounds, if all connected peers have reported their clocks and none covers the context.
-/// Entries on their way to a peer have arrived by then, and if the first peer has lost them, no other peer has them.
+/// Rounds after which a session is abandoned if no connected peer's clock covers the context. By then, entries in flight
+/// have arrived, so no peer will ever cover the context.
 const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
-/// Minimum time between two skips of our own dots: each costs every member a comparison of all cells.
+/// Minimum time between two skips of this node's own dot counters. Each skip costs every member a comparison of all cells.
 const SKIP_SPACING: Duration = Duration::from_millis(100);
 /// Minimum time between two progress events.
 const PROGRESS_SPACING: Duration = Duration::from_secs(1);
 
-/// Our side of a transfer.
+/// The receiving side of a state transfer.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     request: Option<Request>,
@@ -53,9 +53,9 @@ pub(crate) struct Transfer {
     rows: Vec<(NodeId, Row)>,
     /// Whether rows are being written.
     is_writing: bool,
-    /// Peers with our clock and another state.
+    /// Peers that have had the local clock but a different state for too long.
     differing: BTreeSet<NodeId>,
-    /// Settled peers with our clock and another state, whose markers are still to be fetched.
+    /// Settled peers with the local clock but a different state, whose removal markers are still to be fetched.
     corrupt: BTreeSet<NodeId>,
     repair: Repair,
     /// Whether the open session started in an earlier generation.
@@ -64,9 +64,9 @@ pub(crate) struct Transfer {
     waits_since: Option<Moment>,
     /// Since when no connected peer can continue the session.
     without_peer_since: Option<Moment>,
-    /// The counter of ours in a refused answer, which we haven't reached.
+    /// A counter of this node that a refused answer covered, although this node hasn't used the counter yet.
     claimed: Option<u64>,
-    /// When own dots may be skipped again.
+    /// Earliest time at which this node may skip its own dot counters again.
     may_skip_from: Moment,
 }
 
@@ -77,29 +77,30 @@ struct Request {
     peer: NodeId,
     sent_at: Moment,
     began: Moment,
-    /// Cells received, and expected, if known.
+    /// Number of cells received. `of` is the expected total, if known.
     cells: usize,
     of: Option<usize>,
     progress_emitted: Moment,
     method: Method,
-    /// The clock of the pieces so far, while a context arrives in pieces.
+    /// The merged clock of the pieces received so far, while a context arrives in pieces.
     pieces: Option<Clock>,
-    /// The last key from which this session deleted values.
+    /// The saved content of the last key from which this session deleted values.
     replaced: Option<Replaced>,
 }
 
 /// The method of finding the differing cells.
 #[derive(Debug)]
 enum Method {
-    /// A context is requested: for cells damaged on our disk, or with this many symbols of the peer's sketch.
+    /// Waits for the requested context. `is_repair` asks only for cells damaged on the local disk, and `symbols` is the
+    /// requested sketch length.
     Opening { is_repair: bool, symbols: usize },
     /// The peer's sketch as far as received, and the number of symbols requested.
     BySketch { symbols: Vec<Symbol>, requested: usize },
-    /// The cells that haven't arrived. After a repair the clock isn't extended.
+    /// Requests the `differing` cells by id or key. A repair doesn't extend the local clock when it ends.
     ByKey { differing: Differing, is_repair: bool },
-    /// No cells, only the pending removals in the peer's context.
+    /// Requests no cells, only the pending removals in the peer's context.
     Markers,
-    /// All cells in key order.
+    /// Requests all cells in key order.
     ByRange,
 }
 
@@ -110,7 +111,7 @@ pub struct TransferProgress {
     pub from: NodeId,
     /// Cells received.
     pub cells: usize,
-    /// Expected number, if known. Cells without a difference needn't be sent.
+    /// Expected number of cells, if known. Fewer may arrive, because equal cells needn't be sent.
     pub of: Option<usize>,
 }
 
@@ -143,7 +144,7 @@ impl Transfer {
         self.request.as_ref().map(|request| request.peer)
     }
 
-    /// The time limit of the open request. None applies while our own disk is writing received cells.
+    /// The deadline of the open request; `None` while the local disk is writing received cells.
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
         let request = self.request.as_ref().filter(|_| !self.waits_for_disk())?;
         Some(request.sent_at + cx.config().exchange_timeout)
@@ -158,13 +159,14 @@ impl Transfer {
         self.next_number - 1
     }
 
-    /// A peer has held our clock and another state for too long.
+    /// Schedules a transfer from `peer`, which has had the local clock but a different state for too long.
     pub(crate) fn differs(&mut self, peer: NodeId) {
         self.differing.insert(peer);
     }
 
-    /// A settled peer has our clock and another state. Two versions of one write may have removed different dots that never
-    /// arrive. No client can overwrite these markers, so both sides take the other's.
+    /// Schedules a fetch of the removal markers of `peer`, which is settled and has the local clock but a different state.
+    /// Two versions of one write may have left different markers, which no client can overwrite, so each side takes the
+    /// other side's.
     pub(crate) fn corrupt(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
     }
@@ -175,10 +177,10 @@ impl Transfer {
     }
 }
 
-/// Requests.
+/// Sending transfer requests.
 impl Transfer {
-    /// Opens a session with `needed`, a peer whose log doesn't contain the missing entries, or with one whose state
-    /// differs; or continues the open session.
+    /// Continues the open session, or opens a session with a peer whose state differs. `needed` returns a peer whose log no
+    /// longer has the missing entries, if any.
     pub(crate) fn plan(
         &mut self,
         cx: &mut Context,
@@ -213,9 +215,8 @@ impl Transfer {
         }
     }
 
-    /// Requests cells damaged on our disk by their keys, from a peer that can repair them. If no peer can, the damage
-    /// is accepted once all have been asked. Until then we send no cells, because values missing from ours would look
-    /// deleted.
+    /// Requests locally damaged cells by key from a peer that can repair them, or accepts the damage once all members have
+    /// failed. Until then this node sends no cells, because its missing values would look deleted.
     fn repair(&mut self, cx: &mut Context, state: &State) {
         if let Some(peer) = self.repair.source(cx, state) {
             self.open(cx, peer, true, 0);
@@ -228,7 +229,7 @@ impl Transfer {
     fn resume(&mut self, cx: &mut Context, state: &State) {
         let Some(session) = state.replica().session() else { return };
         if self.session_is_old && !state.replica().is_intact() {
-            // Cells damaged since then may already have been compared.
+            // The session predates the restart, and cells damaged since may already have been compared. So start over.
             return self.rows.push((cx.me().node, Row::TransferAborted));
         }
         let covers = |peer: &Peer| peer.known().contains_all(&session.clock);
@@ -333,9 +334,9 @@ impl Transfer {
     }
 }
 
-/// Answers. An error ends the request; another peer may continue the session.
+/// Handling the peer's answers. An error ends the request; another peer may continue the session.
 impl Transfer {
-    /// Whether this answers the open request.
+    /// Whether the message `number` from the peer `from` answers the open request. Refuses a number that was never sent.
     fn is_answer(&self, cx: &mut Context, from: NodeId, number: u32) -> bool {
         if number >= self.next_number {
             cx.refuse(from, Refusal::Unsolicited);
@@ -344,7 +345,7 @@ impl Transfer {
         self.request.as_ref().is_some_and(is_open) && !self.waits_for_disk()
     }
 
-    /// Stores the markers of a piece at once, and keeps its clock until the last piece.
+    /// Handles a piece of a context: stores the piece's markers at once, and keeps its clock in memory until the last piece.
     pub(crate) fn on_piece(
         &mut self,
         cx: &mut Context,
@@ -485,7 +486,8 @@ impl Transfer {
             (Extent::Keys, Method::ByKey { differing, is_repair }) => {
                 let is_too_large = slice.cells.is_empty() && !left.is_empty();
                 if stale || is_too_large {
-                    // Our clock doesn't cover the received cells yet, so the transfer can start again with all cells.
+                    // The local clock doesn't cover the received cells yet, so the transfer can safely fall back to
+                    // requesting all cells.
                     self.request_by_range(cx, replica, from);
                     return Ok(());
                 }
@@ -516,12 +518,12 @@ impl Transfer {
         AbandonReason::Undelivered
     }
 
-    /// The counter of ours in a refused answer, which we haven't reached.
+    /// Takes the counter of this node that a refused answer covered, although this node hasn't used the counter yet.
     pub(crate) fn take_claim(&mut self) -> Option<u64> {
         self.claimed.take()
     }
 
-    /// Ends the request. Returns its peer.
+    /// Drops the open request, and returns the peer that it was sent to.
     pub(crate) fn abandon(&mut self) -> Option<NodeId> {
         Some(self.request.take()?.peer)
     }
@@ -540,14 +542,14 @@ impl Transfer {
             if let Some(saved) = &request.replaced {
                 replaced.retain(|replaced| !is_saved_in(saved, replaced, &rows));
             }
-            // Overwritten values may not have been saved, for lack of disk space.
+            // Remember only deleted values as saved: the driver may skip saving overwritten values when disk space is short.
             let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);
             request.replaced = deleted.cloned().or(request.replaced.take());
         }
         Some(Rows { rows, replaced })
     }
 
-    /// The disk has refused the rows. The session resumes later from its last position.
+    /// Handles a failed disk write of transfer rows. The session resumes later from its last durable position.
     pub(crate) fn failed(&mut self) {
         self.is_writing = false;
     }
@@ -569,7 +571,7 @@ impl Transfer {
             let changed = match row {
                 Row::Bundle(_) | Row::Lost => Vec::new(),
                 Row::TransferBegun(context) => {
-                    // It was checked when the context arrived.
+                    // The result can be ignored, because the clock was validated when the context arrived.
                     let _ = state.acknowledged(from, &context.clock);
                     state.replica_mut().begin_transfer(context)
                 }
@@ -622,7 +624,7 @@ impl Transfer {
         }
     }
 
-    /// The session has ended. Returns the peer that sent its cells.
+    /// Emits `TransferDone` for the ended session. Returns the peer that sent the cells.
     pub(crate) fn finish(&mut self, cx: &mut Context) -> Option<NodeId> {
         let Request { peer, cells, began, .. } = self.request.take()?;
         cx.event(Event::TransferDone { from: peer, cells, after: cx.now().since(began) });

@@ -22,17 +22,17 @@ impl Repair {
         Repair { tried: BTreeSet::new(), began: now }
     }
 
-    /// A peer has reconnected, so it may be asked again.
+    /// Allows asking `peer` for a repair again, after it has reconnected.
     pub(super) fn connected(&mut self, peer: NodeId) {
         self.tried.remove(&peer);
     }
 
-    /// Cells are still damaged after a transfer from this peer.
+    /// Records that cells are still damaged after a repair from `peer`.
     pub(super) fn failed(&mut self, peer: NodeId) {
         self.tried.insert(peer);
     }
 
-    /// The peer to ask next.
+    /// The next peer to ask for the damaged cells, if any.
     pub(super) fn source(&self, cx: &Context, state: &State) -> Option<NodeId> {
         let mut untried = state.transfer_sources().into_iter().filter(|(id, _)| !self.tried.contains(id));
         untried.find(|(_, peer)| self.can_repair(cx, state, peer)).map(|(id, _)| id)
@@ -44,20 +44,19 @@ impl Repair {
             && self.began + SESSION_TIMEOUT <= cx.now()
     }
 
-    /// Whether a peer can repair a damaged cell. Our clock still covers the cell's former content, so the peer must
-    /// cover all of that too; otherwise its cell could lack some of it. The exception: all members are connected, and
-    /// no peer covers the missing dots.
+    /// Whether `peer` can repair a damaged cell: the peer must cover the whole local clock, or its cell could lack some of
+    /// the lost writes. The exception is when all members are connected and no peer has the uncovered writes.
     fn can_repair(&self, cx: &Context, state: &State, peer: &Peer) -> bool {
         let replica = state.replica();
-        // Our own writes since the disk was read are in the remaining cell.
+        // Ignore this process's own writes: they came after the damage, so they aren't lost.
         let lacking = replica.clock().minus(peer.known()).filter(|(replica, _)| *replica != cx.me());
         let dots = lacking.flat_map(|(replica, counters)| counters.map(move |n| Dot::new(replica, n)));
         let dots: Vec<Dot> = dots.take(CHUNK_ENTRIES_MAX + 1).collect();
         if dots.is_empty() {
             return true;
         }
-        // A summary alone doesn't show what its sender covers, unless its clock equals ours. It may then cover more than
-        // is known, because our clock reached that state later.
+        // A summary shows what a peer covers only if its clock digest equals the local digest. Such a peer may cover more
+        // than `known` says, because the local clock caught up after the summary arrived.
         let ours = replica.clock_digest();
         let is_equal = |peer: &Peer| peer.summary().is_some_and(|summary| summary.clock == ours);
         let is_clock_reported = |peer: &Peer| peer.has_reported_all() || is_equal(peer);

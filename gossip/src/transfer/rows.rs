@@ -10,12 +10,12 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub(crate) struct Rows {
     pub(crate) rows: Vec<(NodeId, Row)>,
-    /// The values that they replace.
+    /// The values that `rows` delete or overwrite.
     pub(crate) replaced: Vec<Replaced>,
 }
 
 impl Rows {
-    /// Reports the replaced values, once the rows are durable.
+    /// The `Replaced` event to emit once the rows are durable; `None` if the rows replace no value.
     pub(super) fn event(&self) -> Option<Event> {
         let (from, _) = self.rows.first()?;
         let overwritten = self.replaced.iter().filter(|replaced| replaced.is_overwritten).count();
@@ -24,8 +24,8 @@ impl Rows {
     }
 }
 
-/// A large cell arrives in several slices, and is saved as it was before the first. Whether that copy still serves for
-/// `rows`: the cell may have gained values since.
+/// Whether the copy `saved` already contains the values `now` that `rows` are about to replace. A large cell arrives in
+/// several slices and is saved before the first slice, but may gain values afterwards.
 pub(super) fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
     let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Slice(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
     saved.key == now.key
@@ -33,7 +33,7 @@ pub(super) fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row
             (Read::Set(saved), Read::Set(now)) => {
                 BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
             }
-            // The sum of the remaining shares is no value that a client has seen.
+            // A counter that is only partly merged has a sum that no client has seen, so don't save it again.
             (Read::Counter(_), Read::Counter(_)) if rows.iter().any(continues) => true,
             (saved, now) => saved == now,
         }

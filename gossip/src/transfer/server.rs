@@ -1,5 +1,5 @@
-//! Rungs 3 and 4 of the ladder, on the side that has the cells. Between requests it keeps only the rest of a context that
-//! doesn't fit one frame, because all pieces must be of the same moment.
+//! The sending side of a state transfer (rungs 3 and 4). Between requests, the server keeps only the unsent pieces of a
+//! large context, because all pieces must describe the same moment.
 
 use crate::context::Context;
 use crate::{Message, Refusal};
@@ -8,7 +8,7 @@ use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{CellId, Cursor, Replica, Symbol, TransferContext};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Answers requests about cells.
+/// Answers the state-transfer requests of peers.
 #[derive(Debug, Default)]
 pub(crate) struct CellServer {
     /// At most one context per connected peer.
@@ -24,7 +24,7 @@ struct UnsentContext {
 }
 
 impl CellServer {
-    /// Answers a request about cells.
+    /// Answers one state-transfer request of the peer `from`.
     ///
     /// # Errors
     /// If it asks for too many, or is no such request.
@@ -72,7 +72,8 @@ fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> 
         return None;
     }
     let symbols = first_symbols(replica, symbols);
-    // Cells that are requested by key need all floors. If there are many, only a repair is worth sending them.
+    // Requests by key need a context with all floors. A large context is worth sending only for a repair; otherwise omit the
+    // sketch.
     let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
     let is_cheap = |context: &TransferContext| {
         context.floors.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
@@ -87,14 +88,14 @@ fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> 
     is_exact.then(|| UnsentContext { pieces: pieces.into(), cells: replica.cells() as u64, symbols })
 }
 
-/// More symbols of the sketch; `None` if our cells have changed since the context, so that a new one is needed.
+/// Returns the sketch symbols from index `have` on; `None` if the local cells have changed, so that the peer needs a new context.
 fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Option<Vec<Symbol>> {
     let mut more_symbols = first_symbols(replica, symbols);
     let is_unchanged = replica.is_intact() && more_symbols.first() == Some(&first) && have <= symbols;
     is_unchanged.then(|| more_symbols.split_off(have as usize))
 }
 
-/// The next cells in key order.
+/// Builds the answer with the next cells in key order after the cursor `after`.
 fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
     if !replica.is_intact() {
         return unavailable(number);
@@ -103,7 +104,7 @@ fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Curso
     Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
 }
 
-/// The cells with these ids and keys.
+/// Builds the answer with the cells that have these `ids` and `keys`.
 fn cells(
     cx: &Context,
     replica: &Replica,
@@ -117,7 +118,7 @@ fn cells(
     if !replica.is_intact() && !ids.is_empty() {
         return Ok(unavailable(number));
     }
-    // Cells that are damaged here too are omitted.
+    // Omit the cells that are damaged on this node too.
     keys.retain(|key| !replica.is_damaged(key));
     let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);
@@ -129,7 +130,7 @@ fn unavailable(number: u32) -> Message {
     Message::Context { number, context: None, cells: 0, symbols: Vec::new() }
 }
 
-/// The first symbols of our cells' sketch; empty if there are fewer.
+/// The first `count` symbols of the local sketch; empty if the sketch is shorter than `count`.
 fn first_symbols(replica: &Replica, count: u32) -> Vec<Symbol> {
     let symbols = replica.sketch().symbols().get(..count as usize).unwrap_or_default();
     symbols.iter().map(|symbol| symbol.truncated()).collect()

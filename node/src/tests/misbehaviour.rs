@@ -29,7 +29,7 @@ pub(super) fn entry(
     Entry { dot, hlc: Hlc::ZERO, key: key.parse().unwrap(), effect, removed: Dots::from_iter(removed) }
 }
 
-/// Two honest members with the key `cfg`, written as `dot(a, 2, 1)`, and their logs cut as usual.
+/// Builds two honest members that have the key `cfg`, written as `dot(a, 2, 1)`, and have cut their logs.
 pub(super) fn overlay() -> (World, NodeId, NodeId) {
     let (mut world, a, b) = pair();
     world.write(a, 1, set("cfg", "good"), Wait::All);
@@ -81,7 +81,8 @@ impl World {
         self.node(at).gossip().replica().get(&key.parse().unwrap())
     }
 
-    /// Claims `clock`, reports that its log is cut, and sends these cells as the whole state. RpcId numbers are guessed.
+    /// Forges a state transfer from `from`: claims `clock`, reports a cut log, and sends `cells` as the whole state. The
+    /// request numbers are guessed.
     fn send_false_state(
         &mut self,
         to: NodeId,
@@ -157,7 +158,7 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
     world.send_message(a, attacker, Message::Relay { bundles: vec![forged] });
     let replica = world.node(a).gossip().replica();
     assert!(!replica.clock().covers(dot(b, 1_000, 1)), "entries need the author's signature");
-    // The clock of a transfer context has none.
+    // The clock of a transfer context needs no signature, so it can claim generations of another node.
     let (mut clock, cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
     (0..=UNTHROTTLED_GENERATIONS_MAX as u64).for_each(|n| _ = clock.insert(dot(b, 1_000 + n, 1)));
     world.send_false_state(a, attacker, clock, cells);
@@ -170,7 +171,7 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
 
 #[test]
 fn a_void_grant_in_a_record_gives_no_rights() {
-    // The stolen admin had invited a reader, whose grant `evict` has renewed.
+    // An admin whose key was stolen had invited a reader. Evicting the admin has renewed the reader's grant.
     let (mut world, a, b) = overlay();
     let (stolen, reader) = (keypair(8), keypair(9).id());
     let of_stolen = Grant::by_root(&world.root, stolen.id(), Role::Admin);
@@ -224,7 +225,8 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
     }
 }
 
-/// A state transfer has no signatures. `docs/src/operating/security.md` lists this as not protected.
+/// A state transfer has no signatures. `docs/src/operating/security.md` lists this forgery among the attacks that aren't
+/// prevented.
 #[test]
 fn a_state_transfer_can_contain_a_value_in_another_members_name() {
     let (mut world, a, b) = overlay();

@@ -1,4 +1,4 @@
-//! Records of the DHT from a hostile owner.
+//! Tests with DHT records that a hostile owner has forged.
 
 use super::*;
 use chinwag_base::{Key, ReplicaId, Value};
@@ -65,7 +65,7 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
             Message::PutReply { rpc, result: PutResult::Merged(record.clone()) },
         ] {
             let before = world.refused_signatures();
-            // One connection may send few such frames.
+            // Reconnect each time, because a connection is closed after a few forged frames.
             world.disconnect(a, b);
             world.connect(a, b);
             world.send_record(a, b, message);
@@ -74,7 +74,7 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
     }
     world.run(Duration::from_secs(5));
     assert_eq!([world.read_cell(a), world.read_cell(b)], [Some(stored.clone()), Some(stored.clone())]);
-    // With its signature, a member may write, and is the author of what it has written.
+    // A correctly signed write is accepted, and the signer counts as its author, whichever node the dot names.
     let cell = signed(plan(&write("by b"), a), "k", overlay);
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
     world.send_record(a, b, Message::Put { rpc, record, forwarded: true });
@@ -82,7 +82,7 @@ fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing(
     assert_eq!(world.read_cell(a).unwrap().author(&dot(a)), Some(b));
 }
 
-/// Without an overlay nothing is signed.
+/// A node without an overlay stores its records unsigned, so it must sign them before peers accept them.
 #[test]
 fn a_node_signs_its_records_once_it_has_an_overlay() {
     let alone = Keypair::from_secret([1; 32]);

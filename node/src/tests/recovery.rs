@@ -1,4 +1,4 @@
-//! A node that is a member before its replicated state is read.
+//! Tests of a node that takes part in membership before its replicated state is read from disk.
 
 use super::*;
 use chinwag_base::ReplicaId;

@@ -1,4 +1,4 @@
-//! Roles that change, and guests that end, while connections are open.
+//! Tests of role changes and expiring guest grants while connections are open.
 
 use super::misbehaviour::{S, dot, entry, overlay};
 use super::*;
@@ -74,7 +74,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
     let refused = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::ReadOnly)));
     assert_eq!(world.replies[&(guest, RequestId(2))], refused);
 
-    // It knows the access list and the guest's record before any entry arrives.
+    // The newcomer knows the access list and the guest's record before any entry arrives.
     let known = world.node(a).membership();
     let record =
         |record: &Arc<_>| chinwag_membership::StoredMember { record: Arc::clone(record), offline_for: S };

@@ -11,10 +11,10 @@ use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::JoinSet;
 
-/// Adds the rest of `reader`, with `query` for each of its blobs, and calls `progress` with the number of bytes stored so
-/// far.
+/// Stores the remaining bytes of `reader` as a file in the DHT, using `query` for each blob. Calls `progress` with the
+/// number of bytes stored so far.
 ///
-/// The file ends where a read first finds its end. What another process appends after that is not part of it.
+/// The file ends at the first end-of-file. Bytes that another process appends later are not added.
 ///
 /// # Errors
 /// If the file can't be read, or a blob is refused. Stored chunks stay until they expire; a second attempt reuses them.
@@ -56,7 +56,7 @@ async fn next_chunk(reader: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, Fa
 pub(super) struct Upload<'a, P> {
     client: &'a Client,
     query: DhtBlobQuery,
-    /// Running puts. Each returns its number of file bytes, and the blob's expiry.
+    /// The running blob uploads. Each returns its number of file bytes, and the blob's expiry.
     puts: JoinSet<Result<(u64, Option<u64>), Failure>>,
     /// For each height, the children that are in no manifest yet.
     levels: Vec<Vec<Child>>,
@@ -84,7 +84,7 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
         }
     }
 
-    /// Starts to put a blob, once fewer than [`IN_FLIGHT`] are in progress.
+    /// Starts to upload a blob once fewer than [`IN_FLIGHT`] uploads are running, and returns the blob's hash.
     async fn put(&mut self, blob: Vec<u8>, file_bytes: u64) -> Result<BlobHash, Failure> {
         let hash = BlobHash::of(&blob);
         while self.puts.len() >= IN_FLIGHT {
@@ -114,8 +114,8 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
         Ok(())
     }
 
-    /// Appends a child to its level. A full level becomes a manifest only when another child follows: the last manifest of
-    /// a file can be its root.
+    /// Appends a child to the level `height`. A full level becomes a manifest only when another child follows, because the
+    /// last manifest may be the file's root.
     pub(super) async fn append(&mut self, height: usize, child: Child) -> Result<(), Failure> {
         let mut carried = Some((height, child));
         while let Some((height, child)) = carried.take() {
@@ -130,7 +130,7 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
         Ok(())
     }
 
-    /// Puts a manifest of a level's children.
+    /// Uploads a manifest of the children at `height`, and returns the reference to the new manifest.
     async fn close(&mut self, height: usize) -> Result<Child, Failure> {
         let children = std::mem::take(&mut self.levels[height]);
         let too_long = || Failure::new(Kind::TooLarge, "the file is longer than the DHT supports");

@@ -11,11 +11,10 @@ use std::time::Instant;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::task::JoinHandle;
 
-/// Writes the file of this name in order, and calls `progress` with the bytes written so far and the length of the file. A
-/// blob that is no manifest is written as it is, and with `as_blob` every one.
+/// Writes the file with this `hash` to `writer`, and calls `progress` with the bytes written so far and the file's length. A
+/// blob that is not a manifest, or any blob if `as_blob` is set, is written unchanged.
 ///
-/// Every byte is checked against `hash` before it is written. After an error, the written bytes are a correct beginning of
-/// the file.
+/// Every byte is checked against `hash` before it is written. After an error, the written bytes are a correct prefix of the file.
 ///
 /// # Errors
 /// `no_such_key` if the name or a part of the file is not found, or `inconclusive` if an offline member may hold it;
@@ -63,7 +62,7 @@ pub async fn cat(
     Ok(got)
 }
 
-/// A depth-first iterator over a file's chunks. It holds the remaining children at each height.
+/// A depth-first iterator over a file's chunks. `path` has the remaining children at each height.
 pub(super) struct ChunkIter<'a> {
     client: &'a Client,
     timeout_ms: Option<u64>,
@@ -106,7 +105,7 @@ impl<'a> ChunkIter<'a> {
     }
 }
 
-/// A chunk being fetched. Dropping it ends the request.
+/// A running request for one chunk. Dropping this value cancels the request.
 struct ChunkFetch(JoinHandle<Result<Vec<u8>, Failure>>);
 
 impl ChunkFetch {

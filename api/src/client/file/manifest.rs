@@ -9,10 +9,10 @@
 //! | `len` | `u64` | file bytes below it |
 //! | `children` | list of (32 bytes, `u64`) | of each child the SHA-256 of its blob, and the bytes below it |
 //!
-//! The encoding is canonical. All children but the last are full, which is [`CHUNK_BYTES`] for a chunk and [`CHILDREN_MAX`] times as much
-//! with each height above; the last has one byte at least; `len` is their sum. Only an empty file has a manifest without
-//! children. An integer has several spellings in that encoding, and only the shortest is taken. So each file has
-//! exactly one tree, whose depth is bounded by [`HEIGHT_MAX`].
+//! The encoding is canonical. All children but the last are full: [`CHUNK_BYTES`] for a chunk, and [`CHILDREN_MAX`] times as
+//! much with each height above. The last child has at least one byte, and `len` is the sum of all children. Only an empty
+//! file has a manifest without children. Of the several encodings of an integer, only the shortest is accepted. So each file
+//! has exactly one tree, whose depth is bounded by [`HEIGHT_MAX`].
 
 use super::CHUNK_BYTES;
 use chinwag_base::BlobHash;
@@ -22,9 +22,10 @@ use serde::{Deserialize, Serialize};
 
 /// The first line of every manifest.
 pub const MAGIC: &[u8] = b"chinwag file 1\n";
-/// Children of one manifest: with 41 bytes at most for each, it fits one blob; and files up to a gigabyte have one.
+/// The maximum number of children of a manifest. At up to 41 bytes per child, a manifest fits one blob and covers a gigabyte
+/// of chunks.
 pub const CHILDREN_MAX: usize = 4_096;
-/// The greatest height: files of all lengths that a `u64` counts.
+/// The maximum height of a manifest, enough for any file length that fits a `u64`.
 pub const HEIGHT_MAX: u8 = 3;
 
 /// A reference to a chunk or to a lower manifest.
@@ -32,11 +33,11 @@ pub const HEIGHT_MAX: u8 = 3;
 pub struct Child {
     /// The hash of the child's blob.
     pub hash: BlobHash,
-    /// Bytes of the file below it.
+    /// Number of file bytes that the child covers.
     pub len: u64,
 }
 
-/// A node of a file's tree. It always satisfies the rules in the module's docs.
+/// An inner node of a file's hash tree. A `Manifest` is always in the canonical form that the module's docs define.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     height: u8,
@@ -95,7 +96,7 @@ impl Manifest {
         [MAGIC, &codec::encode(self)].concat()
     }
 
-    /// Reads a blob.
+    /// Decodes a manifest from a blob.
     ///
     /// # Errors
     /// [`ManifestError`] if the blob is not a canonical manifest.
@@ -106,7 +107,7 @@ impl Manifest {
         if manifest.len != len {
             return Err(ManifestError::Shape("its length is not the sum of its children's"));
         }
-        // The decoder takes a small integer in a long form too, and one file must not have two hashes.
+        // The decoder also accepts a small integer in a long form. Refuse that form, because one file must not have two hashes.
         if manifest.to_blob() != blob {
             return Err(ManifestError::Shape("it is not written in the shortest form"));
         }
@@ -118,7 +119,7 @@ impl Manifest {
         self.height
     }
 
-    /// Bytes of the file below it.
+    /// Number of file bytes that the manifest covers.
     pub fn len(&self) -> u64 {
         self.len
     }

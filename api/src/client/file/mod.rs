@@ -5,11 +5,11 @@
 //! Signature Based on a Conventional Encryption Function", CRYPTO 1987), as in IPFS and BitTorrent v2. The hash of the root
 //! manifest names the file, and verifies every byte regardless of its sender. [`manifest`] defines the encoding.
 //!
-//! Each file has exactly one tree: the same bytes have the same name wherever they are added, and chunks that two files
-//! share are stored once. An empty file has a manifest too, so a name that [`add`] returned is never that of a plain blob.
+//! Each file has exactly one tree: the same bytes have the same root hash wherever they are added, and chunks that two files
+//! share are stored once. An empty file has a manifest too, so a hash that [`add`] returns always names a manifest.
 //!
-//! [`add`] and [`cat`] hold at most [`IN_FLIGHT`] chunks and one manifest of each height in memory: some megabytes,
-//! regardless of the file's size. The root is put last, once a quorum of owners holds everything below it.
+//! [`add`] and [`cat`] keep at most [`IN_FLIGHT`] chunks and one manifest of each height in memory: some megabytes,
+//! regardless of the file's size. The root is stored last, once a quorum of owners has stored every other blob of the file.
 
 mod add;
 mod cat;
@@ -24,17 +24,17 @@ use crate::failure::{Failure, Kind};
 use chinwag_base::limits::RECORD_BYTES_MAX;
 use std::time::Duration;
 
-/// Bytes of a chunk: the largest blob, because each costs its owners a row and the network a round trip.
+/// The size of a chunk. It is the maximum blob size, because each blob costs its owners a row and the network a round trip.
 pub const CHUNK_BYTES: usize = RECORD_BYTES_MAX;
-/// Chunks in transfer at once: enough to keep five owners' disks busy, few enough for a slow peer's bulk lane.
+/// Number of chunks transferred at once: enough to keep five owners' disks busy, and few enough for a slow peer's bulk lane.
 pub const IN_FLIGHT: usize = 8;
 
 /// Attempts for one chunk before the transfer fails.
 const ATTEMPTS_MAX: u32 = 6;
-/// The pause after a failed attempt. It doubles each time, three seconds in all.
+/// The delay after the first failed attempt. The delay doubles with each attempt, for three seconds in total.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Repeats a request for one blob until it succeeds, or another attempt cannot help.
+/// Retries a request for one blob after transient errors. With `retry_missing`, a blob that isn't found is retried too.
 async fn with_retries<T, F>(request: impl Fn() -> F, retry_missing: bool) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
@@ -43,7 +43,7 @@ where
     for _ in 1..ATTEMPTS_MAX {
         match request().await {
             Err(Failure { kind: Kind::Busy | Kind::Timeout, .. }) => {}
-            // A chunk that a manifest names was stored: its owners can be handing it over at this moment.
+            // A blob that a manifest lists was stored, but its owners may be handing it over at this moment.
             Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) if retry_missing => {}
             done => return done,
         }
@@ -53,7 +53,7 @@ where
     request().await
 }
 
-/// A transfer task that panicked.
+/// Converts the panic of a transfer task into a `Failure`.
 fn panicked(error: &tokio::task::JoinError) -> Failure {
     Failure::new(Kind::Internal, "the transfer task panicked").because(error.to_string())
 }

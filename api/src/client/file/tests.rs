@@ -1,4 +1,4 @@
-//! Files against a fake daemon that keeps blobs in a map.
+//! Tests of adding and reading files, against a fake daemon that keeps blobs in a map.
 
 use super::add::Upload;
 use super::cat::ChunkIter;
@@ -87,7 +87,7 @@ async fn files_of_all_sizes_round_trip() {
     }
 }
 
-/// A file that another process appends to: after its end there is more.
+/// A reader that returns more data after an end-of-file, like a file that another process appends to.
 struct Growing(Vec<Vec<u8>>);
 
 impl tokio::io::AsyncRead for Growing {
@@ -99,7 +99,7 @@ impl tokio::io::AsyncRead for Growing {
         if let Some(next) = self.0.first_mut() {
             let rest = next.split_off(next.len().min(buffer.remaining()));
             buffer.put_slice(next);
-            // An empty read is the end of the file, as it is now.
+            // An empty read signals the current end of the file.
             if next.is_empty() {
                 drop(self.0.remove(0))
             } else {
@@ -122,7 +122,7 @@ async fn a_growing_file_is_added_up_to_its_first_eof() {
     }
 }
 
-/// A tree of two heights, without its gigabyte: all its full chunks are one and the same.
+/// Builds a two-level tree without a gigabyte of data, by repeating one full chunk.
 #[tokio::test]
 async fn a_file_too_large_for_one_manifest_gets_a_second_level() {
     let env = test_env(|_| None);
@@ -160,7 +160,7 @@ async fn cat_distinguishes_plain_blobs_from_manifests() {
         let (out, written) = get(&env, hash).await.unwrap();
         assert_eq!((out.as_slice(), written.is_file), (blob, false));
     }
-    // A file that is word for word a manifest.
+    // A file whose content is itself a valid manifest is returned unchanged.
     let inner = put(&env, b"inner").await;
     let letter = env.blobs.lock().unwrap()[&inner.hash].clone();
     let outer = put(&env, &letter).await;
@@ -202,7 +202,7 @@ async fn refused_missing_or_corrupt_chunks_fail_without_bad_output() {
     assert_eq!(failure.kind, Kind::NoSuchKey);
     assert!(failure.because[0].contains("of 786432 bytes"), "{failure}");
 
-    // A tree whose parts do not fit each other.
+    // A manifest that lists a chunk with the wrong length is refused.
     let chunk = Child { hash: BlobHash::of(&file[..CHUNK_BYTES]), len: 5 };
     let lying = Manifest::new(0, vec![chunk]).unwrap().to_blob();
     let hash = env.client.dht_put_blob(lying, &Default::default()).await.unwrap().hash;
