@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn items_of_a_list_are_strings_where_they_can_be() {
+    fn list_items_are_json_strings_if_utf8_and_base64_otherwise() {
         let items: Vec<Bytes> = vec!["a".into(), vec![0xff].into()];
         let json = serde_json::to_string(&items).unwrap();
         assert_eq!(json, r#"["a",{"base64":"/w=="}]"#);

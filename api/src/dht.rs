@@ -72,12 +72,13 @@ impl DhtWrite {
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
-        const COMMON: [&str; 6] = ["op", "key", "expires_ms", "quorum", "timeout_ms", "trace"];
+        const COMMON_FIELDS: [&str; 6] = ["op", "key", "expires_ms", "quorum", "timeout_ms", "trace"];
         const EXAMPLE: &str = r#"{"op":"set","key":"motto","value":"hello"}"#;
         let json: serde_json::Value = json::parse(body)?;
         let has_value = json["op"] != "del";
-        let is_known =
-            |field: &str| COMMON.contains(&field) || has_value && matches!(field, "value" | "value_base64");
+        let is_known = |field: &str| {
+            COMMON_FIELDS.contains(&field) || has_value && matches!(field, "value" | "value_base64")
+        };
         if let Some(unknown) = json.as_object().into_iter().flat_map(|o| o.keys()).find(|f| !is_known(f)) {
             return Err(json::invalid_body(format!("there is no field `{}` here", printable(unknown))));
         }

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_sorts_problems_first_and_is_healthy_without_them() {
+    fn a_doctor_report_sorts_problems_first_and_is_healthy_without_problems() {
         let report = |findings| Doctor::new(None, "/d".into(), findings);
         assert!(report(vec![Finding::good("key", "a"), Finding::unknown("clock", "b")]).healthy);
         assert!(!report(vec![Finding::good("key", "a"), Finding::warning("grant", "b", "c")]).healthy);

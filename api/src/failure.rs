@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kind_from_a_newer_daemon_keeps_its_exit_code_but_never_succeeds() {
+    fn an_unknown_error_kind_keeps_its_exit_code_unless_that_code_means_success() {
         let parse = |exit: u8| -> Failure {
             serde_json::from_str(&format!(r#"{{"kind":"flux","message":"m","exit":{exit}}}"#)).unwrap()
         };
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn an_inconclusive_miss_names_at_most_five_members() {
+    fn an_inconclusive_lookup_error_names_at_most_five_members() {
         let names = ["a", "b", "c", "d", "e", "f", "g"].map(String::from);
         for (count, named) in
             [(1, "a"), (2, "a and b"), (5, "a, b, c, d and e"), (7, "a, b, c, d, e and 2 more")]

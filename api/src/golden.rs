@@ -77,7 +77,7 @@ fn each_reply_round_trips_its_golden_json() {
 }
 
 #[test]
-fn a_cell_may_be_read_without_its_schema() {
+fn a_cell_parses_without_its_schema_field() {
     let line = br#"{"key":"k","kind":"counter","count":"-9223372036854775809"}"#;
     let count = Count(i128::from(i64::MIN) - 1);
     assert_eq!(from_json::<Cell>(line), Ok(Cell::new("k", Content::Counter { count })));
@@ -86,7 +86,7 @@ fn a_cell_may_be_read_without_its_schema() {
 }
 
 #[test]
-fn a_change_displays_its_json_tag() {
+fn an_applied_op_is_displayed_as_its_json_tag() {
     for text in REPLIES.lines().filter(|text| text.contains("chinwag.change/1")) {
         let what = from_json::<Change>(text.as_bytes()).unwrap().what;
         assert!(text.contains(&format!(r#""what":"{what}""#)), "{text}");

@@ -85,30 +85,30 @@ pub const METRICS: &str = "/metrics";
 
 /// The URL path of a key's cell, or of one of its fields. Slashes in names are escaped too, so that each name is one segment.
 pub fn cell(key: &str, field: &[String]) -> String {
-    below(CELLS, key, field)
+    key_path(CELLS, key, field)
 }
 
 /// The URL path of the trace of a key, or of one of its fields.
 pub fn trace(key: &str, field: &[String]) -> String {
-    below(TRACE, key, field)
+    key_path(TRACE, key, field)
 }
 
-fn below(base: &str, key: &str, field: &[String]) -> String {
+fn key_path(base: &str, key: &str, field: &[String]) -> String {
     let fields: String = field.iter().map(|name| format!("/{}", escape(name))).collect();
     format!("{base}/{}{fields}", escape(key))
 }
 
 /// Parses the key and the field path from a cell's path; `None` if there is no key, or an escape is malformed.
 pub fn cell_of(path: &str) -> Option<(String, Vec<String>)> {
-    names_below(CELLS, path)
+    parse_key_path(CELLS, path)
 }
 
 /// Like [`cell_of`], for a trace's path.
 pub fn trace_of(path: &str) -> Option<(String, Vec<String>)> {
-    names_below(TRACE, path)
+    parse_key_path(TRACE, path)
 }
 
-fn names_below(base: &str, path: &str) -> Option<(String, Vec<String>)> {
+fn parse_key_path(base: &str, path: &str) -> Option<(String, Vec<String>)> {
     let mut names = path.strip_prefix(base)?.strip_prefix('/')?.split('/').map(unescape);
     let key = names.next()??.into_owned();
     let field = names.map(|name| name.map(Cow::into_owned)).collect::<Option<_>>()?;

@@ -143,7 +143,7 @@ pub struct Operation {
 
 impl Operation {
     /// The JSON field names that every operation accepts.
-    const COMMON: [&'static str; 5] = ["op", "field", "if", "ttl_ms", "ephemeral"];
+    const COMMON_FIELDS: [&'static str; 5] = ["op", "field", "if", "ttl_ms", "ephemeral"];
 
     /// Parses a single operation, such as one line of a batch file.
     ///
@@ -163,16 +163,15 @@ impl Operation {
         }
         // An unknown operation name is refused later, by serde.
         let Some(fields) = WriteOp::fields(name) else { return Ok(()) };
-        match op
-            .keys()
-            .find(|field| !Operation::COMMON.contains(&field.as_str()) && !fields.contains(&field.as_str()))
-        {
+        match op.keys().find(|field| {
+            !Operation::COMMON_FIELDS.contains(&field.as_str()) && !fields.contains(&field.as_str())
+        }) {
             Some(unknown) => {
                 let unknown = printable(unknown);
                 Err(format!(
                     "`{name}` has no field `{unknown}`; it has {}, {}",
                     fields.join(", "),
-                    Operation::COMMON[1..].join(", ")
+                    Operation::COMMON_FIELDS[1..].join(", ")
                 ))
             }
             None => Ok(()),

@@ -111,7 +111,7 @@ impl Agreement {
     /// Compares each of `peers` with the local state, and updates the set of peers that are in sync.
     pub(crate) fn compare_peers(&mut self, state: &mut State, peers: impl IntoIterator<Item = NodeId>) {
         for peer in peers {
-            state.note_if_in_sync(peer);
+            state.record_clock_if_in_sync(peer);
             if state.agrees(peer) {
                 self.in_sync.insert(peer);
             } else {
@@ -122,7 +122,7 @@ impl Agreement {
 
     /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may differ, so it is
     /// capped at the time since the last convergence.
-    pub(crate) fn note_write(&mut self, age: Duration, now: Moment) {
+    pub(crate) fn record_missing_write(&mut self, age: Duration, now: Moment) {
         let age = self.converged_at.map_or(age, |at| age.min(now.since(at)));
         if self.oldest_write.is_none_or(|oldest| oldest.at(now) < age) {
             self.oldest_write = Some(Age { was: age, at: now });

@@ -7,7 +7,7 @@
 use crate::context::Context;
 use crate::exchange::Exchanges;
 use crate::peer::Comparison;
-use crate::pull::{Answer, Fetched, Pull, on_want};
+use crate::pull::{ChunkOutcome, Fetched, Pull, on_want};
 use crate::state::State;
 use crate::summaries::Summaries;
 use crate::transfer::{CellServer, Rows, Transfer, TransferProgress};
@@ -78,7 +78,8 @@ impl AntiEntropy {
             // While this node catches up, every peer's clock differs, and further exchanges would find the same missing entries.
             exchanges.postpone(cx);
         }
-        exchanges.finish_completed(cx, |peer| pull.awaits(peer) || pull.lacks_something_of(peer, state));
+        exchanges
+            .finish_completed(cx, |peer| pull.awaits(peer) || pull.peer_has_missing_entries(peer, state));
     }
 }
 
@@ -245,10 +246,10 @@ impl AntiEntropy {
             }
             Message::Same { exchange, unsettled } => {
                 // The peer has the state that this node had when it sent `Compare`. The local state may have advanced since.
-                if let Some((clock, version)) = self.exchanges.is_equal(from, exchange, cx)
+                if let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx)
                     && state.equals(from, &clock, version)
                 {
-                    state.has_our_state(from, unsettled);
+                    state.mark_peer_state_equal(from, unsettled);
                     self.exchanges.cancel_planned(from);
                 }
             }
@@ -265,12 +266,12 @@ impl AntiEntropy {
             Message::Chunk { chunk, bundles, cut } => {
                 let received = bundles.iter().map(|bundle| bundle.entries().len()).sum();
                 match self.pull.on_chunk(cx, state, from, chunk, bundles, cut) {
-                    Answer::Ignored => {}
-                    Answer::Undelivered => {
+                    ChunkOutcome::Ignored => {}
+                    ChunkOutcome::Undelivered => {
                         self.abandon(cx, state, from, AbandonReason::Undelivered);
                         state.peer_mut(from).into_iter().for_each(|peer| peer.forget_clock());
                     }
-                    Answer::Entries(fetched) => {
+                    ChunkOutcome::Entries(fetched) => {
                         self.exchanges.received(from, received, cx.now());
                         return fetched;
                     }
@@ -312,7 +313,7 @@ impl AntiEntropy {
     /// Abandons the transfer because the peer can't send cells now, or its context was refused. Entries from the peer's log
     /// are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
-        self.pull.try_log(from);
+        self.pull.retry_log_of(from);
         self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
         self.abandon_transfer(cx, state, why);
     }
@@ -376,7 +377,7 @@ impl AntiEntropy {
             Comparison::Corrupt { is_new: true } => {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
-                self.pull.compare_latest(cx, state, from);
+                self.pull.request_latest_to_detect_fork(cx, state, from);
                 self.transfer.corrupt(from);
             }
             _ => {}
@@ -405,7 +406,7 @@ impl AntiEntropy {
 
     /// Abandons the exchange with `peer` and all open requests for its entries.
     fn abandon(&mut self, cx: &mut Context, state: &mut State, peer: NodeId, why: AbandonReason) {
-        state.peer_mut(peer).into_iter().for_each(|peer| peer.may_lack_report());
+        state.peer_mut(peer).into_iter().for_each(|peer| peer.force_full_report());
         if matches!(why, AbandonReason::LaneFull | AbandonReason::Undelivered) {
             state.back_off(peer, cx.now() + cx.config().peer_backoff);
         }

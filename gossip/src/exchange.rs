@@ -168,7 +168,7 @@ impl Exchanges {
 
     /// Finishes exchange `number` after the peer answered `Same`. Returns the local clock and its version from the start of
     /// the exchange.
-    pub(crate) fn is_equal(
+    pub(crate) fn finish_as_equal(
         &mut self,
         peer: NodeId,
         number: u32,

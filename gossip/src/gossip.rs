@@ -111,7 +111,7 @@ impl Core for Gossip {
         self.state.expire_backoffs(self.cx.now());
         if let Input::Wall(wall) = input {
             if !self.cx.has_wall() {
-                self.note_recovered_writes(wall);
+                self.record_recovered_write_age(wall);
             }
             self.cx.read_wall(wall);
         }
@@ -424,10 +424,10 @@ impl Gossip {
     }
 
     /// Makes the reported time until convergence start at the oldest recovered write that some member still lacks.
-    fn note_recovered_writes(&mut self, wall: WallTime) {
+    fn record_recovered_write_age(&mut self, wall: WallTime) {
         if let Some(entry) = self.state.oldest_unacknowledged() {
             let age = Duration::from_millis(wall.unix_ms().saturating_sub(entry.hlc.millis()));
-            self.agreement.note_write(age, self.cx.now());
+            self.agreement.record_missing_write(age, self.cx.now());
         }
     }
 
@@ -614,7 +614,7 @@ impl Gossip {
         let now = self.cx.now();
         let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
         let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });
-        self.agreement.note_write(met.map_or(age, |met| age.min(now.since(met))), now);
+        self.agreement.record_missing_write(met.map_or(age, |met| age.min(now.since(met))), now);
         self.catch_up.applied(change.dot, path);
         self.traces.applied(&change, path, wall);
         self.cx.event(Event::Applied { change, path, age_ms });

@@ -338,17 +338,17 @@ impl Message {
 }
 
 /// Space for everything in a frame besides the bundles: tag, lengths, and the node's envelope.
-const HEAD_BYTES: usize = 256;
+const FRAME_OVERHEAD_BYTES: usize = 256;
 
 /// Whether a bundle fits a frame of this lane.
 pub(crate) fn fits(bundle: &Bundle, lane: Lane) -> bool {
-    packed::bundles::weight(bundle) <= lane.frame_bytes_max() - HEAD_BYTES
+    packed::bundles::weight(bundle) <= lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES
 }
 
 /// Groups bundles so that each group fits a frame of `lane` and doesn't exceed a chunk, unless it is a single bundle.
 /// Bundles too large for the lane are omitted; those too large for the gossip lane travel by anti-entropy.
 pub(crate) fn frames(bundles: impl IntoIterator<Item = Arc<Bundle>>, lane: Lane) -> Vec<Vec<Arc<Bundle>>> {
-    let frame_max = lane.frame_bytes_max() - HEAD_BYTES;
+    let frame_max = lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES;
     let chunk_max = frame_max.min(CHUNK_BYTES_MAX);
     let mut frames: Vec<Vec<Arc<Bundle>>> = Vec::new();
     let (mut bytes, mut entries) = (0, 0);

@@ -186,7 +186,7 @@ impl Peer {
     }
 
     /// Records that the peer has exactly the local state, whose clock is `ours`.
-    pub(crate) fn note_in_sync(&mut self, ours: &Clock) {
+    pub(crate) fn mark_in_sync(&mut self, ours: &Clock) {
         (self.in_sync_at, self.has_other_state) = (ours.clone(), false);
     }
 
@@ -291,7 +291,7 @@ impl Peer {
     }
 
     /// Makes the next report contain the whole clock, because the last report may not have reached the peer.
-    pub(crate) fn may_lack_report(&mut self) {
+    pub(crate) fn force_full_report(&mut self) {
         if let LastReport::Whole(_) = self.last_report {
             self.last_report = LastReport::Nothing;
         }

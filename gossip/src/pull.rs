@@ -21,7 +21,7 @@ use std::time::Duration;
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
 /// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters that this node
 /// must skip first.
-const EARLY_BACKOFF: Duration = Duration::from_secs(1);
+const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -68,7 +68,7 @@ enum ChunkState {
 
 /// The result of handling a peer's answer to a request for entries.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum ChunkOutcome {
     /// The chunk was unsolicited, or its request had already been abandoned.
     Ignored,
     Entries(Fetched),
@@ -184,7 +184,7 @@ impl Pull {
             chinwag_crdt::Refusal::Busy => {}
             chinwag_crdt::Refusal::TooManyPendingRemovals { .. }
             | chinwag_crdt::Refusal::FromOurFuture { .. } => {
-                self.early.insert(dot, now, EARLY_BACKOFF);
+                self.early.insert(dot, now, EARLY_ENTRY_BACKOFF);
             }
             _ => self.refused.insert(dot, now, REFUSED_BACKOFF),
         }
@@ -203,7 +203,7 @@ impl Pull {
     }
 
     /// Allows requests from the log of `peer` again, because the peer can't serve a state transfer now.
-    pub(crate) fn try_log(&mut self, peer: NodeId) {
+    pub(crate) fn retry_log_of(&mut self, peer: NodeId) {
         self.cut.remove(&peer);
     }
 
@@ -245,11 +245,11 @@ impl Pull {
                     self.is_due = true;
                     return;
                 }
-                let spans = self.lacking_of(from, state, &[&asked, pending], remaining);
+                let spans = self.dots_to_request_from(from, state, &[&asked, pending], remaining);
                 if spans.is_empty() {
                     // If the peer has no missing entries, it leaves `ahead`. If they are all requested already, skip the
                     // peer until a request fails.
-                    if self.lacks_something_of(from, state) {
+                    if self.peer_has_missing_entries(from, state) {
                         self.exhausted.insert(from);
                     }
                     break;
@@ -270,7 +270,7 @@ impl Pull {
 
     /// Requests the latest local entries from a peer with the same clock and a different state, to detect an author that
     /// signed two versions of one write.
-    pub(crate) fn compare_latest(&mut self, cx: &mut Context, state: &State, from: NodeId) {
+    pub(crate) fn request_latest_to_detect_fork(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         let replica = state.replica();
         let after = replica.position().saturating_sub(CHUNK_ENTRIES_MAX as u64 / 2);
         let mut spans = Spans::default();
@@ -287,8 +287,12 @@ impl Pull {
         if self.is_paused(cx.now()) || is_much(&self.asked()) {
             return;
         }
-        let spans =
-            self.lacking_of(from, state, &[&self.requested_exclusively(), pending], CHUNK_ENTRIES_MAX);
+        let spans = self.dots_to_request_from(
+            from,
+            state,
+            &[&self.requested_exclusively(), pending],
+            CHUNK_ENTRIES_MAX,
+        );
         if !spans.is_empty() && !is_much(&spans) {
             self.request(cx, from, spans, true);
         }
@@ -321,7 +325,7 @@ impl Pull {
 
     /// Up to `max` dots that the peer `id` covers and that aren't applied, in `excluded`, refused, or already requested from
     /// that peer.
-    fn lacking_of(&self, id: NodeId, state: &State, excluded: &[&Spans], max: usize) -> Spans {
+    fn dots_to_request_from(&self, id: NodeId, state: &State, excluded: &[&Spans], max: usize) -> Spans {
         let Some(peer) = state.peers().get(&id) else { return Spans::default() };
         let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
         let owed = chunks.filter(|chunk| chunk.state != ChunkState::Arrived).map(|chunk| &chunk.spans);
@@ -330,7 +334,7 @@ impl Pull {
     }
 
     /// Whether the peer `id` has any entry that isn't durable locally, ignoring refused entries.
-    pub(crate) fn lacks_something_of(&mut self, id: NodeId, state: &State) -> bool {
+    pub(crate) fn peer_has_missing_entries(&mut self, id: NodeId, state: &State) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.ahead.contains(&id)) else { return false };
         let refused = [self.refused.dots(), self.early.dots()];
         let lacks = !state.lacking(id, peer.known(), &refused, 1).is_empty();
@@ -370,7 +374,7 @@ impl Pull {
         sources.into_iter().map(|(id, _)| id).find(|id| {
             let lacks = |peer: &Peer| self.lacks(*id, peer.known(), state, pending);
             let is_left = state.peers().get(id).is_some_and(lacks);
-            self.lacks_something_of(*id, state) && is_left
+            self.peer_has_missing_entries(*id, state) && is_left
         })
     }
 }
@@ -385,7 +389,7 @@ impl Pull {
         number: u32,
         bundles: Vec<Arc<Bundle>>,
         cut: bool,
-    ) -> Answer {
+    ) -> ChunkOutcome {
         let chunk = self.open.get_mut(&from).and_then(|chunks| chunks.get_mut(&number));
         let Some(chunk) = chunk.filter(|chunk| chunk.state != ChunkState::Arrived) else {
             // A late answer to an abandoned request is no violation. Its entries are requested again.
@@ -393,7 +397,7 @@ impl Pull {
             if !is_abandoned {
                 cx.refuse(from, Refusal::Unsolicited);
             }
-            return Answer::Ignored;
+            return ChunkOutcome::Ignored;
         };
         self.is_due = true;
         let is_graft = chunk.is_graft;
@@ -427,13 +431,13 @@ impl Pull {
             self.remove(from, number);
             self.cut.insert(from, cx.now());
         } else {
-            return Answer::Undelivered;
+            return ChunkOutcome::Undelivered;
         }
         if !omitted.is_empty() {
             self.exhausted.clear();
             self.move_to_adjacent_chunks(omitted);
         }
-        Answer::Entries(Fetched { bundles: taken, is_graft })
+        ChunkOutcome::Entries(Fetched { bundles: taken, is_graft })
     }
 
     /// Moves each omitted dot to the open request that has the preceding dot. A bundle is sent with its first entry, so that
@@ -465,7 +469,7 @@ impl Pull {
 
     /// Closes the received chunks that have no entries left in the disk queue, so that further chunks can be requested.
     pub(crate) fn close_durable(&mut self, pending: &Spans) {
-        let is_open = |chunk: &Chunk| chunk.state != ChunkState::Arrived || chunk.spans.meets(pending);
+        let is_open = |chunk: &Chunk| chunk.state != ChunkState::Arrived || chunk.spans.intersects(pending);
         for chunks in self.open.values_mut() {
             let before = chunks.len();
             chunks.retain(|_, chunk| is_open(chunk));

@@ -122,10 +122,10 @@ impl Queue {
 /// Approximate size of the entries for these operations.
 fn ops_bytes(ops: &[Op]) -> usize {
     /// Per-entry overhead: a dot, a hybrid logical clock and the length fields.
-    const HEAD_BYTES: usize = 96;
+    const ENTRY_OVERHEAD_BYTES: usize = 96;
     ops.iter()
         .map(|op| {
-            HEAD_BYTES
+            ENTRY_OVERHEAD_BYTES
                 + match op.bare() {
                     Op::Set { key, value } => key.as_str().len() + value.as_bytes().len(),
                     Op::Add { key, element } | Op::Remove { key, element } => {

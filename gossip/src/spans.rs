@@ -64,7 +64,7 @@ impl Spans {
     }
 
     /// Whether the two sets share a dot.
-    pub fn meets(&self, other: &Spans) -> bool {
+    pub fn intersects(&self, other: &Spans) -> bool {
         self.iter().any(|(replica, first, last)| {
             let Some(runs) = other.0.get(&replica) else { return false };
             runs.range(..=last).next_back().is_some_and(|(_, end)| *end >= first)
@@ -161,7 +161,7 @@ mod tests {
                 prop_assert_eq!(spans.dots(), Some(model.len() as u64));
                 let probe = Spans([(replica(r), [(counter, counter + 3)].into())].into());
                 let shared = (counter..=counter + 3).any(|c| model.contains(&Dot { replica: replica(r), counter: c }));
-                prop_assert_eq!(probe.meets(&spans), shared);
+                prop_assert_eq!(probe.intersects(&spans), shared);
                 let mut at = counter;
                 while model.contains(&Dot { replica: replica(r), counter: at }) { at += 1; }
                 prop_assert_eq!(spans.skip(replica(r), counter), Some(at));
@@ -190,7 +190,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn inserted_runs_are_joined(
+        fn overlapping_and_adjacent_runs_are_merged_on_insert(
             base in prop_oneof![Just(1), Just(u64::MAX - 50)],
             runs in prop::collection::vec((0..=40_u64, 0..=10_u64), 0..8),
         ) {

@@ -87,7 +87,7 @@ impl State {
     }
 
     /// The counter up to which this node must skip its own dots, if any.
-    pub(crate) fn to_skip(&self) -> Option<u64> {
+    pub(crate) fn counter_to_skip_to(&self) -> Option<u64> {
         Some(self.claimed).filter(|claimed| *claimed > self.replica.clock().last(self.replica.me()))
     }
 
@@ -293,11 +293,11 @@ impl State {
     }
 
     /// Records the local clock as the clock of the peer `id`, if that peer has exactly the local state.
-    pub(crate) fn note_if_in_sync(&mut self, id: NodeId) {
+    pub(crate) fn record_clock_if_in_sync(&mut self, id: NodeId) {
         if self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
             && let Some(peer) = self.peers.get_mut(&id)
         {
-            peer.note_in_sync(self.replica.clock());
+            peer.mark_in_sync(self.replica.clock());
         }
     }
 
@@ -378,7 +378,7 @@ impl State {
     }
 
     /// Records that the peer `id` has the current local state.
-    pub(crate) fn has_our_state(&mut self, id: NodeId, unsettled: bool) {
+    pub(crate) fn mark_peer_state_equal(&mut self, id: NodeId, unsettled: bool) {
         let ours = self.summary();
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.has_state(ours, unsettled);

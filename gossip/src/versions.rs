@@ -4,7 +4,7 @@ use chinwag_base::{Digest, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Number of recent clock digests kept, enough for some seconds of commits. A peer that is further behind gets an exchange.
-const RECENT_MAX: usize = 128;
+const RECENT_DIGESTS_MAX: usize = 128;
 
 /// Identifies the local clock as of one commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Versions {
     pub(crate) fn commit(&mut self, replicas: impl IntoIterator<Item = ReplicaId>, digest: Digest) {
         self.now = Version { commit: self.now.commit + 1, digest };
         self.changed.extend(replicas.into_iter().map(|replica| (replica, self.now.commit)));
-        if self.recent.len() == RECENT_MAX {
+        if self.recent.len() == RECENT_DIGESTS_MAX {
             self.recent.pop_front();
         }
         self.recent.push_back(digest);

@@ -44,7 +44,7 @@ struct WaitingPeer {
 }
 
 /// Mixed into gossip's random seed, so that gossip and membership don't draw the same jitter.
-const GOSSIP_SEED: u64 = 0x9e37_79b9_7f4a_7c15;
+const GOSSIP_SEED_MASK: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Node {
     /// A node with the state recovered from disk. `me.generation` must be new and durable.
@@ -60,7 +60,7 @@ impl Node {
                 replica,
                 signer.clone(),
                 recovered.state,
-                seed ^ GOSSIP_SEED,
+                seed ^ GOSSIP_SEED_MASK,
                 now,
             )
             .with_lease_ages(&recovered.ages.leases),
@@ -96,7 +96,7 @@ impl Node {
         let node = Node { waiting: Some(BTreeMap::new()), ..Node::new(config, me, recovered, seed, now) };
         let replica = node.gossip.replica().me();
         (node, move |state| {
-            Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED, now).with_lease_ages(&ages)
+            Gossip::new(settings, replica, signer, state, seed ^ GOSSIP_SEED_MASK, now).with_lease_ages(&ages)
         })
     }
 

@@ -465,7 +465,7 @@ fn a_read_waits_for_a_write_on_another_node() {
 
 /// The read is answered as soon as the last write is visible, and not at the next timer.
 #[test]
-fn a_read_that_awaits_two_writes_is_answered_with_the_second() {
+fn a_read_that_awaits_two_writes_is_answered_as_soon_as_both_are_applied() {
     let mut world = World::new();
     let a = world.join(1);
     let until = world.now() + Duration::from_secs(60);
@@ -533,7 +533,7 @@ fn after_a_start_stored_members_count_as_online_until_they_could_have_answered()
 }
 
 #[test]
-fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
+fn a_dht_record_is_readable_on_every_node_and_a_reader_cannot_write_records() {
     use chinwag_dht::{DhtError, Edit, Outcome, RecordKey, RecordOp};
     let mut world = World::new();
     let ids = [world.join(1), world.join(2), world.join_as(3, Role::Reader, Recovered::default())];
@@ -566,7 +566,7 @@ fn a_record_put_at_one_node_is_read_at_another_and_a_reader_puts_none() {
 }
 
 #[test]
-fn a_cancelled_await_is_not_answered() {
+fn a_cancelled_waiting_read_gets_no_reply() {
     let (mut world, a, b) = pair();
     let replica = chinwag_base::ReplicaId { node: a, generation: Generation::new(77) };
     let token = vec![Dot { replica, counter: 1 }];

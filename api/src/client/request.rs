@@ -15,7 +15,7 @@ use std::future::Future;
 use std::time::Duration;
 
 /// The `User-Agent` header of this client's requests.
-const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT_VALUE: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 
 /// The content type of every body except blobs.
 pub(super) const JSON: &str = "application/json";
@@ -104,7 +104,7 @@ impl Client {
         tokio::spawn(connection);
         let mut request =
             Request::builder().method(method).uri(path).header(HOST, "chinwag").header(ACCEPT, accept);
-        request = request.header(USER_AGENT, AGENT);
+        request = request.header(USER_AGENT, USER_AGENT_VALUE);
         if !body.is_empty() {
             request = request.header(CONTENT_TYPE, content);
         }

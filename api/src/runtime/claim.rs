@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn socket_paths_fit_every_system() {
+    fn socket_paths_stay_within_the_os_length_limit() {
         let dir = tempfile::tempdir().unwrap();
         let long = name(&"n".repeat(63));
         let deep = dir.path().join("d".repeat(107 - dir.path().as_os_str().len() - 15));

@@ -202,14 +202,14 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn an_absolute_path_in_the_environment_is_the_only_directory() {
+    fn an_absolute_path_in_the_environment_overrides_all_runtime_directories() {
         let runtime = Runtime::resolve(Some("/x".into()));
         assert_eq!((runtime.path(), runtime.elsewhere().len()), (Path::new("/x"), 0));
         assert_eq!(Runtime::resolve(Some("relative".into())).path(), dirs::runtime());
     }
 
     #[test]
-    fn a_missing_directory_is_made_for_its_user_alone() {
+    fn a_missing_runtime_directory_is_created_with_mode_0700() {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("deep/chinwag"));
         assert!(!runtime.check().unwrap(), "missing is no error");

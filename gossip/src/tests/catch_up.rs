@@ -17,7 +17,7 @@ fn catch_ups(world: &World, node: usize) -> Vec<(usize, u64, u64)> {
 }
 
 /// Builds three nodes, of which node 2 is partitioned and has made five writes. Nodes 0 and 1 have made two writes each.
-fn apart(seed: u64) -> World {
+fn partitioned_world(seed: u64) -> World {
     let mut world = World::new(3, seed);
     world.run(5 * SECOND);
     world.write(2, vec![set("before", "v")]);
@@ -31,9 +31,9 @@ fn apart(seed: u64) -> World {
 }
 
 #[test]
-fn both_sides_of_a_partition_count_the_same_writes() {
+fn both_sides_of_a_healed_partition_report_matching_sent_and_received_counts() {
     for seed in 0..10 {
-        let mut world = apart(seed);
+        let mut world = partitioned_world(seed);
         world.connect_all();
         world.run(5 * SECOND);
         let counted = [0, 1, 2].map(|node| catch_ups(&world, node));
@@ -42,8 +42,8 @@ fn both_sides_of_a_partition_count_the_same_writes() {
 }
 
 #[test]
-fn writes_that_another_member_delivered_first_count_as_sent() {
-    let mut world = apart(1);
+fn a_catch_up_counts_writes_as_sent_even_if_a_third_member_delivered_them() {
+    let mut world = partitioned_world(1);
     world.connect(0, 2);
     world.run_until(SECOND, "node 2 has all writes", |w| w.gossip(2).replica().len() == 10);
     world.connect(1, 2);
@@ -52,7 +52,7 @@ fn writes_that_another_member_delivered_first_count_as_sent() {
 }
 
 #[test]
-fn a_peer_that_has_lost_its_disk_is_sent_all_writes_of_others() {
+fn a_catch_up_counts_all_writes_resent_to_a_peer_that_lost_its_disk() {
     let mut world = World::new(2, 3);
     world.run(5 * SECOND);
     world.write(0, vec![set("a", "v"), set("b", "v")]);
@@ -67,7 +67,7 @@ fn a_peer_that_has_lost_its_disk_is_sent_all_writes_of_others() {
 
 #[test]
 fn a_catch_up_that_makes_no_progress_ends_without_counting_writes_as_sent() {
-    let mut world = apart(4);
+    let mut world = partitioned_world(4);
     world.set_disk_full(2, true);
     world.connect_all();
     world.run(60 * SECOND);
@@ -75,7 +75,7 @@ fn a_catch_up_that_makes_no_progress_ends_without_counting_writes_as_sent() {
 }
 
 #[test]
-fn convergence_since_a_moment_needs_a_new_exchange_with_each_member() {
+fn convergence_since_requires_a_fresh_exchange_with_each_member() {
     let mut world = World::new(8, 5);
     world.run(5 * SECOND);
     let since = world.hosts.now();

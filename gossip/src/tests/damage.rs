@@ -1,6 +1,6 @@
 //! Damaged cells, full disks and lost members during state transfers.
 
-use super::transfer::{behind, settle, with_short_log};
+use super::transfer::{settle, with_short_log, world_with_empty_newcomer};
 use super::world::*;
 use crate::{Event, Input, Message, Summary};
 use chinwag_base::Digest;
@@ -18,7 +18,7 @@ fn damage_cell(world: &mut World, node: usize, n: usize) {
 
 /// Builds a world where node 2's cell `aaa` is damaged. Node 2's only peer, node 1, never got that write; node 0 has it but
 /// isn't connected to node 2.
-fn with_a_peer_that_lacks_the_write() -> World {
+fn world_with_unrepaired_cell() -> World {
     let mut world = with_short_log(3, 21, 2_000);
     world.write(0, vec![set("old", "x")]);
     settle(&mut world);
@@ -46,7 +46,7 @@ fn with_a_peer_that_lacks_the_write() -> World {
 }
 
 /// Connects the suspended node 0 to node 2, and delivers only a summary with this clock digest from node 0.
-fn only_summarises(world: &mut World, clock: Digest) {
+fn connect_and_send_only_a_summary(world: &mut World, clock: Digest) {
     let state = Digest::of("a test", &[2]);
     let summary = Summary { number: 1_000_000, clock, state, unsettled: false };
     world.stop(0);
@@ -56,7 +56,7 @@ fn only_summarises(world: &mut World, clock: Digest) {
 }
 
 /// Asserts that node 2's cell is still damaged, then resumes node 0 and asserts that every node gets the cell's value.
-fn all_have_it_in_the_end(world: &mut World) {
+fn assert_repair_completes_after_resume(world: &mut World) {
     assert_eq!(damaged(world, 2), ["aaa"]);
     world.resume(0);
     world.connect_all();
@@ -70,7 +70,7 @@ fn damaged(world: &World, node: usize) -> Vec<String> {
 
 #[test]
 fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
-    let mut world = with_a_peer_that_lacks_the_write();
+    let mut world = world_with_unrepaired_cell();
     world.connect_all();
     world.run(60_000 * MS);
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
@@ -78,32 +78,32 @@ fn a_cell_is_not_repaired_from_a_peer_that_lacks_its_writes() {
 
 /// All nodes are connected, but node 2 knows only that node 0's clock differs, not which writes the clock covers.
 #[test]
-fn a_summary_alone_does_not_qualify_a_peer_for_repair() {
-    let mut world = with_a_peer_that_lacks_the_write();
-    only_summarises(&mut world, Digest::of("a test", &[1]));
+fn a_cell_repair_waits_for_the_clock_of_a_peer_that_sent_only_a_summary() {
+    let mut world = world_with_unrepaired_cell();
+    connect_and_send_only_a_summary(&mut world, Digest::of("a test", &[1]));
     world.run(5_000 * MS);
-    all_have_it_in_the_end(&mut world);
+    assert_repair_completes_after_resume(&mut world);
 }
 
 /// Node 0 sent its summary before node 2 reached the same clock through another peer.
 #[test]
-fn repair_prefers_a_peer_with_our_clock() {
-    let mut world = with_a_peer_that_lacks_the_write();
+fn a_cell_repair_waits_for_a_peer_whose_summary_matches_the_local_clock() {
+    let mut world = world_with_unrepaired_cell();
     world.run(2_000 * MS);
     // Node 0 has received the next write of node 1 before node 2 has.
     let mut clock = world.gossip(2).replica().clock().clone();
     let writer = dot(1, world.nodes[1].generation, 1).replica;
     assert!(clock.insert(Dot::new(writer, clock.last(writer) + 1)));
-    only_summarises(&mut world, clock.digest());
+    connect_and_send_only_a_summary(&mut world, clock.digest());
     world.write(1, vec![set("w", "x")]);
     world.run(5_000 * MS);
     assert!(*world.gossip(2).replica().clock() == clock);
-    all_have_it_in_the_end(&mut world);
+    assert_repair_completes_after_resume(&mut world);
 }
 
 /// `chinwag check` compares a replay of the store with the running replica, so the two must be equal after a repair.
 #[test]
-fn a_replay_includes_the_repair_of_a_lost_row() {
+fn the_repair_of_a_lost_log_row_survives_a_restart() {
     let mut world = World::new(2, 1);
     for key in ["a", "b", "c"] {
         world.write(1, vec![set(key, "x")]);
@@ -180,7 +180,7 @@ fn a_newcomer_syncs_with_a_single_member_with_a_damaged_cell() {
 }
 
 #[test]
-fn writes_from_before_a_member_became_a_reader_stay() {
+fn earlier_writes_of_a_member_survive_its_demotion_to_reader() {
     let mut world = with_short_log(3, 9, 2_000);
     world.write(2, vec![set("by-two", "x")]);
     settle(&mut world);
@@ -219,7 +219,7 @@ fn checkpoints_back_off_on_a_full_disk() {
 }
 
 #[test]
-fn a_reset_survives_the_removal_of_a_member_from_the_view() {
+fn a_counter_reset_survives_the_temporary_removal_of_a_member() {
     let mut world = World::new(3, 5);
     world.write(2, vec![increment("n", 100)]);
     settle(&mut world);
@@ -244,7 +244,7 @@ fn a_reset_survives_the_removal_of_a_member_from_the_view() {
 
 #[test]
 fn a_transfer_survives_a_full_disk() {
-    let mut world = behind(1_500);
+    let mut world = world_with_empty_newcomer(1_500);
     for least in [300, 600, 900] {
         world.run_until(40_000 * MS, "some have come", |w| w.gossip(1).replica().len() > least);
         world.set_disk_full(1, true);
@@ -264,7 +264,7 @@ fn a_transfer_survives_a_full_disk() {
 /// A failure of the receiver's disk must not put the sending peer into back-off.
 #[test]
 fn a_transfer_resumes_as_soon_as_the_disk_recovers() {
-    let mut world = behind(1_500);
+    let mut world = world_with_empty_newcomer(1_500);
     let cells = |world: &World| world.gossip(1).replica().len();
     world.run_until(40_000 * MS, "some have come", |w| cells(w) > 300);
     world.set_disk_full(1, true);

@@ -42,7 +42,7 @@ fn concurrent_increments_return_distinct_consecutive_sums() {
 }
 
 #[test]
-fn each_added_element_is_new_to_one_client() {
+fn only_the_first_of_two_adds_of_an_element_reports_a_change() {
     let mut world = World::new(1, 47);
     world.write(0, vec![set("other", "keeps the disk busy")]);
     let requests = [vec![add("s", "a"), add("s", "b")], vec![add("s", "a")], vec![remove("s", "a")]];
@@ -54,7 +54,7 @@ fn each_added_element_is_new_to_one_client() {
 }
 
 #[test]
-fn an_invalid_write_fails_alone() {
+fn an_invalid_write_does_not_fail_other_writes_in_its_batch() {
     let mut world = World::new(1, 42);
     world.write(0, vec![increment("n", 1)]);
     let good = world.write(0, vec![set("a", "1")]);
@@ -127,7 +127,7 @@ fn a_crash_loses_only_unacknowledged_writes() {
 }
 
 #[test]
-fn a_full_disk_fails_every_client_and_nothing_leaks() {
+fn writes_to_a_full_disk_fail_and_never_reach_a_peer() {
     let mut world = World::new(3, 44);
     world.run(500 * MS);
     world.write(0, vec![set("k", "before")]);
@@ -135,7 +135,12 @@ fn a_full_disk_fails_every_client_and_nothing_leaks() {
     world.set_disk_full(0, true);
     let requests: Vec<RequestId> = (0..20)
         .map(|i| {
-            world.write_and_wait(0, vec![set("k", "lost"), increment("n", 1)], wait_of(i), Some(50 * MS))
+            world.write_and_wait(
+                0,
+                vec![set("k", "lost"), increment("n", 1)],
+                nth_wait_mode(i),
+                Some(50 * MS),
+            )
         })
         .collect();
     // Node 1 keeps writing. Node 0 can't store those entries either, and fetches them later.
@@ -167,12 +172,12 @@ fn a_full_disk_fails_every_client_and_nothing_leaks() {
     assert_eq!(world.read(0, "elsewhere"), Some(Read::Counter(1)));
 }
 
-fn wait_of(i: usize) -> Wait {
+fn nth_wait_mode(i: usize) -> Wait {
     [Wait::Local, Wait::Majority, Wait::All][i % 3]
 }
 
 #[test]
-fn a_slow_disk_refuses_excess_writes() {
+fn writes_are_refused_as_busy_when_the_disk_queue_is_full() {
     let mut world = World::new(2, 45);
     world.run(500 * MS);
     world.conditions.fsync_us = 400_000..=400_000;
@@ -188,7 +193,7 @@ fn a_slow_disk_refuses_excess_writes() {
 }
 
 #[test]
-fn open_waits_are_bounded() {
+fn the_number_of_clients_waiting_for_other_members_is_bounded() {
     let mut world = World::new(2, 46);
     world.cut(0, 1);
     for _ in 0..WAITS_MAX {

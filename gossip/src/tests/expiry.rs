@@ -94,7 +94,7 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
 
 /// The reader's clock is two days behind when the value arrives; or the writer's or the reader's jumps ahead for a minute.
 #[test]
-fn no_wall_clock_deletes_a_value_before_its_ttl_has_passed() {
+fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
     const DAY_MS: u64 = 24 * 3_600_000;
     const RIGHT: u64 = 2 * DAY_MS;
     for (node, at_first, then) in [(0, 0, RIGHT), (0, RIGHT, 2 * RIGHT), (1, RIGHT, 2 * RIGHT)] {
@@ -145,7 +145,7 @@ fn an_ephemeral_value_is_hidden_while_its_writer_is_down() {
 }
 
 #[test]
-fn an_ephemeral_value_ends_with_a_restart_and_with_leaving() {
+fn an_ephemeral_value_is_deleted_when_its_writer_restarts_or_leaves() {
     let mut world = World::new(3, 64);
     world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
     world.run(S);
@@ -191,7 +191,7 @@ fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
 }
 
 #[test]
-fn another_member_deletes_expired_values_of_a_new_reader() {
+fn another_member_deletes_the_expired_values_of_a_writer_demoted_to_reader() {
     let mut world = World::new(3, 65);
     world.write(2, with_lease(Term::Ms(3_000), set("k", "for a while")));
     world.write(2, with_lease(Term::Ephemeral, set("here", "as long")));

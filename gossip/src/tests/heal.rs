@@ -39,7 +39,7 @@ fn both_sides_of_a_partition_keep_their_writes() {
 }
 
 #[test]
-fn healing_does_not_wait_for_a_round() {
+fn reconnected_peers_sync_without_waiting_for_an_anti_entropy_round() {
     let mut world = World::new(2, 22);
     world.run(2_000 * MS);
     world.cut(0, 1);
@@ -182,7 +182,7 @@ fn a_reconnect_discards_the_known_clock_of_a_peer() {
 }
 
 #[test]
-fn a_mismatching_report_is_followed_by_the_whole_clock() {
+fn a_clock_report_with_an_unknown_base_triggers_a_request_for_the_whole_clock() {
     let mut world = World::new(2, 27);
     world.write(0, vec![set("a", "1")]);
     world.run(3_000 * MS);
@@ -206,7 +206,7 @@ fn a_mismatching_report_is_followed_by_the_whole_clock() {
 }
 
 #[test]
-fn a_silent_peer_delays_no_transfer() {
+fn entries_requested_from_a_silent_peer_are_fetched_from_another_peer() {
     let mut world = World::new(3, 28);
     world.run(500 * MS);
     world.cut(0, 1);
@@ -239,7 +239,7 @@ fn a_wait_for_a_majority_survives_a_partition() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
+fn a_suspended_node_catches_up_within_two_seconds_of_resuming() {
     for nodes in [2, 4] {
         let mut world = World::new(nodes, 30);
         let others: Vec<usize> = (1..nodes).collect();
@@ -266,7 +266,7 @@ fn a_node_that_was_stopped_catches_up_in_a_second_or_two() {
 /// Entries requested from a peer that disconnects are requested from another peer without waiting for a round.
 #[test]
 #[ignore = "slow"]
-fn requests_to_a_lost_peer_move_to_another_at_once() {
+fn requests_to_a_disconnected_peer_move_to_another_peer_at_once() {
     let mut asked = 0;
     for cut_after in (20..200).step_by(10) {
         let mut world = World::unconnected(3, 26);

@@ -49,7 +49,7 @@ fn refusals(world: &World) -> Vec<Refusal> {
 }
 
 #[test]
-fn invalid_messages_are_refused_with_their_violation() {
+fn each_invalid_message_is_refused_with_the_matching_reason() {
     let mut world = World::new(2, 61);
     world.write(0, vec![set("k", "v")]);
     world.run(1_000 * MS);
@@ -82,7 +82,7 @@ fn invalid_messages_are_refused_with_their_violation() {
 
 /// Without the skip, members that applied the forged removal would ignore the node's next writes.
 #[test]
-fn a_node_skips_writes_that_others_have_removed_before_it_made_them() {
+fn a_node_skips_its_unused_dots_that_a_forged_entry_has_removed() {
     let mut world = World::new(3, 72);
     world.write(0, vec![set("k", "v")]);
     world.run(1_000 * MS);
@@ -101,7 +101,7 @@ fn a_node_skips_writes_that_others_have_removed_before_it_made_them() {
 }
 
 #[test]
-fn a_peer_that_does_not_deliver_is_backed_off() {
+fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
     let mut world = World::new(2, 62);
     world.run(1_000 * MS);
     receive(&mut world, report(900, up_to(dot(5, 1, u64::MAX))));
@@ -119,7 +119,7 @@ fn a_peer_that_does_not_deliver_is_backed_off() {
 }
 
 #[test]
-fn entries_that_were_not_asked_for_end_a_chunk() {
+fn the_rest_of_a_chunk_is_refused_after_an_unrequested_entry() {
     let mut world = World::new(2, 63);
     world.run(1_000 * MS);
     receive(&mut world, report(900, up_to(dot(5, 1, 3))));
@@ -154,7 +154,7 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
 
 #[test]
 #[ignore = "slow"]
-fn clocks_do_not_grow_without_bound() {
+fn the_stored_clock_of_a_peer_is_bounded_in_replicas_and_gaps() {
     let mut world = World::new(2, 65);
     world.run(1_000 * MS);
     for round in 0..18_u64 {
@@ -220,7 +220,7 @@ fn clocks_with_twenty_thousand_generations_still_converge() {
 
 #[test]
 #[ignore = "slow"]
-fn a_clock_too_large_for_one_report_is_sent_in_turns() {
+fn a_clock_too_large_for_one_report_is_sent_over_successive_reports() {
     let dots: Vec<Dot> = generations(80_000).collect();
     let row = |dot: &Dot| Row::Bundle(signed(deletion(*dot)));
     let rows = (1..).zip(dots.iter().map(row)).collect();
@@ -415,7 +415,7 @@ fn two_versions_of_one_write_are_reported_as_a_fork() {
 }
 
 #[test]
-fn copies_of_a_bundle_count_as_unproductive() {
+fn duplicate_pushes_are_counted_as_unproductive_messages() {
     let mut world = World::new(2, 74);
     world.run(1_000 * MS);
     let before = world.gossip(0).unproductive_messages();

@@ -15,7 +15,7 @@ fn longest_key(n: u64) -> Key {
 }
 
 /// Builds a single node that has the key `k` and these entries, and has dropped its log.
-fn holder_of(entries: impl IntoIterator<Item = Entry>) -> World {
+fn single_node_with_entries(entries: impl IntoIterator<Item = Entry>) -> World {
     let mut world = World::unconnected(1, 1);
     world.crash_with(0, false);
     entries.into_iter().for_each(|entry| world.nodes[0].plant(entry));
@@ -50,14 +50,14 @@ fn removals(dots: usize) -> impl Iterator<Item = Entry> {
 #[test]
 #[ignore = "slow"]
 fn a_newcomer_receives_the_maximum_of_pending_removals() {
-    let mut world = holder_of(removals(PENDING_REMOVALS_MAX));
+    let mut world = single_node_with_entries(removals(PENDING_REMOVALS_MAX));
     assert_eq!(world.gossip(0).replica().pending_removals(), PENDING_REMOVALS_MAX);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_newcomer_receives_more_floors_than_fit_a_frame() {
+fn a_newcomer_receives_more_counter_reset_markers_than_fit_a_frame() {
     let run = Run { start: 1, last: 1, plus: 1, minus: 0 };
     let floors = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
     let reset = Entry {
@@ -65,7 +65,7 @@ fn a_newcomer_receives_more_floors_than_fit_a_frame() {
         effect: Effect::Reset { floors },
         ..deletion(Dot::new(unknown_replica(1), 1))
     };
-    let mut world = holder_of([reset]);
+    let mut world = single_node_with_entries([reset]);
     assert!(world.gossip(0).replica().transfer_context().weight() > BULK_FRAME_BYTES_MAX);
     assert_a_newcomer_gets_the_state(&mut world);
 }
@@ -73,29 +73,29 @@ fn a_newcomer_receives_more_floors_than_fit_a_frame() {
 #[test]
 #[ignore = "slow"]
 fn a_newcomer_receives_more_generations_than_fit_one_clock() {
-    let mut world = holder_of(generations(CLOCK_REPLICAS_MAX as u64 + 1).map(deletion));
+    let mut world = single_node_with_entries(generations(CLOCK_REPLICAS_MAX as u64 + 1).map(deletion));
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_newcomer_receives_more_gaps_than_fit_a_piece() {
+fn a_newcomer_receives_more_clock_gaps_than_fit_one_context_piece() {
     let dots =
         |generation| (1..=CLOCK_GAPS_MAX as u64).map(move |n| Dot::new(unknown_replica(generation), 2 * n));
-    let mut world = holder_of((1..=8).flat_map(dots).map(deletion));
+    let mut world = single_node_with_entries((1..=8).flat_map(dots).map(deletion));
     assert_a_newcomer_gets_the_state(&mut world);
     assert!(world.traffic.by_name["piece"] > 0);
 }
 
 #[test]
-fn a_newcomer_receives_the_highest_possible_counter() {
-    let mut world = holder_of([deletion(Dot::new(unknown_replica(1), u64::MAX))]);
+fn a_newcomer_receives_a_clock_with_the_highest_possible_dot_counter() {
+    let mut world = single_node_with_entries([deletion(Dot::new(unknown_replica(1), u64::MAX))]);
     assert_a_newcomer_gets_the_state(&mut world);
 }
 
 #[test]
-fn a_transfer_that_is_cut_between_two_pieces_starts_again() {
-    let mut world = holder_of(removals(4_096));
+fn a_transfer_restarts_after_a_disconnect_between_two_context_pieces() {
+    let mut world = single_node_with_entries(removals(4_096));
     world.join();
     world.connect_all();
     world.run_until(SECOND, "a piece is stored", |w| w.gossip(1).replica().pending_removals() > 0);

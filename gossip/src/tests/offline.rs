@@ -57,7 +57,7 @@ fn write(world: &mut World, wait: Wait, timeout: Option<Duration>) -> RequestId 
 }
 
 #[test]
-fn an_unreachable_wait_ends_at_once_and_names_the_offline_members() {
+fn a_wait_that_needs_offline_members_fails_at_once_and_names_them() {
     let mut world = converged(3, 1);
     world.crash(2);
     let all = write(&mut world, Wait::All, None);
@@ -78,7 +78,7 @@ fn an_unreachable_wait_ends_at_once_and_names_the_offline_members() {
 }
 
 #[test]
-fn a_silent_member_delays_an_unreachable_wait_by_one_second() {
+fn a_wait_that_cannot_succeed_gives_a_silent_member_one_second_to_confirm() {
     let mut world = converged(3, 2);
     world.crash(2);
     world.stop(1);
@@ -88,7 +88,7 @@ fn a_silent_member_delays_an_unreachable_wait_by_one_second() {
 }
 
 #[test]
-fn a_wait_with_a_timeout_is_met_by_a_member_that_returns() {
+fn a_wait_with_a_timeout_succeeds_when_an_offline_member_returns() {
     let mut world = converged(2, 3);
     world.crash(1);
     let request = write(&mut world, Wait::All, Some(60 * S));
@@ -126,7 +126,7 @@ fn a_wait_stops_counting_a_removed_member() {
 }
 
 #[test]
-fn a_newcomer_meets_no_wait_and_reports_no_convergence_before_it_has_the_member_list() {
+fn waits_and_convergence_stay_pending_until_the_member_list_is_complete() {
     let mut world = converged(4, 6);
     world.crash(2);
     world.crash(3);
@@ -146,7 +146,7 @@ fn a_newcomer_meets_no_wait_and_reports_no_convergence_before_it_has_the_member_
 }
 
 #[test]
-fn convergence_needs_all_members_and_is_timed_from_the_first_lacked_write() {
+fn convergence_needs_all_members_and_is_timed_from_the_oldest_missing_write() {
     let mut world = converged(3, 7);
     isolate(&mut world, 2);
     world.run(12 * S);
@@ -182,7 +182,7 @@ fn the_time_until_convergence_survives_a_restart_of_the_writer() {
 }
 
 #[test]
-fn old_writes_do_not_count_as_lacked_by_a_newcomer() {
+fn writes_from_before_a_join_do_not_lengthen_the_newcomers_convergence_time() {
     let mut world = converged(2, 9);
     // An incomplete member list keeps node 0 from cutting its log, so the newcomer receives entries with their timestamps.
     world.handle(0, Input::MembersKnown(false));
@@ -206,7 +206,7 @@ fn a_writer_whose_clock_is_behind_hardly_lengthens_the_time_until_convergence() 
 }
 
 #[test]
-fn partial_agreement_is_reported_at_most_once_a_second_and_for_the_last_state() {
+fn partial_convergence_is_reported_at_most_once_a_second_and_for_the_final_state() {
     let mut world = converged(2, 11);
     world.crash(1);
     for _ in 0..300 {
@@ -291,7 +291,7 @@ fn stuck(world: &World, node: usize) -> Vec<chinwag_base::NodeId> {
 }
 
 #[test]
-fn a_difference_without_progress_is_reported_once_after_a_minute() {
+fn sync_without_progress_is_reported_as_stuck_once_after_a_minute() {
     let mut world = converged(2, 16);
     world.set_disk_full(1, true);
     world.write(0, vec![set("k", "v")]);
@@ -307,7 +307,7 @@ fn a_difference_without_progress_is_reported_once_after_a_minute() {
 }
 
 #[test]
-fn progress_of_other_writes_does_not_hide_a_stuck_one() {
+fn sync_is_reported_stuck_on_one_write_even_while_other_writes_replicate() {
     let mut world = converged(2, 17);
     world.make_reader(1, &[]);
     world.write(1, vec![set("refused", "v")]);
@@ -332,7 +332,7 @@ fn members_that_never_agree_because_all_keep_writing_are_not_stuck() {
 }
 
 #[test]
-fn time_asleep_does_not_count_as_stuck() {
+fn time_while_suspended_does_not_count_towards_stuck_sync() {
     let mut world = converged(2, 19);
     world.set_disk_full(1, true);
     world.write(0, vec![set("k", "v")]);

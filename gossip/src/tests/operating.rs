@@ -56,7 +56,7 @@ fn a_trace_shows_how_and_when_a_write_arrived() {
 }
 
 #[test]
-fn a_trace_shows_each_members_own_clock() {
+fn a_trace_reports_arrival_times_by_each_members_own_wall_clock() {
     let mut world = World::new(2, 62);
     world.nodes[1].skew_ms = 3_600_000;
     world.send_wall(1);
@@ -151,7 +151,7 @@ fn a_diff_shows_what_each_side_lacks() {
 
 /// Node 0 knows from node 1's clock that it lacks five writes, but its full disk can't store them.
 #[test]
-fn a_diff_names_whose_writes_we_lack() {
+fn a_diff_counts_the_locally_missing_writes_by_author() {
     let mut world = World::new(2, 67);
     world.run(500 * MS);
     world.cut(0, 1);
@@ -165,7 +165,7 @@ fn a_diff_names_whose_writes_we_lack() {
 }
 
 #[test]
-fn a_diff_shows_what_the_log_no_longer_has() {
+fn a_diff_counts_the_missing_writes_that_are_no_longer_in_the_log() {
     let mut world = super::transfer::with_short_log(2, 68, usize::MAX);
     world.run(500 * MS);
     world.stop(1);
@@ -284,7 +284,7 @@ fn clock_skew_does_not_affect_causally_ordered_writes() {
 
 /// Skew only decides which of two concurrent writes a read shows. Both values are kept, and both nodes show the same winner.
 #[test]
-fn clock_skew_orders_concurrent_writes_and_nothing_else() {
+fn clock_skew_only_decides_which_concurrent_write_wins() {
     for skew_ms in [0, 3_600_000] {
         let mut world = World::new(2, 70);
         world.nodes[1].skew_ms = skew_ms;

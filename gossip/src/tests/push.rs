@@ -126,7 +126,7 @@ fn a_write_crosses_a_chain_without_waiting_for_rounds() {
 }
 
 #[test]
-fn waits_are_met_by_durable_holders() {
+fn a_wait_succeeds_once_enough_members_have_stored_the_write() {
     let mut world = World::new(5, 7);
     world.run(500 * MS);
     let soon = Some(2_000 * MS);
@@ -162,7 +162,7 @@ fn waits_are_met_by_durable_holders() {
 }
 
 #[test]
-fn a_lost_acknowledgement_does_not_hold_a_wait_for_long() {
+fn a_wait_succeeds_through_summaries_when_an_acknowledgement_is_lost() {
     let mut world = World::new(3, 8);
     world.run(500 * MS);
     let request = world.write_and_wait(0, vec![set("k", "v")], Wait::All, Some(5_000 * MS));
@@ -279,7 +279,7 @@ fn steady_writes_cause_few_duplicates() {
 }
 
 #[test]
-fn beyond_the_push_bound_a_write_travels_along_a_tree() {
+fn with_too_many_peers_for_direct_pushes_a_write_travels_along_a_tree() {
     let mut world = World::new(PUSH_PEERS_MAX + 9, 14);
     world.run(2_000 * MS);
     world.traffic = Traffic::default();
@@ -291,7 +291,7 @@ fn beyond_the_push_bound_a_write_travels_along_a_tree() {
 }
 
 #[test]
-fn acknowledgements_answer_a_wait_without_any_summary() {
+fn acknowledgements_alone_complete_a_wait_for_all_members() {
     let mut world = World::unconnected(3, 15);
     // No summary or round falls into the time of this test.
     world.config.settle = 60_000 * MS;

@@ -139,7 +139,7 @@ fn heal(world: &mut World) {
 }
 
 /// Whether `event` is one that correct replicas never cause.
-fn is_wrong(event: &Event) -> bool {
+fn is_protocol_violation(event: &Event) -> bool {
     matches!(
         event,
         Event::MessageRefused { .. }
@@ -150,7 +150,7 @@ fn is_wrong(event: &Event) -> bool {
 }
 
 fn check(world: &World, increments: &BTreeMap<RequestId, i64>, elements: &BTreeMap<RequestId, String>) {
-    let wrong = world.events.iter().find(|(_, _, event)| is_wrong(event));
+    let wrong = world.events.iter().find(|(_, _, event)| is_protocol_violation(event));
     assert!(wrong.is_none(), "{wrong:?}");
     let held: Vec<String> = match world.read(0, "set") {
         Some(Read::Set(held)) => held.iter().filter_map(|e| e.as_text()).map(str::to_owned).collect(),
@@ -192,7 +192,7 @@ fn a_seed_determines_the_event_trace() {
 }
 
 #[test]
-fn the_runs_contain_all_kinds_of_events() {
+fn random_runs_include_crashes_partitions_losses_disk_failures_and_transfers() {
     let mut sum = Stats::default();
     for seed in 100..110 {
         let stats = run(seed, 80);

@@ -43,7 +43,7 @@ fn last_cell_request(world: &World) -> u32 {
 
 /// Impersonates node 3 to erase node 0's state: claims a write, reports a cut log, and transfers a context that covers all
 /// writes but no cells.
-fn lie(world: &mut World) {
+fn forge_empty_state_transfer(world: &mut World) {
     let mut clock = world.gossip(0).replica().clock().clone();
     clock.insert(dot(3, 1, 1));
     world.connect_impostor(0, 3);
@@ -72,7 +72,7 @@ fn context_of(clock: Clock) -> TransferContext {
 #[test]
 fn values_deleted_by_a_malicious_transfer_are_saved_and_restorable() {
     let mut world = overlay(500);
-    lie(&mut world);
+    forge_empty_state_transfer(&mut world);
     world.run_until(20_000 * MS, "every member has deleted everything", |w| {
         (0..3).all(|node| w.gossip(node).replica().is_empty())
     });
@@ -120,10 +120,10 @@ fn values_deleted_by_a_transfer_context_are_saved() {
 }
 
 #[test]
-fn a_transfer_deletes_nothing_if_saving_fails() {
+fn a_transfer_deletes_nothing_if_the_old_values_cannot_be_saved() {
     let mut world = overlay(20);
     world.nodes[0].cannot_save = true;
-    lie(&mut world);
+    forge_empty_state_transfer(&mut world);
     world.run(60_000 * MS);
     assert_eq!(world.gossip(0).replica().len(), 20);
     assert_eq!(world.count(|event| matches!(event, Event::Replaced { .. })), 0);
@@ -178,7 +178,7 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
 
 /// The context covers a write that its sender never had, and its sketch shows no differing cell.
 #[test]
-fn a_false_context_without_cells_leaves_no_lasting_difference() {
+fn members_converge_after_a_forged_transfer_context_without_cells() {
     let mut world = overlay(20);
     world.partition(&[2]);
     let request = world.write(2, vec![set("unseen", "v")]);

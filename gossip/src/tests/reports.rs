@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-fn know_each_other(world: &World) -> bool {
+fn nodes_know_each_others_clocks(world: &World) -> bool {
     [(0, 1), (1, 0)]
         .into_iter()
         .all(|(node, other)| world.gossip(node).known(id(other)) == world.gossip(other).replica().clock())
@@ -24,13 +24,15 @@ fn a_nearly_empty_peer_gets_the_whole_clock_at_once() {
     generations(3_000).for_each(|dot| world.nodes[0].plant(deletion(dot)));
     world.start(0);
     world.connect_all();
-    world.run_until(5_000 * MS, "the newcomer has all of it", |w| w.is_settled() && know_each_other(w));
+    world.run_until(5_000 * MS, "the newcomer has all of it", |w| {
+        w.is_settled() && nodes_know_each_others_clocks(w)
+    });
     assert!(!world.traffic.by_name.contains_key("want-clock"));
     // After the first report, only clock changes are sent.
     let before = world.traffic.bytes[&Lane::Bulk];
     world.write(0, vec![set("k", "v")]);
     world.run(3_000 * MS);
-    assert!(world.read(1, "k").is_some() && know_each_other(&world));
+    assert!(world.read(1, "k").is_some() && nodes_know_each_others_clocks(&world));
     assert!(world.traffic.bytes[&Lane::Bulk] - before < 2_000);
 }
 

@@ -23,7 +23,7 @@ pub(super) fn with_short_log(nodes: usize, seed: u64, slice_bytes: usize) -> Wor
 }
 
 /// Builds two nodes that have just been connected: node 0 has `keys` keys, and node 1 has none.
-pub(super) fn behind(keys: usize) -> World {
+pub(super) fn world_with_empty_newcomer(keys: usize) -> World {
     let mut world = with_short_log(2, 7, 300);
     world.cut(0, 1);
     for i in 0..keys {
@@ -176,7 +176,7 @@ fn a_transfer_continues_with_another_peer() {
 }
 
 /// Builds three nodes, of which node 2 is partitioned and lacks 2,500 writes that are no longer in any log.
-fn one_far_behind() -> World {
+fn world_with_one_node_far_behind() -> World {
     let mut world = with_short_log(3, 5, 300);
     world.partition(&[2]);
     for i in 0..2_500 {
@@ -190,7 +190,7 @@ fn one_far_behind() -> World {
 /// The only peer that covers the context loses its disk. The session is abandoned, and a new session starts with another peer.
 #[test]
 fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
-    let mut world = one_far_behind();
+    let mut world = world_with_one_node_far_behind();
     world.cut(0, 1);
     // Node 0 writes more than its log keeps, so that no other node will ever cover these writes.
     for i in 0..60 {
@@ -217,7 +217,7 @@ fn a_transfer_that_no_peer_can_continue_is_abandoned_soon() {
 /// A reader may cover the whole context, but isn't asked for cells, because unsigned cells would let the reader write.
 #[test]
 fn a_transfer_is_not_continued_with_a_reader() {
-    let mut world = one_far_behind();
+    let mut world = world_with_one_node_far_behind();
     world.make_reader(1, &[]);
     world.connect(0, 2);
     world.run_until(5_000 * MS, "the session has begun", |w| w.gossip(2).replica().len() > 200);
@@ -236,7 +236,7 @@ fn a_transfer_is_not_continued_with_a_reader() {
 /// The receiving node is killed during the transfer, and continues it after its restart.
 #[test]
 fn a_transfer_survives_a_restart() {
-    let mut world = behind(2_500);
+    let mut world = world_with_empty_newcomer(2_500);
     for least in [300, 900, 1_500] {
         world.run_until(20_000 * MS, "some have come", |w| w.gossip(1).replica().len() > least);
         world.crash(1);
@@ -252,7 +252,7 @@ fn a_transfer_survives_a_restart() {
 
 /// Values deleted during a long absence don't return with the absent member, and its own writes are kept.
 #[test]
-fn a_long_absent_member_revives_nothing_and_loses_nothing() {
+fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
     let mut world = with_short_log(3, 10, 2_000);
     for i in 0..100 {
         world.write(0, vec![set(&format!("k{i}"), "old"), add("set", &format!("e{i}")), increment("n", 1)]);

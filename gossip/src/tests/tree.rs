@@ -26,7 +26,7 @@ fn connect_some(world: &mut World, links: usize, seed: u64) {
 }
 
 /// Builds `nodes` nodes on links of 5 to 25 ms, and writes until a broadcast tree has formed. `links == 0` means a full mesh.
-fn grown(nodes: usize, links: usize, seed: u64) -> World {
+fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
     let mut world = World::unconnected(nodes, seed);
     (world.conditions.link_us, world.conditions.latency_us) = (5_000..=25_000, 0..=500);
     if links == 0 {
@@ -49,7 +49,7 @@ fn edges(world: &World) -> usize {
     both / 2
 }
 
-fn named(world: &World, name: &str) -> usize {
+fn messages_sent(world: &World, name: &str) -> usize {
     world.traffic.by_name.get(name).copied().unwrap_or(0)
 }
 
@@ -62,7 +62,7 @@ fn relayed(world: &World) -> usize {
 fn eager_connections_form_a_tree_without_duplicates() {
     // Two topologies: a few connections per node, and a full mesh that is too large for direct pushes.
     for (nodes, links) in [(60, 8), (PUSH_PEERS_MAX + 28, 0)] {
-        let mut world = grown(nodes, links, 1);
+        let mut world = world_with_formed_tree(nodes, links, 1);
         assert_eq!(edges(&world), nodes - 1, "{nodes} nodes");
         world.traffic = Traffic::default();
         world.events.clear();
@@ -72,18 +72,21 @@ fn eager_connections_form_a_tree_without_duplicates() {
             world.run_until(350 * MS, "all have it", |w| w.is_settled());
             world.run(1_000 * MS);
         }
-        assert_eq!(named(&world, "relay"), 10 * (nodes - 1), "each of them once");
+        assert_eq!(messages_sent(&world, "relay"), 10 * (nodes - 1), "each of them once");
         assert_eq!(relayed(&world), 10 * (nodes - 1), "and none by an exchange");
         // A few entries may be fetched, because a round may coincide with a write that is spreading.
         assert!(world.traffic.pulled <= nodes / 10, "{}", world.traffic.pulled);
-        assert_eq!(named(&world, "prune") + named(&world, "graft") + named(&world, "push"), 0);
+        assert_eq!(
+            messages_sent(&world, "prune") + messages_sent(&world, "graft") + messages_sent(&world, "push"),
+            0
+        );
     }
 }
 
 #[test]
 #[ignore = "slow"]
-fn in_a_full_mesh_the_tree_is_no_star() {
-    let world = grown(100, 0, 2);
+fn in_a_full_mesh_the_number_of_eager_peers_per_node_stays_bounded() {
+    let world = world_with_formed_tree(100, 0, 2);
     let widest = (0..100).map(|n| world.gossip(n).eager()).max();
     assert!(widest.unwrap() <= PUSH_PEERS_MAX, "{widest:?}");
 }
@@ -106,7 +109,7 @@ fn forwarding_does_not_wait_for_the_disk() {
 #[test]
 #[ignore = "slow"]
 fn the_tree_repairs_itself_around_dead_nodes() {
-    let mut world = grown(60, 8, 4);
+    let mut world = world_with_formed_tree(60, 8, 4);
     // Pick the six nodes with the most eager connections.
     let branches = |w: &World, n: usize| w.gossip(n).eager();
     let mut by_branches: Vec<usize> = (1..60).collect();
@@ -146,7 +149,7 @@ fn the_tree_repairs_itself_around_dead_nodes() {
 fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
     let (mut relays, mut edges_left) = (0, 0);
     for seed in 5..8 {
-        let mut world = grown(60, 8, seed);
+        let mut world = world_with_formed_tree(60, 8, seed);
         world.conditions.loss = 0.05;
         let mut slowest = Duration::ZERO;
         for i in 0..60 {
@@ -157,7 +160,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
             }
             world.run(500 * MS);
         }
-        assert!(world.traffic.lost > 100 && named(&world, "graft") > 10, "{:?}", world.traffic);
+        assert!(world.traffic.lost > 100 && messages_sent(&world, "graft") > 10, "{:?}", world.traffic);
         // After a loss, entries arrive along two paths, so few have to be fetched and delivery stays fast.
         assert!(slowest <= 500 * MS, "{slowest:?}");
         world.conditions.loss = 0.0;
@@ -169,7 +172,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
             world.write(i * 7 % 60, vec![set("k", &format!("again {i}"))]);
             world.run(1_000 * MS);
         }
-        relays += named(&world, "relay");
+        relays += messages_sent(&world, "relay");
         edges_left += edges(&world);
     }
     // On a very long branch, announcements overtake the entries, so the branch is occasionally replaced and leaves extra edges.
@@ -191,7 +194,7 @@ fn entries_that_no_disk_accepts_do_not_circulate() {
     world.traffic = Traffic::default();
     world.write(0, vec![set("k", "v")]);
     world.run(3_000 * MS);
-    assert!(named(&world, "relay") <= 8, "{:?}", world.traffic);
+    assert!(messages_sent(&world, "relay") <= 8, "{:?}", world.traffic);
     for node in 1..4 {
         world.set_disk_full(node, false);
     }
@@ -209,7 +212,7 @@ fn a_readers_writes_are_not_forwarded() {
     world.traffic = Traffic::default();
     world.write(0, vec![set("k", "v")]);
     world.run(3_000 * MS);
-    assert_eq!(named(&world, "relay"), 1, "to its neighbour, which refuses it");
+    assert_eq!(messages_sent(&world, "relay"), 1, "to its neighbour, which refuses it");
     assert!(world.count(|e| matches!(e, Event::EntryRefused { .. })) >= 1);
     assert!((1..4).all(|n| world.read(n, "k").is_none()));
 }
@@ -231,12 +234,12 @@ fn entries_that_will_be_refused_are_not_forwarded() {
     let message = Message::Relay { bundles: vec![signed(entry)] };
     world.handle(1, Input::Message { from: id(0), message });
     world.run(1_000 * MS);
-    assert_eq!(named(&world, "relay"), 0);
+    assert_eq!(messages_sent(&world, "relay"), 0);
     assert_eq!(world.count(|e| matches!(e, Event::EntryRefused { .. })), 1);
 }
 
 #[test]
-fn impossible_relays_are_refused_with_their_violation() {
+fn relayed_entries_with_impossible_dots_are_refused_with_the_matching_reason() {
     let mut world = World::unconnected(3, 8);
     world.connect(0, 1);
     world.connect(1, 2);
@@ -266,7 +269,7 @@ fn impossible_relays_are_refused_with_their_violation() {
 #[test]
 #[ignore = "slow"]
 fn malicious_grafts_prunes_and_announcements_cost_little() {
-    let mut world = grown(40, 0, 9);
+    let mut world = world_with_formed_tree(40, 0, 9);
     // All peers send grafts to node 0, which still forwards to a limited number of peers.
     for _ in 0..3 {
         for from in 1..40 {
@@ -290,5 +293,5 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
         world.handle(0, Input::Message { from: id(2), message: Message::Ack { clock } });
         world.run(100 * MS);
     }
-    assert!((1..=4).contains(&named(&world, "want")), "{:?}", world.traffic);
+    assert!((1..=4).contains(&messages_sent(&world, "want")), "{:?}", world.traffic);
 }

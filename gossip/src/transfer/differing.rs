@@ -11,18 +11,18 @@ pub(crate) const SYMBOLS_MIN: usize = 8;
 
 /// The cells that differ and are still to be requested: the peer's cells by id, and the local cells by key.
 #[derive(Debug)]
-pub(crate) struct Differing {
+pub(crate) struct DifferingCells {
     ids: BTreeSet<CellId>,
     keys: BTreeSet<Key>,
     /// Number of keys that the peer may still postpone because a slice was full. Bounds the number of requests.
     left_max: usize,
 }
 
-impl Differing {
+impl DifferingCells {
     pub(crate) fn new(ids: BTreeSet<CellId>, keys: BTreeSet<Key>) -> Self {
         // Each request returns at least one cell.
         let left_max = (ids.len() + keys.len()).saturating_mul(REQUESTED_CELLS_MAX);
-        Differing { ids, keys, left_max }
+        DifferingCells { ids, keys, left_max }
     }
 
     /// Estimates the number of differing cells. Most ids and keys name the same cells, so the counts aren't added.
@@ -58,7 +58,7 @@ impl Differing {
 /// The result of decoding a sketch.
 #[derive(Debug)]
 pub(crate) enum SketchResult {
-    Differing(Differing),
+    DifferingCells(DifferingCells),
     /// The sketch can't be decoded yet. A total of `enough` symbols may suffice.
     Undecoded {
         enough: usize,
@@ -70,7 +70,7 @@ pub(crate) enum SketchResult {
 /// Number of sketch symbols to request first; 0 if so much may differ that sending all cells is cheaper. Each missing
 /// write changes at most one cell; a differing cell has one id or two, one per side; and each id needs 1.35 to 1.72
 /// symbols. The estimate assumes new cells, with one id.
-pub(crate) fn symbols_for(state: &State, peer: NodeId) -> usize {
+pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
     let Some(peer) = state.peers().get(&peer) else { return 0 };
     let clock = state.replica().clock();
     let writes = peer.known().count_minus(clock).saturating_add(clock.count_minus(peer.known()));
@@ -97,5 +97,9 @@ pub(crate) fn compare(replica: &Replica, symbols: &[Symbol]) -> SketchResult {
     // A malicious peer's sketch could decode to local cell ids that don't exist.
     let (keys, all_found) = replica.keys_of(&ours);
     let theirs = difference.theirs_only.into_iter().collect();
-    if all_found { SketchResult::Differing(Differing::new(theirs, keys)) } else { SketchResult::Undecodable }
+    if all_found {
+        SketchResult::DifferingCells(DifferingCells::new(theirs, keys))
+    } else {
+        SketchResult::Undecodable
+    }
 }

@@ -28,9 +28,9 @@ use crate::{AbandonReason, Event, Message, Refusal};
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, TRANSFER_CLOCK_BYTES_MAX};
 use chinwag_base::{Key, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Change, Clock, Extent, Replaced, Replica, Row, Slice, Symbol, TransferContext};
-use differing::{Differing, SketchResult};
+use differing::{DifferingCells, SketchResult};
 use repair::Repair;
-use rows::is_saved_in;
+use rows::is_already_saved;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -97,7 +97,7 @@ enum Method {
     /// The peer's sketch as far as received, and the number of symbols requested.
     BySketch { symbols: Vec<Symbol>, requested: usize },
     /// Requests the `differing` cells by id or key. A repair doesn't extend the local clock when it ends.
-    ByKey { differing: Differing, is_repair: bool },
+    ByKey { differing: DifferingCells, is_repair: bool },
     /// Requests no cells, only the pending removals in the peer's context.
     Markers,
     /// Requests all cells in key order.
@@ -193,7 +193,7 @@ impl Transfer {
         if state.replica().session().is_some() {
             return self.resume(cx, state);
         }
-        if let Some(counter) = state.to_skip().filter(|_| self.may_skip_from <= cx.now()) {
+        if let Some(counter) = state.counter_to_skip_to().filter(|_| self.may_skip_from <= cx.now()) {
             self.may_skip_from = cx.now() + SKIP_SPACING;
             let me = cx.me();
             cx.event(Event::Skipped { to: counter, from: state.replica().clock().last(me) });
@@ -205,7 +205,7 @@ impl Transfer {
         if let Some(peer) =
             self.differing.iter().copied().find(|peer| state.can_serve_cells(*peer)).or_else(|| needed(cx))
         {
-            self.open(cx, peer, false, differing::symbols_for(state, peer));
+            self.open(cx, peer, false, differing::initial_symbol_count(state, peer));
         } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.can_serve_cells(*peer)) {
             self.send_request(cx, peer, Method::Markers, |number| Message::Open {
                 number,
@@ -220,7 +220,7 @@ impl Transfer {
     fn repair(&mut self, cx: &mut Context, state: &State) {
         if let Some(peer) = self.repair.source(cx, state) {
             self.open(cx, peer, true, 0);
-        } else if self.repair.is_hopeless(cx, state) {
+        } else if self.repair.have_all_members_failed(cx, state) {
             self.rows.push((cx.me().node, Row::DamageAccepted));
         }
     }
@@ -285,7 +285,13 @@ impl Transfer {
     }
 
     /// Requests the next of the differing cells.
-    fn request_by_key(&mut self, cx: &mut Context, peer: NodeId, mut differing: Differing, is_repair: bool) {
+    fn request_by_key(
+        &mut self,
+        cx: &mut Context,
+        peer: NodeId,
+        mut differing: DifferingCells,
+        is_repair: bool,
+    ) {
         let (ids, keys) = differing.take();
         let method = Method::ByKey { differing, is_repair };
         self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys });
@@ -303,10 +309,10 @@ impl Transfer {
             Method::Opening { .. } | Method::ByRange => self.request_by_range(cx, replica, peer),
             Method::ByKey { differing, is_repair } => self.request_by_key(cx, peer, differing, is_repair),
             Method::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
-                SketchResult::Differing(differing) if differing.is_empty() => {
+                SketchResult::DifferingCells(differing) if differing.is_empty() => {
                     self.rows.push((peer, Row::TransferCompleted))
                 }
-                SketchResult::Differing(differing) => {
+                SketchResult::DifferingCells(differing) => {
                     request.of = Some(differing.len());
                     self.request_by_key(cx, peer, differing, false);
                 }
@@ -421,7 +427,7 @@ impl Transfer {
         request.method = match &request.method {
             Method::Opening { is_repair: true, .. } => {
                 let damaged = state.replica().damaged().cloned().collect();
-                Method::ByKey { differing: Differing::new(BTreeSet::new(), damaged), is_repair: true }
+                Method::ByKey { differing: DifferingCells::new(BTreeSet::new(), damaged), is_repair: true }
             }
             Method::Opening { symbols: requested, .. } => by_sketch(*requested),
             // The peer's cells have changed before its first sketch could be decoded.
@@ -540,7 +546,7 @@ impl Transfer {
         let mut replaced: Vec<Replaced> = rows.iter().flat_map(|(_, row)| replica.replaced_by(row)).collect();
         if let Some(request) = &mut self.request {
             if let Some(saved) = &request.replaced {
-                replaced.retain(|replaced| !is_saved_in(saved, replaced, &rows));
+                replaced.retain(|replaced| !is_already_saved(saved, replaced, &rows));
             }
             // Remember only deleted values as saved: the driver may skip saving overwritten values when disk space is short.
             let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);

@@ -39,7 +39,7 @@ impl Repair {
     }
 
     /// Whether every member has been asked without success.
-    pub(super) fn is_hopeless(&self, cx: &Context, state: &State) -> bool {
+    pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
         state.members().others().all(|member| self.tried.contains(&member.node))
             && self.began + SESSION_TIMEOUT <= cx.now()
     }

@@ -26,7 +26,7 @@ impl Rows {
 
 /// Whether the copy `saved` already contains the values `now` that `rows` are about to replace. A large cell arrives in
 /// several slices and is saved before the first slice, but may gain values afterwards.
-pub(super) fn is_saved_in(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
+pub(super) fn is_already_saved(saved: &Replaced, now: &Replaced, rows: &[(NodeId, Row)]) -> bool {
     let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Slice(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
     saved.key == now.key
         && match (&saved.was, &now.was) {

@@ -5,7 +5,7 @@ use crate::{LeaveError, Left, SoleCopies};
 
 const S: Duration = Duration::from_secs(1);
 const LEAVE: RequestId = RequestId(77);
-const CLEAN: Result<Left, LeaveError> =
+const CLEAN_LEAVE: Result<Left, LeaveError> =
     Ok(Left { is_confirmed: true, lost: SoleCopies { writes: 0, records: 0 } });
 
 impl World {
@@ -44,7 +44,7 @@ fn a_leave_hands_over_the_writes_that_a_newcomer_lacks() {
     world.leave(old, false);
     world.write(old, 2, set("late", "v"), Wait::Local);
     world.run(3 * S);
-    assert_eq!(world.left(old), CLEAN);
+    assert_eq!(world.left(old), CLEAN_LEAVE);
     assert!(world.has(new, "k") && !world.node(new).membership().is_member(&old));
     let refusal = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::Leaving)));
     assert_eq!(world.replies[&(old, RequestId(2))], refusal);
@@ -86,7 +86,7 @@ fn a_node_whose_leave_is_unconfirmed_refuses_writes_until_it_is_confirmed() {
     world.input(b, Membership::Stored { serial: u64::MAX - 1 });
     world.leave(a, false);
     world.run(3 * S);
-    assert_eq!(world.left(a), CLEAN);
+    assert_eq!(world.left(a), CLEAN_LEAVE);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn the_last_two_members_never_both_leave() {
 }
 
 #[test]
-fn a_hand_over_to_a_silent_peer_ends_at_its_deadline_and_a_cancelled_one_at_once() {
+fn a_hand_over_to_a_silent_peer_ends_at_its_deadline_or_when_cancelled() {
     let (mut world, a, b) = pair();
     world.links.clear();
     world.hosts.stop(world.hosts.host_of(&b).unwrap());

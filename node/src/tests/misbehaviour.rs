@@ -134,7 +134,7 @@ fn a_member_can_erase_keys_by_state_transfer_and_a_reader_cannot() {
 }
 
 #[test]
-fn a_reader_deletes_nothing_under_its_own_key_or_an_invented_one() {
+fn a_reader_cannot_delete_values_under_its_own_or_an_invented_identity() {
     for role in [Role::Reader, Role::Member] {
         for author in [hostile(), keypair(10).id()] {
             let (mut world, a, b) = overlay();
@@ -170,7 +170,7 @@ fn invented_generations_of_another_node_only_delay_its_writes() {
 }
 
 #[test]
-fn a_void_grant_in_a_record_gives_no_rights() {
+fn a_grant_signed_by_an_evicted_admin_gives_no_right_to_write() {
     // An admin whose key was stolen had invited a reader. Evicting the admin has renewed the reader's grant.
     let (mut world, a, b) = overlay();
     let (stolen, reader) = (keypair(8), keypair(9).id());

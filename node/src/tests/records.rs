@@ -37,7 +37,7 @@ impl World {
 }
 
 #[test]
-fn an_owner_that_invents_or_removes_a_value_without_a_signature_changes_nothing() {
+fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     let (mut world, a, b) = pair();
     let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(2) };
     assert!(world.ask(a, put).result.is_ok());

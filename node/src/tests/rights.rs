@@ -34,7 +34,7 @@ fn a_guest_without_a_record_is_disconnected_when_its_grant_ends() {
 }
 
 #[test]
-fn the_role_of_an_open_connection_follows_its_grants() {
+fn a_connected_peers_role_changes_when_a_grant_is_added_or_expires() {
     let (mut world, a, _) = overlay();
     let peer = keypair(9).id();
     world.admit(a, peer, Role::Reader);
@@ -94,7 +94,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
 }
 
 #[test]
-fn a_clock_that_is_ahead_deletes_nothing_of_a_guest() {
+fn a_wall_clock_that_is_ahead_hides_but_keeps_a_guests_ephemeral_values() {
     let mut world = World::new();
     let a = world.join(1);
     let grant = world.guest_grant(keypair(2).id(), Role::Member);

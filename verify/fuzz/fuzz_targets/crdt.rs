@@ -35,7 +35,7 @@ fuzz_target!(|bytes: &[u8]| {
                     let next = spans.skip(replica, first);
                     assert!(next.is_none_or(|next| next == last + 1));
                 }
-                assert_eq!(spans.meets(&spans), !spans.is_empty());
+                assert_eq!(spans.intersects(&spans), !spans.is_empty());
             }
         }
         3 => {

@@ -1,7 +1,7 @@
 //! Adds a file to the DHT.
 
 use super::manifest::{CHILDREN_MAX, Child, HEIGHT_MAX, Manifest};
-use super::{CHUNK_BYTES, IN_FLIGHT, panicked};
+use super::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, task_panic_failure};
 use crate::client::Client;
 use crate::dht::{DhtAdded, DhtBlobQuery};
 use crate::failure::{Failure, Kind};
@@ -84,10 +84,10 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
         }
     }
 
-    /// Starts to upload a blob once fewer than [`IN_FLIGHT`] uploads are running, and returns the blob's hash.
+    /// Starts to upload a blob once fewer than [`CHUNKS_IN_FLIGHT_MAX`] uploads are running, and returns the blob's hash.
     async fn put(&mut self, blob: Vec<u8>, file_bytes: u64) -> Result<BlobHash, Failure> {
         let hash = BlobHash::of(&blob);
-        while self.puts.len() >= IN_FLIGHT {
+        while self.puts.len() >= CHUNKS_IN_FLIGHT_MAX {
             self.finish_one_put().await?;
         }
         let (client, query, blob) = (self.client.clone(), self.query, Bytes::from(blob));
@@ -107,7 +107,7 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
 
     async fn finish_one_put(&mut self) -> Result<(), Failure> {
         let Some(put) = self.puts.join_next().await else { return Ok(()) };
-        let (file_bytes, expires) = put.map_err(|e| panicked(&e))??;
+        let (file_bytes, expires) = put.map_err(|e| task_panic_failure(&e))??;
         self.expires = self.expires.into_iter().chain(expires).min();
         self.stored_bytes += file_bytes;
         (self.progress)(self.stored_bytes);

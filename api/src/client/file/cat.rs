@@ -1,7 +1,7 @@
 //! Reads a file from the DHT.
 
 use super::manifest::{Child, Manifest};
-use super::{IN_FLIGHT, panicked};
+use super::{CHUNKS_IN_FLIGHT_MAX, task_panic_failure};
 use crate::client::Client;
 use crate::dht::DhtFetched;
 use crate::failure::{Failure, Kind};
@@ -32,8 +32,8 @@ pub async fn cat(
     let blob = super::with_retries(|| client.dht_blob(hash, timeout_ms), false).await?;
     let root = if as_blob { None } else { Manifest::from_blob(&blob).ok() };
     let Some(root) = root else {
-        writer.write_all(&blob).await.map_err(|e| unwritable(&e))?;
-        writer.flush().await.map_err(|e| unwritable(&e))?;
+        writer.write_all(&blob).await.map_err(|e| output_failure(&e))?;
+        writer.flush().await.map_err(|e| output_failure(&e))?;
         let took_ms = started.elapsed().as_secs_f64() * 1_000.0;
         return Ok(DhtFetched { bytes: blob.len() as u64, chunks: 1, is_file: false, took_ms, ..got });
     };
@@ -44,7 +44,7 @@ pub async fn cat(
     let mut more = true;
     progress(0, total);
     loop {
-        while more && fetches.len() < IN_FLIGHT {
+        while more && fetches.len() < CHUNKS_IN_FLIGHT_MAX {
             match chunks.next_chunk().await? {
                 Some(chunk) => fetches.push_back(ChunkFetch::begin(client.clone(), chunk, timeout_ms)),
                 None => more = false,
@@ -52,12 +52,12 @@ pub async fn cat(
         }
         let Some(next) = fetches.pop_front() else { break };
         let bytes = next.chunk().await.map_err(|failure| incomplete(failure, got.bytes, total))?;
-        writer.write_all(&bytes).await.map_err(|e| unwritable(&e))?;
+        writer.write_all(&bytes).await.map_err(|e| output_failure(&e))?;
         got.bytes += bytes.len() as u64;
         got.chunks += 1;
         progress(got.bytes, total);
     }
-    writer.flush().await.map_err(|e| unwritable(&e))?;
+    writer.flush().await.map_err(|e| output_failure(&e))?;
     got.took_ms = started.elapsed().as_secs_f64() * 1_000.0;
     Ok(got)
 }
@@ -125,7 +125,7 @@ impl ChunkFetch {
     }
 
     async fn chunk(mut self) -> Result<Vec<u8>, Failure> {
-        (&mut self.0).await.map_err(|e| panicked(&e))?
+        (&mut self.0).await.map_err(|e| task_panic_failure(&e))?
     }
 }
 
@@ -139,6 +139,6 @@ fn incomplete(failure: Failure, written: u64, total: u64) -> Failure {
     failure.because(format!("{written} of {total} bytes were received"))
 }
 
-fn unwritable(error: &std::io::Error) -> Failure {
+fn output_failure(error: &std::io::Error) -> Failure {
     Failure::new(Kind::Permission, "the output cannot be written").because(error.to_string())
 }

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_manifest_fits_a_blob() {
+    fn a_manifest_with_the_maximum_number_of_children_fits_a_blob() {
         for height in 0..HEIGHT_MAX {
             let manifest = Manifest::new(height, vec![child(7, full(height)); CHILDREN_MAX]).unwrap();
             let blob = manifest.to_blob();

@@ -8,7 +8,7 @@
 //! Each file has exactly one tree: the same bytes have the same root hash wherever they are added, and chunks that two files
 //! share are stored once. An empty file has a manifest too, so a hash that [`add`] returns always names a manifest.
 //!
-//! [`add`] and [`cat`] keep at most [`IN_FLIGHT`] chunks and one manifest of each height in memory: some megabytes,
+//! [`add`] and [`cat`] keep at most [`CHUNKS_IN_FLIGHT_MAX`] chunks and one manifest of each height in memory: some megabytes,
 //! regardless of the file's size. The root is stored last, once a quorum of owners has stored every other blob of the file.
 
 mod add;
@@ -27,7 +27,7 @@ use std::time::Duration;
 /// The size of a chunk. It is the maximum blob size, because each blob costs its owners a row and the network a round trip.
 pub const CHUNK_BYTES: usize = RECORD_BYTES_MAX;
 /// Number of chunks transferred at once: enough to keep five owners' disks busy, and few enough for a slow peer's bulk lane.
-pub const IN_FLIGHT: usize = 8;
+pub const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
 /// Attempts for one chunk before the transfer fails.
 const ATTEMPTS_MAX: u32 = 6;
@@ -54,6 +54,6 @@ where
 }
 
 /// Converts the panic of a transfer task into a `Failure`.
-fn panicked(error: &tokio::task::JoinError) -> Failure {
+fn task_panic_failure(error: &tokio::task::JoinError) -> Failure {
     Failure::new(Kind::Internal, "the transfer task panicked").because(error.to_string())
 }

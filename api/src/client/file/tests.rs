@@ -88,9 +88,9 @@ async fn files_of_all_sizes_round_trip() {
 }
 
 /// A reader that returns more data after an end-of-file, like a file that another process appends to.
-struct Growing(Vec<Vec<u8>>);
+struct GrowingFile(Vec<Vec<u8>>);
 
-impl tokio::io::AsyncRead for Growing {
+impl tokio::io::AsyncRead for GrowingFile {
     fn poll_read(
         mut self: std::pin::Pin<&mut Self>,
         _: &mut std::task::Context<'_>,
@@ -115,7 +115,7 @@ async fn a_growing_file_is_added_up_to_its_first_eof() {
     let env = test_env(|_| None);
     for len in [7, CHUNK_BYTES, CHUNK_BYTES + 7] {
         let (file, more) = (noise(len), noise(2 * CHUNK_BYTES));
-        let mut growing = Growing(vec![file.clone(), more]);
+        let mut growing = GrowingFile(vec![file.clone(), more]);
         let added = add(&env.client, &mut growing, &Default::default(), |_| {}).await.unwrap();
         assert_eq!(added.bytes, len as u64);
         assert!(get(&env, added.hash).await.unwrap().0 == file);
