@@ -1,5 +1,5 @@
 //! Writes the fuzzer's seeds to `target/seeds/`, by encoding real values. Each run of the fuzzer does this first, so a change
-//! of a format leaves no stale seeds. Fails if a frame among them doesn't decode.
+//! of a format leaves no stale seeds. Fails if a frame, an admission message or a row among them doesn't decode.
 
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, codec};
 use chinwag_crdt::{Dot, Hlc};
@@ -9,6 +9,7 @@ use chinwag_fuzz::samples::{self, ME, NOW, PEERS, value};
 use chinwag_fuzz::script::{self, START, Step};
 use chinwag_gossip::Input as Gossip;
 use chinwag_gossip::Spans;
+use chinwag_membership::Input as Membership;
 use chinwag_node::{Input, Node, Output, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -270,6 +271,7 @@ impl Scene {
                     }
                     Output::Persist { batch, .. } => inputs.push_back(Gossip::Persisted { batch }.into()),
                     Output::Checkpoint { .. } => inputs.push_back(Gossip::Checkpointed.into()),
+                    Output::Store { serial, .. } => inputs.push_back(Membership::Stored { serial }.into()),
                     Output::PersistRecords { batch, .. } => inputs.push_back(Dht::Persisted { batch }.into()),
                     Output::LoadBlob { load, .. } => {
                         inputs.push_back(Dht::Loaded { load, blob: Ok(Some(b"a blob"[..].into())) }.into());
@@ -301,6 +303,7 @@ fn frames(scenes: &[(&'static str, (Vec<u8>, Seen))]) {
     }
     assert!(seen.len() >= 12, "the scenes say much: {:?}", seen.keys());
     for (kind, bytes) in seen {
+        assert!(Lane::ALL.iter().any(|lane| wire::decode(*lane, &bytes).is_ok()), "{kind} doesn't decode");
         write("wire", &kind, &bytes);
     }
 }
@@ -539,26 +542,35 @@ fn json() {
 #[cfg(feature = "daemon")]
 mod daemon {
     use super::*;
-    use chinwag_base::WallTime;
+    use chinwag_base::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WallTime};
     use chinwag_daemon::fuzzing;
     use chinwag_membership::{AnnouncedState, StoredMember, StoredMembers};
+    use serde::Serialize;
+
+    /// Writes a seed of `rows`, and checks that `decode` accepts it.
+    fn write_row(name: &str, which: u8, row: &impl Serialize, decode: impl Fn(&[u8]) -> Option<Vec<u8>>) {
+        let bytes = codec::encode(row);
+        let checksummed = [&crc32fast::hash(&bytes).to_le_bytes()[..], &bytes].concat();
+        assert!(decode(&checksummed).is_some(), "{name} doesn't decode");
+        choose("rows", name, which, &bytes);
+    }
 
     pub(super) fn seeds() {
         let grant = samples::grant(2);
-        // Versions, overlay, instance, proof, clock; and an answer. Both types are the daemon's own.
-        let hello = codec::encode(&(1_u16, 1_u16, samples::overlay(), 7_u64, (0_u8, &grant), Some(NOW)));
-        write("admission", "hello", &hello);
-        let joiner =
-            codec::encode(&(1_u16, 1_u16, samples::overlay(), 7_u64, (1_u8, [5_u8; 16]), None::<WallTime>));
-        write("admission", "joiner", &joiner);
-        let welcome = codec::encode(&(0_u8, 1_u16, 7_u64, &grant, Some(&grant), NOW));
-        write("admission", "welcome", &welcome);
-        write("admission", "refused", &codec::encode(&(1_u8, 7_u8, 1_u16, 9_u16)));
-        write("admission", "other", b"\x13/multistream/1.0.0\n");
-        for (name, bytes) in [("hello", &hello), ("joiner", &joiner), ("welcome", &welcome)] {
-            let head = [&(bytes.len() as u32 + 8).to_be_bytes()[..], b"chinwag\x01", bytes].concat();
-            assert!(fuzzing::admission(&head).iter().any(Option::is_some), "{name} is one");
+        // The daemon's `Hello` and `Answer` are private, so these tuples repeat their fields.
+        let (min, max, overlay) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, samples::overlay());
+        let proof = samples::invite().secret.joiner_proof(&samples::id(2), &samples::id(ME));
+        for (name, bytes) in [
+            ("hello", codec::encode(&(min, max, overlay, 7_u64, (0_u8, &grant), Some(NOW)))),
+            ("joiner", codec::encode(&(min, max, overlay, 7_u64, (1_u8, proof), None::<WallTime>))),
+            ("welcome", codec::encode(&(0_u8, max, 7_u64, &grant, Some((&grant, proof)), NOW))),
+            ("refused", codec::encode(&(1_u8, 0_u8))),
+        ] {
+            let framed = [&(bytes.len() as u32 + 8).to_be_bytes()[..], b"chinwag\x01", &bytes].concat();
+            assert!(fuzzing::admission(&framed).iter().any(Option::is_some), "{name} doesn't decode");
+            write("admission", name, &bytes);
         }
+        write("admission", "other", b"\x13/multistream/1.0.0\n");
 
         let frames = [&[3, 0, 0, 0, 2][..], b"ab", &[0, 0, 0, 1, 7], &[0; 4]].concat();
         write("lane", "frames", &frames);
@@ -575,27 +587,29 @@ mod daemon {
 
         for (n, entry) in samples::entries().0.iter().enumerate().step_by(3) {
             let row = chinwag_crdt::Row::Bundle(entry.clone().into());
-            choose("rows", &format!("log-{n}"), 0, &codec::encode(&(n as u64 + 1, row)));
+            write_row(&format!("log-{n}"), 0, &(n as u64 + 1, row), fuzzing::log_row);
         }
         let record = samples::record(2, 3, 1, AnnouncedState::Alive).into();
         let members = vec![StoredMember { record, offline_for: Default::default() }];
         let members = StoredMembers { members, ..Default::default() };
-        choose("rows", "members", 1, &codec::encode(&(samples::overlay(), members)));
-        let invite = (chinwag_base::Role::Member, NOW, 3_u32, vec![samples::id(3)]);
-        choose("rows", "invite", 2, &codec::encode(&invite));
-        for (n, record) in some_records().into_iter().enumerate() {
-            choose("rows", &format!("record-{n}"), 3, &codec::encode(&held(record)));
+        write_row("members", 1, &(overlay, members), fuzzing::members_file);
+        // The fields of the daemon's `OpenInvite`.
+        let offer = (chinwag_base::Role::Member, None::<u64>);
+        let invite = (offer, NOW, NOW.plus_ms(600_000), 3_u32, vec![samples::id(3)]);
+        write_row("invite", 2, &invite, fuzzing::invite_row);
+        for (n, entry) in some_records().into_iter().map(held).enumerate() {
+            let id = entry.key.id();
+            write_row(&format!("record-{n}"), 3, &entry, |row| fuzzing::record_row(id.as_bytes(), row));
         }
-        let peer = samples::id(2).to_peer_id_bytes();
-        let guest =
-            [&NOW.unix_ms().to_be_bytes()[..], &[peer.len() as u8], &peer, &[4, 10, 0, 0, 1], b"a blob"]
-                .concat();
-        choose("rows", "guest", 4, &guest);
+        let (dot, hlc) = (Dot::new(samples::replica(2), 1), Hlc::new(NOW.unix_ms(), 0));
+        let parts = vec![chinwag_crdt::Part::Sibling { dot, hlc, value: value("hello") }];
+        write_row("cell", 4, &("app/greeting", 0_u32, parts), fuzzing::cell_row);
         let credentials = fuzzing::Credentials { name: "home".parse().expect("a name"), grant };
         choose("rows", "credentials", 5, fuzzing::credentials_text(&credentials).as_bytes());
 
         let text = "name = 'ada'\nlisten = ['[::1]:0', '/ip4/127.0.0.1/tcp/7171']\nopen = ['127.0.0.1']\n\
                     profile = 'fast'\nmdns = false\nlog = 'info'\nlog_format = 'json'\n";
+        fuzzing::config(text).expect("a valid config.toml");
         choose("config", "file", 0, text.as_bytes());
         choose("config", "typo", 0, b"lisen = 7\n");
         for (n, text) in ["127.0.0.1:0", "[::1]", "9000", "/ip4/127.0.0.1/tcp/7171", "info,chinwag=debug"]
@@ -606,6 +620,7 @@ mod daemon {
         }
         let named = Some((samples::replica(2), 3_u64, 9_u64));
         let token: String = codec::encode(&named).iter().map(|byte| format!("{byte:02x}")).collect();
+        assert!(fuzzing::token(&token).is_some(), "the token doesn't decode");
         choose("config", "token", 2, token.as_bytes());
         choose(
             "config",

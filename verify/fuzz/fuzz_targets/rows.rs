@@ -17,7 +17,7 @@ fuzz_target!(|bytes: &[u8]| {
         1 => assert_round_trip(&row, fuzzing::members_file),
         2 => assert_round_trip(&row, fuzzing::invite_row),
         3 => {
-            let held = codec::decode::<{ 1 << 20 }, Held>(bytes);
+            let held = codec::decode::<{ 1 << 20 }, IndexEntry>(bytes);
             let id = held.map(|held| *held.key.id().as_bytes()).unwrap_or_default();
             assert_round_trip(&row, |row| fuzzing::record_row(&id, row));
             assert_eq!(fuzzing::record_row(&[7; 32], &row), None, "a row has one place");

@@ -422,6 +422,8 @@ impl World {
                 let why = "no space".to_owned();
                 self.answer(Gossip::Checkpointed, Gossip::CheckpointFailed { why })
             }
+            // Membership has no input for a failed write.
+            Output::Store { serial, .. } => self.disk_reply(Membership::Stored { serial }.into(), None),
             Output::PersistRecords { batch, changes } => {
                 if self.disk != Disk::Broken {
                     for (id, change) in changes {
@@ -459,16 +461,21 @@ impl World {
                 let _ = format!("{event:?}");
                 None
             }
-            Output::Store { .. } | Output::AccessChanged(_) | Output::ShutdownReady => None,
+            Output::AccessChanged(_) | Output::ShutdownReady => None,
         }
     }
 
     fn answer<I: Into<Input>>(&mut self, done: I, failed: I) -> Option<Input> {
+        self.disk_reply(done.into(), Some(failed.into()))
+    }
+
+    /// The disk's immediate reply. A slow disk queues `done` instead.
+    fn disk_reply(&mut self, done: Input, failed: Option<Input>) -> Option<Input> {
         match self.disk {
-            Disk::Quick => Some(done.into()),
-            Disk::Broken => Some(failed.into()),
+            Disk::Quick => Some(done),
+            Disk::Broken => failed,
             Disk::Slow => {
-                self.waiting.push(done.into());
+                self.waiting.push(done);
                 None
             }
         }
