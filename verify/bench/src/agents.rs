@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Start-up time-out of the first agent.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A key for serf's gossip, so that both systems encrypt. It isn't secret.
 const SERF_KEY: &str = "Y2hpbndhZy1iZW5jaC1pcy1uby1zZWNyZXQtYXQtYWw=";
 
@@ -53,8 +53,8 @@ impl System {
                 Some((row.get("fields")?.get("name")?.as_str()?.to_owned(), belief))
             }
             System::Serf => {
-                let said = line.split_once("serf: EventMember")?.1;
-                let (what, of) = said.split_once(": ")?;
+                let output = line.split_once("serf: EventMember")?.1;
+                let (what, of) = output.split_once(": ")?;
                 let belief = match what {
                     "Join" => Belief::Alive,
                     "Failed" => Belief::Down,
@@ -140,7 +140,7 @@ impl Agent {
 fn note(system: System, own: &str, log: PipeReader, beliefs: &Mutex<Beliefs>) {
     for line in BufReader::new(log).lines().map_while(Result::ok) {
         if let Some((name, belief)) = system.read(&line).filter(|(name, _)| name != own) {
-            let mut beliefs = beliefs.lock().expect("unpoisoned, because nobody panics with it");
+            let mut beliefs = beliefs.lock().expect("unpoisoned, because no holder panics");
             let before = beliefs.now.get(&name).map(|(held, _)| *held);
             // A repeated line doesn't change the time.
             if before != Some(belief) {
@@ -213,8 +213,8 @@ impl Agents {
             if let Some(entry) = runtime.entry_of(pid)? {
                 break entry;
             }
-            ensure!(begun.elapsed() < PATIENCE, "the first daemon does not answer");
-            tokio::time::sleep(LOOK_EVERY).await;
+            ensure!(begun.elapsed() < TIMEOUT, "the first daemon does not answer");
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         let uses = Some(u32::try_from(count)?);
         let request = InviteRequest { uses, ..InviteRequest::default() };
@@ -241,8 +241,8 @@ impl Agents {
         let begun = Instant::now();
         // It accepts connections once others can join it.
         while std::net::TcpStream::connect(bind(0)).is_err() {
-            ensure!(begun.elapsed() < PATIENCE, "the first serf agent does not listen");
-            tokio::time::sleep(LOOK_EVERY).await;
+            ensure!(begun.elapsed() < TIMEOUT, "the first serf agent does not listen");
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.start_others((1..count).map(command).collect())
     }
@@ -276,7 +276,7 @@ impl Agents {
             if begun.elapsed() > limit {
                 return Ok(None);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn busy_time_is_seen_from_inside_and_outside() {
+    fn cpu_time_is_measured_by_clock_and_by_proc() {
         let (inside, outside) = (cpu(), cpu_of(std::process::id()).unwrap());
         let mut x = 1_u64;
         while cpu() - inside < Duration::from_millis(100) {

@@ -11,9 +11,9 @@ const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 
 /// A file that grows by one row at a time.
 #[derive(Debug)]
-pub struct Appended(Mutex<File>);
+pub struct AppendFile(Mutex<File>);
 
-impl Appended {
+impl AppendFile {
     /// An empty file in `dir`.
     ///
     /// # Errors
@@ -21,7 +21,7 @@ impl Appended {
     pub fn create(dir: &Path) -> Result<Self> {
         let path = dir.join("appended");
         let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        Ok(Appended(Mutex::new(file)))
+        Ok(AppendFile(Mutex::new(file)))
     }
 
     /// Appends a row, durably: `write`, then `fdatasync`.
@@ -36,15 +36,15 @@ impl Appended {
 
 /// A redb that grows by one row at a time.
 #[derive(Debug)]
-pub struct Stored(Database);
+pub struct BareRedb(Database);
 
-impl Stored {
+impl BareRedb {
     /// An empty database in `dir`.
     ///
     /// # Errors
     /// If it cannot be made.
     pub fn create(dir: &Path) -> Result<Self> {
-        Ok(Stored(Database::create(dir.join("stored.redb")).context("cannot create a database")?))
+        Ok(BareRedb(Database::create(dir.join("stored.redb")).context("cannot create a database")?))
     }
 
     /// Inserts a row and commits, with the settings of the daemon's own log: durable at once, quick repair.
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn rows_are_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let (file, db) = (Appended::create(dir.path()).unwrap(), Stored::create(dir.path()).unwrap());
+        let (file, db) = (AppendFile::create(dir.path()).unwrap(), BareRedb::create(dir.path()).unwrap());
         for number in 0..3 {
             file.append(b"1234").unwrap();
             db.insert(number, b"1234").unwrap();

@@ -15,9 +15,9 @@ const PROGRAM: &str = "etcd";
 /// The reason shown instead of figures if etcd isn't installed.
 pub const NOT_INSTALLED: &str = "it is not installed; try: apt-get install etcd-server";
 /// Start-up time limit.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Enough for all writes including history; the default of 2 GiB isn't.
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// Operations per request: etcd's default limit.
@@ -78,8 +78,8 @@ impl Etcd {
             if let Some(status) = self.child.try_wait()? {
                 anyhow::bail!("etcd ended at once: {status}");
             }
-            ensure!(begun.elapsed() < PATIENCE, "etcd does not answer");
-            tokio::time::sleep(LOOK_EVERY).await;
+            ensure!(begun.elapsed() < TIMEOUT, "etcd does not answer");
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ impl Etcd {
     ///
     /// # Errors
     /// If it cannot be started.
-    pub fn start_again(&mut self) -> Result<()> {
+    pub fn restart(&mut self) -> Result<()> {
         self.kill_9();
         self.child = spawn(&self.data, self.clients, self.peers)?;
         Ok(())
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_put_is_there_after_kill_9() {
+    async fn puts_survive_kill_9() {
         if !is_installed() {
             // Without etcd there is nothing to test.
             return;
@@ -181,7 +181,7 @@ mod tests {
         etcd.ready().await.unwrap();
         let rows = [("a".to_owned(), b"1".to_vec()), ("b".to_owned(), b"2".to_vec())];
         put_all(&etcd.connections(), &rows).await.unwrap();
-        etcd.start_again().unwrap();
+        etcd.restart().unwrap();
         etcd.ready().await.unwrap();
         let connections = etcd.connections();
         members(&connections).await.unwrap();

@@ -19,7 +19,7 @@ pub fn can_be_counted() -> bool {
 #[derive(Debug)]
 pub struct Counting {
     strace: Child,
-    said: BufReader<ChildStderr>,
+    output: BufReader<ChildStderr>,
 }
 
 impl Counting {
@@ -33,10 +33,10 @@ impl Counting {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut strace = command.spawn().context("cannot run strace; try: apt-get install strace")?;
         let stderr = strace.stderr.take().context("strace has no standard error")?;
-        let mut said = BufReader::new(stderr);
+        let mut output = BufReader::new(stderr);
         let mut line = String::new();
-        tokio::task::block_in_place(|| said.read_line(&mut line))?;
-        let counting = Counting { strace, said };
+        tokio::task::block_in_place(|| output.read_line(&mut line))?;
+        let counting = Counting { strace, output };
         ensure!(line.contains("attached"), "strace: {}", line.trim());
         Ok(counting)
     }
@@ -49,7 +49,7 @@ impl Counting {
         let pid = Pid::from_raw(self.strace.id() as i32).context("strace has no id")?;
         kill_process(pid, Signal::INT)?;
         let mut text = String::new();
-        tokio::task::block_in_place(|| self.said.read_to_string(&mut text))?;
+        tokio::task::block_in_place(|| self.output.read_to_string(&mut text))?;
         Ok(calls(&text))
     }
 }

@@ -39,11 +39,11 @@ impl Connections {
 
     async fn connect(&self) -> Result<Sender> {
         match &self.endpoint {
-            Endpoint::Unix(path) => speak(UnixStream::connect(path).await?).await,
+            Endpoint::Unix(path) => start_http(UnixStream::connect(path).await?).await,
             Endpoint::Tcp(address) => {
                 let stream = TcpStream::connect(address).await?;
                 stream.set_nodelay(true)?;
-                speak(stream).await
+                start_http(stream).await
             }
         }
     }
@@ -72,7 +72,7 @@ impl Connections {
     /// Sends a POST request with JSON.
     ///
     /// # Errors
-    /// Those of [`Connections::ask`].
+    /// See [`Connections::ask`].
     pub async fn post(&self, path: &str, body: Vec<u8>) -> Result<Bytes> {
         self.ask(Method::POST, path, body).await
     }
@@ -80,13 +80,13 @@ impl Connections {
     /// Sends a GET request.
     ///
     /// # Errors
-    /// Those of [`Connections::ask`].
+    /// See [`Connections::ask`].
     pub async fn get(&self, path: &str) -> Result<Bytes> {
         self.ask(Method::GET, path, Vec::new()).await
     }
 }
 
-async fn speak(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Sender> {
+async fn start_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Sender> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await.context("it speaks no HTTP")?;
     // An error shows in the next response.
     tokio::spawn(connection);

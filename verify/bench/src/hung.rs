@@ -25,7 +25,7 @@ pub const MEMBER: &str = "__member";
 /// Printed by a member that has joined.
 const READY: &str = "ready";
 /// Time limit for each of its answers.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of hung members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl FromStr for Hung {
 pub struct Member {
     child: Child,
     stdin: ChildStdin,
-    said: Lines<BufReader<ChildStdout>>,
+    output: Lines<BufReader<ChildStdout>>,
 }
 
 impl Member {
@@ -77,7 +77,7 @@ impl Member {
     pub async fn kad(ip: IpAddr, replication: NonZeroUsize) -> Result<(Self, kad::Contact)> {
         let mut member =
             Member::spawn(&["kad".into(), ip.to_string().into(), replication.to_string().into()])?;
-        let (peer, address): (String, String) = serde_json::from_str(&member.hear().await?)?;
+        let (peer, address): (String, String) = serde_json::from_str(&member.read_line().await?)?;
         Ok((member, (peer.parse()?, address.parse()?)))
     }
 
@@ -112,17 +112,17 @@ impl Member {
         let mut child = command.spawn().context("cannot start a member")?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (Some(stdin), Some(stdout)) = (stdin, stdout) else { bail!("a member has no pipes") };
-        Ok(Member { child, stdin, said: BufReader::new(stdout).lines() })
+        Ok(Member { child, stdin, output: BufReader::new(stdout).lines() })
     }
 
-    async fn hear(&mut self) -> Result<String> {
-        let line = timeout(PATIENCE, self.said.next_line()).await.context("a member says nothing")??;
+    async fn read_line(&mut self) -> Result<String> {
+        let line = timeout(TIMEOUT, self.output.next_line()).await.context("a member does not answer")??;
         line.context("a member ended before it belonged")
     }
 
     async fn ready(&mut self) -> Result<()> {
-        let said = self.hear().await?;
-        ensure!(said == READY, "a member says {said:?}");
+        let output = self.read_line().await?;
+        ensure!(output == READY, "unexpected output of a member: {output:?}");
         Ok(())
     }
 
@@ -145,26 +145,26 @@ pub async fn member(args: &[String]) -> Result<()> {
         ["kad", ip, replication] => {
             let node = kad::Node::start(ip.parse()?, replication.parse()?).await?;
             let (peer, address) = &node.contact;
-            say(&serde_json::to_string(&(peer.to_string(), address.to_string()))?)?;
-            let line = line().await?.context("nobody told us of the others")?;
+            print_line(&serde_json::to_string(&(peer.to_string(), address.to_string()))?)?;
+            let line = line().await?.context("standard input ended before the list of members")?;
             let others: Vec<(String, String)> = serde_json::from_str(&line)?;
             let others =
                 others.iter().map(|(id, at)| Ok((id.parse()?, at.parse()?))).collect::<Result<_>>()?;
             node.bootstrap(others).await.map_err(anyhow::Error::msg)?;
-            belong().await
+            run_until_stdin_closes().await
         }
         ["chinwag", ip, data, name, invite] => {
             let daemon = ours::join(ip.parse()?, Path::new(data), name, invite.parse()?).await?;
-            let belonged = belong().await;
+            let result = run_until_stdin_closes().await;
             daemon.stop().await;
-            belonged
+            result
         }
         _ => bail!("a member needs other arguments"),
     }
 }
 
-async fn belong() -> Result<()> {
-    say(READY)?;
+async fn run_until_stdin_closes() -> Result<()> {
+    print_line(READY)?;
     while line().await?.is_some() {}
     Ok(())
 }
@@ -178,9 +178,9 @@ async fn line() -> Result<Option<String>> {
     Ok(tokio::task::spawn_blocking(read).await??)
 }
 
-fn say(line: &str) -> Result<()> {
+fn print_line(line: &str) -> Result<()> {
     let mut stdout = std::io::stdout().lock();
-    writeln!(stdout, "{line}").and_then(|()| stdout.flush()).context("nobody listens")
+    writeln!(stdout, "{line}").and_then(|()| stdout.flush()).context("standard output is closed")
 }
 
 #[cfg(test)]

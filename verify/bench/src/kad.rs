@@ -27,7 +27,7 @@ use tokio::time::timeout;
 /// Longer than any measurement.
 const IDLE: Duration = Duration::from_secs(24 * 3_600);
 /// Time limit for listening and for bootstrapping.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Capacity of a node's command channel.
 const COMMANDS_MAX: usize = 4_096;
 /// Records per node: more than any measurement writes. (The default is 1,024.)
@@ -69,7 +69,7 @@ impl Node {
         let mut swarm = swarm(replication)?;
         let wish = Multiaddr::from(ip).with(libp2p::multiaddr::Protocol::Tcp(0));
         swarm.listen_on(wish).with_context(|| format!("cannot listen on {ip}"))?;
-        let listening = timeout(PATIENCE, async {
+        let listening = timeout(TIMEOUT, async {
             loop {
                 if let SwarmEvent::NewListenAddr { address, .. } = swarm.select_next_some().await {
                     return address;
@@ -88,7 +88,7 @@ impl Node {
     /// # Errors
     /// Kademlia's error.
     pub async fn bootstrap(&self, others: Vec<Contact>) -> Result<(), String> {
-        self.ask(|reply| Command::Bootstrap(others, reply)).await
+        self.request(|reply| Command::Bootstrap(others, reply)).await
     }
 
     /// Puts a record, and waits until a quorum has acknowledged it.
@@ -97,7 +97,7 @@ impl Node {
     /// Kademlia's error.
     pub async fn put(&self, key: &str, value: Vec<u8>, quorum: Quorum) -> Result<(), String> {
         let record = Record::new(key.as_bytes().to_vec(), value);
-        self.ask(|reply| Command::Put(record, quorum, reply)).await
+        self.request(|reply| Command::Put(record, quorum, reply)).await
     }
 
     /// Gets a record, and waits for this number of copies, or for all existing ones.
@@ -106,10 +106,10 @@ impl Node {
     /// Kademlia's error if the record doesn't exist.
     pub async fn get(&self, key: &str, copies: usize) -> Result<(), String> {
         let key = RecordKey::from(key.as_bytes().to_vec());
-        self.ask(|reply| Command::Get(key, copies, reply)).await
+        self.request(|reply| Command::Get(key, copies, reply)).await
     }
 
-    async fn ask(&self, command: impl FnOnce(Reply) -> Command) -> Result<(), String> {
+    async fn request(&self, command: impl FnOnce(Reply) -> Command) -> Result<(), String> {
         let (reply, answer) = oneshot::channel();
         self.commands.send(command(reply)).await.map_err(|_| "the node has ended".to_owned())?;
         answer.await.unwrap_or_else(|_| Err("the node gave no answer".to_owned()))
@@ -157,14 +157,14 @@ impl Task {
                     }
                 }
                 command = queue.recv() => match command {
-                    Some(command) => self.obey(command),
+                    Some(command) => self.on_command(command),
                     None => return,
                 }
             }
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn on_command(&mut self, command: Command) {
         let kad = self.swarm.behaviour_mut();
         let (begun, missing, reply) = match command {
             Command::Bootstrap(others, reply) => {
@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_put_is_got_elsewhere_and_nothing_else() {
+    async fn another_member_gets_only_stored_records() {
         let (ip, five) = (IpAddr::from([127, 0, 0, 1]), NonZeroUsize::new(5).unwrap());
         let mut nodes = Vec::new();
         for _ in 0..4 {

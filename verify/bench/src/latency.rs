@@ -73,21 +73,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_those_of_what_was_recorded() {
+    fn percentiles_match_the_recorded_latencies() {
         let (mut low, mut high) = (Latencies::default(), Latencies::default());
         (1..=500).for_each(|ms| low.record(Duration::from_millis(ms)));
         (501..=1_000).for_each(|ms| high.record(Duration::from_millis(ms)));
         low.merge(&high);
-        let told = low.summary();
+        let summary = low.summary();
         assert_eq!(low.count(), 1_000);
-        for (told, ms) in [(told.p50_us, 500.0), (told.p90_us, 900.0), (told.p99_us, 990.0)] {
-            assert!((told / 1_000.0 - ms).abs() <= ms / 1_000.0, "{told} us is not {ms} ms");
+        for (summary, ms) in [(summary.p50_us, 500.0), (summary.p90_us, 900.0), (summary.p99_us, 990.0)] {
+            assert!((summary / 1_000.0 - ms).abs() <= ms / 1_000.0, "{summary} us is not {ms} ms");
         }
-        assert!((told.max_us / 1_000.0 - 1_000.0).abs() <= 1.0, "{told:?}");
+        assert!((summary.max_us / 1_000.0 - 1_000.0).abs() <= 1.0, "{summary:?}");
     }
 
     #[test]
-    fn one_that_is_too_long_is_the_longest() {
+    fn latencies_above_the_range_are_clamped() {
         let mut all = Latencies::default();
         all.record(2 * LONGEST);
         assert!(all.summary().max_us >= LONGEST.as_micros() as f64);

@@ -8,9 +8,9 @@
 //! - [`latency`], [`load`], [`cost`]: basic measurements.
 //! - [`wire`]: a network with a delay, using the kernel's own TCP.
 //! - [`kad`], [`ours`], [`hung`]: the two systems of `dht`, and hanging members of either.
-//! - [`processes`]: real daemons as processes, for `idle` and `cli`; [`agents`]: the same for serf's agents.
+//! - [`processes`]: real daemons as processes, for `idle` and `cli`; [`agents`]: daemons and serf's agents, for `agents`.
 //! - [`membership`]: overlays of three systems in virtual time, on one network.
-//! - [`lone`], [`etcd`], [`sqlite`], [`disk`]: targets of durable writes; [`http`]: client for servers; [`metrics`],
+//! - [`standalone`], [`etcd`], [`sqlite`], [`disk`]: targets of durable writes; [`http`]: client for servers; [`metrics`],
 //!   [`fsyncs`]: counters of a daemon.
 //! - [`state`]: replicated state, compared with other systems.
 //! - [`machine`], [`report`]: output.
@@ -25,7 +25,6 @@ pub mod hung;
 pub mod kad;
 pub mod latency;
 pub mod load;
-pub mod lone;
 pub mod machine;
 pub mod membership;
 pub mod metrics;
@@ -35,5 +34,6 @@ pub mod processes;
 pub mod report;
 pub mod scratch;
 pub mod sqlite;
+pub mod standalone;
 pub mod state;
 pub mod wire;

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_ends_in_time() {
+    async fn load_stops_at_its_time_limit() {
         let plan = Plan { at_most: Duration::from_millis(50), count: u64::MAX, ..PLAN };
         let outcome = drive(plan, |_| async {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -19,9 +19,9 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Time limit for convergence.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Polling interval for the daemons' views.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of daemons that join at the same time; more would only wait for each other on few cores.
 const JOINING_MAX: usize = 8;
 /// Timeout of one put or get.
@@ -95,11 +95,11 @@ impl Overlay {
             }
         }
         let overlay = Overlay { daemons, hung: stopped, _dir: dir };
-        overlay.meet(nodes as u64).await?;
+        overlay.wait_converged(nodes as u64).await?;
         Ok(overlay)
     }
 
-    async fn meet(&self, nodes: u64) -> Result<()> {
+    async fn wait_converged(&self, nodes: u64) -> Result<()> {
         let begun = Instant::now();
         for daemon in &self.daemons {
             loop {
@@ -108,8 +108,8 @@ impl Overlay {
                     break;
                 }
                 let name = daemon.name();
-                ensure!(begun.elapsed() < PATIENCE, "{name} sees {seen:?} of {nodes} after {PATIENCE:?}");
-                tokio::time::sleep(LOOK_EVERY).await;
+                ensure!(begun.elapsed() < TIMEOUT, "{name} sees {seen:?} of {nodes} after {TIMEOUT:?}");
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn what_was_put_is_got_elsewhere_and_nothing_else() {
+    async fn another_member_gets_only_stored_records() {
         let ip = IpAddr::from([127, 0, 0, 1]);
         let overlay = Overlay::start(ip, 3, 0, Store::Memory, None).await.unwrap();
         let daemons = overlay.daemons();

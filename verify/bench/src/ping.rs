@@ -11,7 +11,7 @@ use tokio::time::timeout;
 /// Size of the echoed message.
 const BYTES: usize = 64;
 /// Time limit for one round trip.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends 64 bytes to an echo server at `ip` and back, `count` times in sequence or until `at_most` has passed.
 ///
@@ -39,14 +39,14 @@ async fn echo(mut stream: TcpStream) -> std::io::Result<()> {
 }
 
 async fn rounds(address: SocketAddr, count: u64, at_most: Duration) -> Result<Latencies> {
-    let connect = timeout(PATIENCE, TcpStream::connect(address));
+    let connect = timeout(TIMEOUT, TcpStream::connect(address));
     let mut stream = connect.await.context("no connection in time")?.context("cannot connect")?;
     stream.set_nodelay(true).context("cannot set TCP_NODELAY")?;
     let (begun, mut latencies, mut bytes) = (Instant::now(), Latencies::default(), [7; BYTES]);
     while latencies.count() < count && begun.elapsed() < at_most {
         let started = Instant::now();
         stream.write_all(&bytes).await.context("cannot send")?;
-        let back = timeout(PATIENCE, stream.read_exact(&mut bytes)).await;
+        let back = timeout(TIMEOUT, stream.read_exact(&mut bytes)).await;
         back.context("no echo in time")?.context("cannot receive")?;
         latencies.record(started.elapsed());
     }

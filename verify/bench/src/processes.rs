@@ -11,11 +11,11 @@ use tempfile::TempDir;
 /// The output directory of `cargo build --release`, relative to this crate.
 const BUILT: &str = "../../target/release";
 /// Time limit for the start, and for convergence.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for leaving, after which the process is killed.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Names of the daemons.
 const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 
@@ -93,7 +93,7 @@ impl Lab {
         let runtime = Runtime::at(dir.path().join("run"));
         runtime.create()?;
         let mut lab = Lab { binaries, daemons: Vec::new(), dir };
-        lab.found()?;
+        lab.init_overlay()?;
         for name in &NAMES[..count] {
             let invite = match lab.daemons.first() {
                 Some(first) => Some(first.client.invite(&Default::default()).await?.token),
@@ -104,7 +104,7 @@ impl Lab {
             lab.daemons.push(Running { name, client, child });
             lab.await_last(&runtime).await?;
         }
-        lab.meet().await?;
+        lab.wait_converged().await?;
         Ok(lab)
     }
 
@@ -115,7 +115,7 @@ impl Lab {
         command
     }
 
-    fn found(&self) -> Result<()> {
+    fn init_overlay(&self) -> Result<()> {
         let mut command = self.chinwag();
         command.args(["init", "bench", "--data"]).arg(self.dir.path().join(NAMES[0]));
         let output = command.output().context("cannot run chinwag init")?;
@@ -145,17 +145,17 @@ impl Lab {
             if let Some(status) = daemon.child.try_wait()? {
                 bail!("{} ended at once: {status}", daemon.name);
             }
-            ensure!(begun.elapsed() < PATIENCE, "{} does not answer", daemon.name);
-            tokio::time::sleep(LOOK_EVERY).await;
+            ensure!(begun.elapsed() < TIMEOUT, "{} does not answer", daemon.name);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn meet(&self) -> Result<()> {
+    async fn wait_converged(&self) -> Result<()> {
         let (begun, all) = (Instant::now(), self.daemons.len() as u64);
         for daemon in &self.daemons {
             while daemon.client.status().await?.members.alive != all {
-                ensure!(begun.elapsed() < PATIENCE, "{} does not see all", daemon.name);
-                tokio::time::sleep(LOOK_EVERY).await;
+                ensure!(begun.elapsed() < TIMEOUT, "{} does not see all", daemon.name);
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())
@@ -180,8 +180,8 @@ impl Drop for Lab {
         }
         let begun = Instant::now();
         for daemon in &mut self.daemons {
-            while matches!(daemon.child.try_wait(), Ok(None)) && begun.elapsed() < LEAVE_WITHIN {
-                std::thread::sleep(LOOK_EVERY);
+            while matches!(daemon.child.try_wait(), Ok(None)) && begun.elapsed() < LEAVE_TIMEOUT {
+                std::thread::sleep(POLL_INTERVAL);
             }
             // Both fail only if the process has already ended.
             let _ = daemon.child.kill();

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn units_suit() {
+    fn units_match_the_magnitude() {
         assert_eq!([9.4, 2_400.0, 10_000_300.0].map(us), ["9 us", "2.40 ms", "10.00 s"]);
         assert_eq!([0.5, 12.34, 1234.5].map(number), ["0.50", "12.3", "1234"]);
     }

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_put_is_there_in_a_copy_of_its_files() {
+    async fn a_copy_of_the_files_contains_all_puts() {
         let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fill(&mut open(dir.path()).unwrap(), (0..3).map(|n| (n.to_string(), vec![n]))).unwrap();
         let db = Sqlite::start(dir.path()).unwrap();

@@ -1,6 +1,6 @@
 //! A network with a delay, transparent to the measured systems.
 //!
-//! The program moves itself into a network namespace of its own ([`enclose`]), where addresses of [`NETWORK`] are
+//! The program moves itself into a network namespace of its own ([`enter_namespace`]), where addresses of [`NETWORK`] are
 //! routed through a TUN device although they are local. A second process reads each packet there, delays it by half the
 //! round-trip time, and returns it to the kernel, which delivers it. So all bytes pass through real TCP: handshakes,
 //! windows and acknowledgements are delayed like data, and a system that sends more packets pays for each. (`tc netem`
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use tun_rs::{DeviceBuilder, SyncDevice};
 
 /// Set for the program in its own namespace.
-const ENCLOSED_ENV: &str = "CHINWAG_BENCH_ENCLOSED";
+const IN_NAMESPACE_ENV: &str = "CHINWAG_BENCH_ENCLOSED";
 /// The argument that starts the program as the carrier.
 pub const CARRY: &str = "__carry";
 /// Printed by the carrier when the device exists.
@@ -36,15 +36,15 @@ const MTU: u16 = 1_500;
 /// Packets queued between the kernel and the carrier: enough for 64 members that all send at once.
 const QUEUE_PACKETS: u32 = 10_000;
 /// Packets in flight. Beyond this the carrier stops reading, and the kernel drops packets.
-const UNDER_WAY_MAX: usize = 100_000;
+const IN_FLIGHT_MAX: usize = 100_000;
 
 /// Restarts this program in its own network namespace, unless it is in one already. `Some` is the exit code of that
 /// run, with which this process should end.
 ///
 /// # Errors
 /// If the system doesn't permit it: this needs root, or user namespaces and a `/dev/net/tun` accessible to all users.
-pub fn enclose() -> Result<Option<ExitCode>> {
-    if std::env::var_os(ENCLOSED_ENV).is_some() {
+pub fn enter_namespace() -> Result<Option<ExitCode>> {
+    if std::env::var_os(IN_NAMESPACE_ENV).is_some() {
         return Ok(None);
     }
     let mut command = Command::new("unshare");
@@ -53,7 +53,7 @@ pub fn enclose() -> Result<Option<ExitCode>> {
         command.args(["--user", "--map-root-user"]);
     }
     let program = std::env::current_exe().context("cannot tell which program this is")?;
-    command.arg(program).args(std::env::args_os().skip(1)).env(ENCLOSED_ENV, "1");
+    command.arg(program).args(std::env::args_os().skip(1)).env(IN_NAMESPACE_ENV, "1");
     let status =
         command.status().context("cannot run unshare; try: apt install util-linux, or --delay-ms 0")?;
     let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
@@ -70,17 +70,17 @@ impl Wire {
     /// # Errors
     /// If this isn't [such a namespace](enclose), or the system refuses.
     pub fn start(round_trip: Duration) -> Result<Self> {
-        ensure!(std::env::var_os(ENCLOSED_ENV).is_some(), "a wire needs a network namespace of its own");
+        ensure!(std::env::var_os(IN_NAMESPACE_ENV).is_some(), "a wire needs a network namespace of its own");
         let program = std::env::current_exe().context("cannot tell which program this is")?;
         let mut command = Command::new(program);
         command.arg(CARRY).arg((round_trip / 2).as_micros().to_string());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut wire = Wire(command.spawn().context("cannot start the carrier of packets")?);
-        let mut said = String::new();
+        let mut output = String::new();
         if let Some(stdout) = wire.0.stdout.take() {
-            BufReader::new(stdout).read_line(&mut said).context("the carrier says nothing")?;
+            BufReader::new(stdout).read_line(&mut output).context("the carrier does not answer")?;
         }
-        if said.trim_end() != READY {
+        if output.trim_end() != READY {
             bail!("no TUN device; try: as root, in a container with --device /dev/net/tun, or --delay-ms 0");
         }
         route()?;
@@ -136,7 +136,7 @@ type Packet = (Instant, Vec<u8>);
 
 /// Packets in flight, oldest first: with a constant delay, their order doesn't change.
 #[derive(Default)]
-struct UnderWay {
+struct InFlight {
     packets: Mutex<VecDeque<Packet>>,
     changed: Condvar,
 }
@@ -154,12 +154,12 @@ pub fn carry(one_way: Duration) -> Result<()> {
         options.tx_queue_len(QUEUE_PACKETS);
     });
     let device = Arc::new(device.build_sync().context("cannot make a TUN device")?);
-    let under_way = Arc::new(UnderWay::default());
-    let threads = (device.clone(), under_way.clone());
-    thread::spawn(move || take(&threads.0, &threads.1, one_way));
-    thread::spawn(move || give(&device, &under_way));
+    let in_flight = Arc::new(InFlight::default());
+    let threads = (device.clone(), in_flight.clone());
+    thread::spawn(move || receive_packets(&threads.0, &threads.1, one_way));
+    thread::spawn(move || return_packets(&device, &in_flight));
     let mut stdout = std::io::stdout().lock();
-    writeln!(stdout, "{READY}").and_then(|()| stdout.flush()).context("nobody listens")?;
+    writeln!(stdout, "{READY}").and_then(|()| stdout.flush()).context("standard output is closed")?;
     // No input ever arrives: it ends when the parent process does.
     //
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).context("cannot wait for the end")?;
@@ -167,30 +167,30 @@ pub fn carry(one_way: Duration) -> Result<()> {
 }
 
 /// Reads packets from the device.
-fn take(device: &SyncDevice, under_way: &UnderWay, one_way: Duration) {
+fn receive_packets(device: &SyncDevice, in_flight: &InFlight, one_way: Duration) {
     let mut buffer = vec![0; usize::from(MTU)];
     while let Ok(length) = device.recv(&mut buffer) {
         let arrives = Instant::now() + one_way;
-        let mut packets = under_way.packets.lock().expect(UNPOISONED);
-        while packets.len() >= UNDER_WAY_MAX {
-            packets = under_way.changed.wait(packets).expect(UNPOISONED);
+        let mut packets = in_flight.packets.lock().expect(UNPOISONED);
+        while packets.len() >= IN_FLIGHT_MAX {
+            packets = in_flight.changed.wait(packets).expect(UNPOISONED);
         }
         packets.push_back((arrives, buffer[..length].to_vec()));
-        under_way.changed.notify_all();
+        in_flight.changed.notify_all();
     }
 }
 
 /// Returns each packet to the device when it is due.
-fn give(device: &SyncDevice, under_way: &UnderWay) {
+fn return_packets(device: &SyncDevice, in_flight: &InFlight) {
     loop {
-        let mut packets = under_way.packets.lock().expect(UNPOISONED);
+        let mut packets = in_flight.packets.lock().expect(UNPOISONED);
         let (arrives, packet) = loop {
             match packets.pop_front() {
                 Some(first) => break first,
-                None => packets = under_way.changed.wait(packets).expect(UNPOISONED),
+                None => packets = in_flight.changed.wait(packets).expect(UNPOISONED),
             }
         };
-        under_way.changed.notify_all();
+        in_flight.changed.notify_all();
         drop(packets);
         thread::sleep(arrives.saturating_duration_since(Instant::now()));
         // A packet that the kernel refuses is lost, as on any network.

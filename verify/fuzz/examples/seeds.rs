@@ -17,9 +17,9 @@ use std::time::Duration;
 
 fn main() {
     let _ = std::fs::remove_dir_all(folder());
-    let scenes = scenes();
-    frames(&scenes);
-    for (name, (script, _)) in &scenes {
+    let scenarios = scenarios();
+    frames(&scenarios);
+    for (name, (script, _)) in &scenarios {
         write("node", name, script);
     }
     dictionary();
@@ -48,39 +48,39 @@ fn choose(target: &str, name: &str, which: u8, bytes: &[u8]) {
 }
 
 /// One frame per kind, which becomes a seed.
-type Seen = BTreeMap<String, Vec<u8>>;
+type FramesByKind = BTreeMap<String, Vec<u8>>;
 
 /// Short runs of an overlay of three nodes, with the scripts that reproduce the first node's inputs.
-fn scenes() -> Vec<(&'static str, (Vec<u8>, Seen))> {
-    let quiet = |scene: &mut Scene| scene.run(600);
-    let writes = |scene: &mut Scene| {
-        scene.run(100);
-        scene.does(Step::Write(0, 0, 2));
-        scene.others_write();
-        scene.run(400);
+fn scenarios() -> Vec<(&'static str, (Vec<u8>, FramesByKind))> {
+    let quiet = |scenario: &mut Scenario| scenario.run(600);
+    let writes = |scenario: &mut Scenario| {
+        scenario.run(100);
+        scenario.step(Step::Write(0, 0, 2));
+        scenario.others_write();
+        scenario.run(400);
     };
-    let records = |scene: &mut Scene| {
-        scene.run(100);
+    let records = |scenario: &mut Scenario| {
+        scenario.run(100);
         for what in [0, 4, 1, 5, 7] {
-            scene.does(Step::Ask(what, 1, 0));
-            scene.run(50);
+            scenario.step(Step::Dht(what, 1, 0));
+            scenario.run(50);
         }
-        scene.others_ask();
-        scene.run(200);
+        scenario.others_use_dht();
+        scenario.run(200);
     };
-    let broken = |scene: &mut Scene| {
-        scene.run(50);
-        scene.does(Step::Disk(1));
-        scene.does(Step::Write(3, 1, 1));
-        scene.does(Step::Ask(0, 2, 1));
-        scene.others_write();
-        scene.run(150);
-        scene.does(Step::Disk(2));
-        scene.run(100);
-        scene.does(Step::Disk(0));
-        scene.run(100);
+    let broken = |scenario: &mut Scenario| {
+        scenario.run(50);
+        scenario.step(Step::Disk(1));
+        scenario.step(Step::Write(3, 1, 1));
+        scenario.step(Step::Dht(0, 2, 1));
+        scenario.others_write();
+        scenario.run(150);
+        scenario.step(Step::Disk(2));
+        scenario.run(100);
+        scenario.step(Step::Disk(0));
+        scenario.run(100);
     };
-    let lonely = |scene: &mut Scene| {
+    let isolated = |scenario: &mut Scenario| {
         for step in [
             Step::Connect(0),
             Step::Record(0, 3, 1, 0),
@@ -99,30 +99,30 @@ fn scenes() -> Vec<(&'static str, (Vec<u8>, Seen))> {
             Step::Leave,
             Step::Pass(100),
         ] {
-            scene.does(step);
+            scenario.step(step);
         }
     };
-    let scenes: [(&str, &dyn Fn(&mut Scene)); 5] = [
+    let scenarios: [(&str, &dyn Fn(&mut Scenario)); 5] = [
         ("quiet", &quiet),
         ("writes", &writes),
         ("records", &records),
         ("broken", &broken),
-        ("lonely", &lonely),
+        ("isolated", &isolated),
     ];
-    scenes
+    scenarios
         .into_iter()
         .map(|(name, act)| {
-            let mut scene = Scene::new(name != "lonely");
-            act(&mut scene);
+            let mut scenario = Scenario::new(name != "isolated");
+            act(&mut scenario);
             // A target must accept the script.
-            script::run(&scene.script);
-            (name, (scene.script, scene.seen))
+            script::run(&scenario.script);
+            (name, (scenario.script, scenario.seen))
         })
         .collect()
 }
 
 /// Three nodes in virtual time. The inputs of the first one are recorded.
-struct Scene {
+struct Scenario {
     now: Moment,
     nodes: BTreeMap<NodeId, Node>,
     /// Frames in flight: arrival time, sender, receiver, lane.
@@ -130,34 +130,34 @@ struct Scene {
     links: BTreeSet<(NodeId, NodeId)>,
     script: Vec<u8>,
     /// The virtual time that the script has reached.
-    told: Moment,
-    seen: Seen,
+    replayed_until: Moment,
+    seen: FramesByKind,
     request: u64,
 }
 
 const OTHERS: [u8; 2] = [PEERS[0], PEERS[1]];
 
-impl Scene {
+impl Scenario {
     fn new(connected: bool) -> Self {
         let nodes = [ME].into_iter().chain(OTHERS).map(|n| (samples::id(n), script::node(n, START)));
-        let mut scene = Scene {
+        let mut scenario = Scenario {
             now: START,
             nodes: nodes.collect(),
             frames: VecDeque::new(),
             links: BTreeSet::new(),
             script: Vec::new(),
-            told: START,
-            seen: Seen::new(),
+            replayed_until: START,
+            seen: FramesByKind::new(),
             request: 0,
         };
         if connected {
             for (position, n) in OTHERS.into_iter().enumerate() {
-                Step::Connect(position as u8).write(&mut scene.script);
-                scene.connect(samples::id(ME), samples::id(n));
+                Step::Connect(position as u8).write(&mut scenario.script);
+                scenario.connect(samples::id(ME), samples::id(n));
             }
-            scene.connect(samples::id(OTHERS[0]), samples::id(OTHERS[1]));
+            scenario.connect(samples::id(OTHERS[0]), samples::id(OTHERS[1]));
         }
-        scene
+        scenario
     }
 
     fn connect(&mut self, a: NodeId, b: NodeId) {
@@ -166,17 +166,17 @@ impl Scene {
         self.handle(b, Input::Connected { peer: a, grant: samples::grant_of(a) });
     }
 
-    /// A step of the first node. The scene simulates its effect on the other nodes.
-    fn does(&mut self, step: Step) {
+    /// A step of the first node. The scenario simulates its effect on the other nodes.
+    fn step(&mut self, step: Step) {
         self.catch_up();
         step.write(&mut self.script);
         let me = samples::id(ME);
         match step {
             Step::Pass(ms) => {
-                self.told += Duration::from_millis(ms.into());
-                self.now = self.told;
+                self.replayed_until += Duration::from_millis(ms.into());
+                self.now = self.replayed_until;
             }
-            Step::Write(..) | Step::Ask(..) => {
+            Step::Write(..) | Step::Dht(..) => {
                 // Its own frames aren't recorded: the others' answers are, and these follow from what the others do.
                 self.request += 1;
                 let key = "k0".parse().expect("a key");
@@ -202,19 +202,19 @@ impl Scene {
         }
     }
 
-    fn others_ask(&mut self) {
+    fn others_use_dht(&mut self) {
         use chinwag_dht::RecordOp;
         let until = self.now + Duration::from_secs(2);
         let key = || "r3".parse().expect("a key");
-        let asks = [
+        let ops = [
             RecordOp::Put { key: key(), edit: Edit::Set(value("theirs")), expires: None, quorum: Some(3) },
             RecordOp::PutBlob { bytes: b"a blob"[..].into(), expires: None, quorum: Some(2) },
             RecordOp::Get { key: RecordKey::Cell(key()), quorum: Some(3) },
             RecordOp::Find { key: RecordKey::Cell(key()) },
         ];
-        for (n, ask) in asks.into_iter().enumerate() {
+        for (n, op) in ops.into_iter().enumerate() {
             let request = RequestId(n as u64 + 1);
-            self.handle(samples::id(OTHERS[0]), Dht::Request { request, op: ask, until });
+            self.handle(samples::id(OTHERS[0]), Dht::Request { request, op, until });
             self.run(30);
         }
     }
@@ -241,10 +241,10 @@ impl Scene {
     }
 
     fn catch_up(&mut self) {
-        let passed = self.now.since(self.told).as_millis() as u16;
+        let passed = self.now.since(self.replayed_until).as_millis() as u16;
         if passed > 0 {
             Step::Pass(passed).write(&mut self.script);
-            self.told += Duration::from_millis(passed.into());
+            self.replayed_until += Duration::from_millis(passed.into());
         }
     }
 
@@ -294,14 +294,14 @@ fn kind(lane: Lane, bytes: &[u8]) -> String {
     shown.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect::<String>().to_lowercase()
 }
 
-fn frames(scenes: &[(&'static str, (Vec<u8>, Seen))]) {
-    let mut seen = Seen::new();
-    for (_, (_, frames)) in scenes {
+fn frames(scenarios: &[(&'static str, (Vec<u8>, FramesByKind))]) {
+    let mut seen = FramesByKind::new();
+    for (_, (_, frames)) in scenarios {
         for (kind, bytes) in frames {
             seen.entry(kind.clone()).or_insert_with(|| bytes.clone());
         }
     }
-    assert!(seen.len() >= 12, "the scenes say much: {:?}", seen.keys());
+    assert!(seen.len() >= 12, "too few kinds of frames: {:?}", seen.keys());
     for (kind, bytes) in seen {
         assert!(Lane::ALL.iter().any(|lane| wire::decode(*lane, &bytes).is_ok()), "{kind} doesn't decode");
         write("wire", &kind, &bytes);
@@ -391,7 +391,7 @@ fn some_records() -> Vec<Record> {
     cells.chain([Record::blob(*b"a blob's bytes", samples::id(2), NOW)]).collect()
 }
 
-fn held(record: Record) -> IndexEntry {
+fn index_entry(record: Record) -> IndexEntry {
     IndexEntry::of(record.validate(NOW).expect("a sample is valid")).0
 }
 
@@ -405,7 +405,7 @@ fn records() {
             forwarded: n % 2 == 0,
         };
         choose("records", &format!("message-{n}"), 5, &codec::encode(&put));
-        choose("records", &format!("held-{n}"), 4, &codec::encode(&held(record)));
+        choose("records", &format!("index-{n}"), 4, &codec::encode(&index_entry(record)));
     }
     let cells = some_cells();
     choose("records", "context", 1, &codec::encode(&cells[1].context()));
@@ -597,7 +597,7 @@ mod daemon {
         let offer = (chinwag_base::Role::Member, None::<u64>);
         let invite = (offer, NOW, NOW.plus_ms(600_000), 3_u32, vec![samples::id(3)]);
         write_row("invite", 2, &invite, fuzzing::invite_row);
-        for (n, entry) in some_records().into_iter().map(held).enumerate() {
+        for (n, entry) in some_records().into_iter().map(index_entry).enumerate() {
             let id = entry.key.id();
             write_row(&format!("record-{n}"), 3, &entry, |row| fuzzing::record_row(id.as_bytes(), row));
         }

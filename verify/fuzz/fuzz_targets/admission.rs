@@ -16,9 +16,9 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 fn check(stream: &[u8]) {
-    let (read, held) = alloc::peak(|| fuzzing::admission(stream));
+    let (read, peak) = alloc::peak(|| fuzzing::admission(stream));
     // The buffer for one message is allocated by its announced length, which is checked first.
-    assert_allocation(stream.len() + 2 * chinwag_base::limits::ADMISSION_BYTES_MAX, held);
+    assert_allocation(stream.len() + 2 * chinwag_base::limits::ADMISSION_BYTES_MAX, peak);
     for (n, message) in read.into_iter().enumerate() {
         let Some(written) = message else { continue };
         assert!(written.len() <= stream.len());

@@ -49,16 +49,17 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 fn clock(bytes: &[u8]) {
-    let (clock, held) = alloc::peak(|| codec::decode::<LIMIT, Clock>(bytes));
-    assert_allocation(bytes.len(), held);
+    let (clock, peak) = alloc::peak(|| codec::decode::<LIMIT, Clock>(bytes));
+    assert_allocation(bytes.len(), peak);
     let Ok(clock) = clock else { return };
     // A clock that lists a replica twice may have more gaps than can be sent. The encoded clock then covers less, never
     // more.
-    let told: Clock = codec::decode::<{ 4 * LIMIT }, _>(&codec::encode(&clock)).expect("a clock decodes");
-    assert!(clock.contains_all(&told));
+    let decoded_clock: Clock =
+        codec::decode::<{ 4 * LIMIT }, _>(&codec::encode(&clock)).expect("a clock decodes");
+    assert!(clock.contains_all(&decoded_clock));
     if clock.gaps() <= CLOCK_GAPS_MAX {
-        assert_eq!(told, clock);
-        assert_eq!(told.digest(), clock.digest());
+        assert_eq!(decoded_clock, clock);
+        assert_eq!(decoded_clock.digest(), clock.digest());
     }
     let ours = samples::clock();
     let mut both = ours.clone();
@@ -100,7 +101,7 @@ fn replicas(mut bytes: &[u8]) {
                 }
                 Staged::New => assert!(entry.check().is_ok()),
                 Staged::Duplicate | Staged::InTransfer => {
-                    panic!("each dot comes once, and no cells are on their way")
+                    panic!("each dot comes once, and no state transfer is running")
                 }
             }
             if !together {

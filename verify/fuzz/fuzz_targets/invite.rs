@@ -10,8 +10,8 @@ const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 fuzz_target!(|bytes: &[u8]| {
     if let Some(text) = text(bytes) {
-        let (_, held) = alloc::peak(|| text.parse::<Invite>());
-        assert_allocation(text.len(), held);
+        let (_, peak) = alloc::peak(|| text.parse::<Invite>());
+        assert_allocation(text.len(), peak);
         printed::<Invite>(text);
     }
     let token = token("home", bytes);

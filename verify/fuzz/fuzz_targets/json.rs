@@ -4,10 +4,10 @@
 
 use chinwag_api::{
     Bytes, Cell, Change, Check, Compacted, DhtBlob, DhtCell, DhtFound, DhtRecords, DhtWrite, DhtWritten,
-    Diff, Digest, Doctor, Failure, EvictRequest, Evicted, InitRequest, InviteReply, InviteRequest,
-    JoinReply, JoinRequest, Keys, Members, NodeEvent, Status, Trace, WriteReply, WriteRequest,
+    Diff, Digest, Doctor, EvictRequest, Evicted, Failure, InitRequest, InviteReply, InviteRequest, JoinReply,
+    JoinRequest, Keys, Members, NodeEvent, Status, Trace, WriteReply, WriteRequest,
 };
-use chinwag_fuzz::assert_tame;
+use chinwag_fuzz::assert_printable;
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -59,7 +59,7 @@ fn request<T: Serialize + DeserializeOwned + PartialEq + Debug>(
             assert_eq!(parse(&again).as_ref(), Ok(&value));
         }
         Err(failure) => {
-            assert_tame(&failure.message);
+            assert_printable(&failure.message);
             let _ = failure.to_string();
         }
     }

@@ -9,8 +9,8 @@ use libfuzzer_sys::fuzz_target;
 fuzz_target!(|bytes: &[u8]| {
     // Also with a valid first line, so that the fuzzer reaches the content.
     for blob in [bytes.to_vec(), [MAGIC, bytes].concat()] {
-        let (manifest, held) = alloc::peak(|| Manifest::from_blob(&blob));
-        assert_allocation(blob.len(), held);
+        let (manifest, peak) = alloc::peak(|| Manifest::from_blob(&blob));
+        assert_allocation(blob.len(), peak);
         let Ok(manifest) = manifest else { continue };
         assert_eq!(manifest.to_blob(), blob);
         let (height, len) = (manifest.height(), manifest.len());

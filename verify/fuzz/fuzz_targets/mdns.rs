@@ -22,7 +22,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
             let packet = fuzzing::mdns_announcement(overlay, peer, addresses.clone());
             assert_eq!(fuzzing::mdns(overlay, &packet), Some(Some((peer, addresses))));
-            assert_eq!(fuzzing::mdns(other, &packet), None, "each overlay hears its own");
+            assert_eq!(fuzzing::mdns(other, &packet), None, "other overlays ignore it");
         }
     }
 });

@@ -4,8 +4,8 @@
 #![no_main]
 
 use chinwag_base::codec;
-use chinwag_dht::{Cell, CausalContext, IndexEntry, Message, Record, RecordKey};
-use chinwag_fuzz::{assert_tame, decoded_tightly, samples};
+use chinwag_dht::{CausalContext, Cell, IndexEntry, Message, Record, RecordKey};
+use chinwag_fuzz::{assert_printable, decoded_tightly, samples};
 use libfuzzer_sys::fuzz_target;
 
 const LIMIT: usize = 1 << 20;
@@ -33,11 +33,11 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         4 => {
-            if let Some(held) = decoded_tightly::<LIMIT, IndexEntry>(bytes) {
-                let _ = (held.digest(), held.memory_bytes(), held.blob_bytes(), held.to_record(None));
-                let mut joined = held.clone();
-                if joined.join(&held).is_ok() {
-                    assert_eq!(joined.digest(), held.digest());
+            if let Some(entry) = decoded_tightly::<LIMIT, IndexEntry>(bytes) {
+                let _ = (entry.digest(), entry.memory_bytes(), entry.blob_bytes(), entry.to_record(None));
+                let mut joined = entry.clone();
+                if joined.join(&entry).is_ok() {
+                    assert_eq!(joined.digest(), entry.digest());
                 }
             }
         }
@@ -48,13 +48,13 @@ fuzz_target!(|bytes: &[u8]| {
 
 fn validate(record: Record) {
     match record.validate(samples::NOW) {
-        Err(why) => assert_tame(&why.to_string()),
+        Err(why) => assert_printable(&why.to_string()),
         Ok(valid) => {
             let bytes = codec::encode(&*valid);
             let again: Record = codec::decode::<LIMIT, _>(&bytes).expect("a valid record decodes");
-            assert_eq!(again.validate(samples::NOW).as_ref(), Ok(&valid), "what is valid stays so");
-            let (held, blob) = IndexEntry::of(valid.clone());
-            assert_eq!(held.to_record(blob), Some(valid.into_record()));
+            assert_eq!(again.validate(samples::NOW).as_ref(), Ok(&valid), "a valid record stays valid");
+            let (entry, blob) = IndexEntry::of(valid.clone());
+            assert_eq!(entry.to_record(blob), Some(valid.into_record()));
         }
     }
 }

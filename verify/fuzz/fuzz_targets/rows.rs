@@ -1,4 +1,4 @@
-//! Rows of a possibly damaged disk, and the files of a home directory. The first byte selects the type. The row's
+//! Rows of a possibly damaged disk, and the files of a data directory. The first byte selects the type. The row's
 //! checksum is computed for the input, so that the fuzzer reaches the content. Accepted values are encoded as
 //! equivalent ones.
 #![no_main]
@@ -17,10 +17,10 @@ fuzz_target!(|bytes: &[u8]| {
         1 => assert_round_trip(&row, fuzzing::members_file),
         2 => assert_round_trip(&row, fuzzing::invite_row),
         3 => {
-            let held = codec::decode::<{ 1 << 20 }, IndexEntry>(bytes);
-            let id = held.map(|held| *held.key.id().as_bytes()).unwrap_or_default();
+            let entry = codec::decode::<{ 1 << 20 }, IndexEntry>(bytes);
+            let id = entry.map(|entry| *entry.key.id().as_bytes()).unwrap_or_default();
             assert_round_trip(&row, |row| fuzzing::record_row(&id, row));
-            assert_eq!(fuzzing::record_row(&[7; 32], &row), None, "a row has one place");
+            assert_eq!(fuzzing::record_row(&[7; 32], &row), None, "a row is valid only under its id");
         }
         4 => assert_round_trip(&row, fuzzing::cell_row),
         _ => {
@@ -35,8 +35,8 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 fn assert_round_trip(row: &[u8], read: impl Fn(&[u8]) -> Option<Vec<u8>>) {
-    let (written, held) = alloc::peak(|| read(row));
-    assert_allocation(2 * row.len(), held);
+    let (written, peak) = alloc::peak(|| read(row));
+    assert_allocation(2 * row.len(), peak);
     let Some(written) = written else { return };
     assert_eq!(read(&written), Some(written));
 }

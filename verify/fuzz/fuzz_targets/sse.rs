@@ -14,9 +14,9 @@ fuzz_target!(|bytes: &[u8]| {
         pieces.extend(parser.feed(piece).expect("too short to be too large"));
     }
     assert_eq!(pieces, whole);
-    let told: usize = whole.iter().map(|event| event.data.len()).sum();
+    let data_bytes: usize = whole.iter().map(|event| event.data.len()).sum();
     // An invalid byte is replaced by a character of three bytes.
-    assert!(told <= 3 * bytes.len());
+    assert!(data_bytes <= 3 * bytes.len());
     for event in &whole {
         assert!(!event.name.contains('\n'));
         // A parsed event, encoded again, gives the same event.

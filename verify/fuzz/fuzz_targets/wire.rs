@@ -3,16 +3,16 @@
 #![no_main]
 
 use chinwag_base::{Lane, PROTOCOL_VERSION};
-use chinwag_fuzz::{alloc, assert_frame_allocation, assert_tame};
+use chinwag_fuzz::{alloc, assert_frame_allocation, assert_printable};
 use chinwag_node::wire::{self, Frame};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
     for lane in Lane::ALL {
-        let (frame, held) = alloc::peak(|| wire::decode(lane, bytes));
-        assert_frame_allocation(bytes.len(), held);
+        let (frame, peak) = alloc::peak(|| wire::decode(lane, bytes));
+        assert_frame_allocation(bytes.len(), peak);
         match frame {
-            Err(why) => assert_tame(&why.to_string()),
+            Err(why) => assert_printable(&why.to_string()),
             Ok(frame) => {
                 assert!(bytes[0] == PROTOCOL_VERSION as u8 && bytes.len() <= 1 + lane.frame_bytes_max());
                 let again = wire::encode(&frame);

@@ -13,7 +13,7 @@ struct Counting;
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-fn taken(bytes: usize) {
+fn count_alloc(bytes: usize) {
     // A thread that is ending frees memory without its counters.
     let _ = LIVE.try_with(|live| {
         live.set(live.get().wrapping_add(bytes));
@@ -26,30 +26,30 @@ fn taken(bytes: usize) {
     });
 }
 
-fn given(bytes: usize) {
+fn count_free(bytes: usize) {
     let _ = LIVE.try_with(|live| live.set(live.get().wrapping_sub(bytes)));
 }
 
 // SAFETY: every call is forwarded unchanged to the system allocator; counting allocates nothing.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        taken(layout.size());
+        count_alloc(layout.size());
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        taken(layout.size());
+        count_alloc(layout.size());
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        given(layout.size());
+        count_free(layout.size());
         unsafe { System.dealloc(at, layout) }
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        given(layout.size());
-        taken(size);
+        count_free(layout.size());
+        count_alloc(size);
         unsafe { System.realloc(at, layout, size) }
     }
 }

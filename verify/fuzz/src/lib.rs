@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 /// items needs, and far less than an unchecked length would cause.
 pub const ALLOCATED_PER_BYTE_MAX: usize = 48;
 
-/// The same for frames, whose entries and cells are packed (`chinwag_crdt::packed`): three bytes may be a part of a
+/// Maximum allocation per input byte for frames, whose entries and cells are packed (`chinwag_crdt::packed`): three bytes may be a part of a
 /// cell, which takes 128 bytes in memory, and two or three times that while its list grows.
 pub const FRAME_ALLOCATED_PER_BYTE_MAX: usize = 144;
 
@@ -40,8 +40,8 @@ pub const ALLOCATED_BYTES_FREE: usize = 8 * 1_024;
 pub fn decoded<const LIMIT: usize, T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
     bytes: &[u8],
 ) -> Option<T> {
-    let (value, held) = alloc::peak(|| codec::decode::<LIMIT, T>(bytes));
-    assert_allocation(bytes.len(), held);
+    let (value, peak) = alloc::peak(|| codec::decode::<LIMIT, T>(bytes));
+    assert_allocation(bytes.len(), peak);
     let value = value.ok()?;
     assert!(bytes.len() <= LIMIT);
     let again = codec::encode(&value);
@@ -61,15 +61,16 @@ pub fn decoded_tightly<const LIMIT: usize, T: Serialize + DeserializeOwned + Par
 }
 
 /// Checks the peak allocation against the length of the input.
-pub fn assert_allocation(given: usize, held: usize) {
-    let allowed = ALLOCATED_BYTES_FREE + ALLOCATED_PER_BYTE_MAX * given;
-    assert!(held <= allowed, "{given} bytes made a decoder hold {held}");
+pub fn assert_allocation(input_bytes: usize, peak: usize) {
+    let allowed = ALLOCATED_BYTES_FREE + ALLOCATED_PER_BYTE_MAX * input_bytes;
+    assert!(peak <= allowed, "{input_bytes} bytes made a decoder hold {peak}");
 }
 
-/// The same for frames.
-pub fn assert_frame_allocation(given: usize, held: usize) {
-    let allowed = ALLOCATED_BYTES_FREE + (FRAME_ALLOCATED_PER_BYTE_MAX * given).min(FRAME_ALLOCATED_MAX);
-    assert!(held <= allowed, "{given} bytes made a frame hold {held}");
+/// Checks the peak allocation of a frame's decoder against the length of the input.
+pub fn assert_frame_allocation(input_bytes: usize, peak: usize) {
+    let allowed =
+        ALLOCATED_BYTES_FREE + (FRAME_ALLOCATED_PER_BYTE_MAX * input_bytes).min(FRAME_ALLOCATED_MAX);
+    assert!(peak <= allowed, "{input_bytes} bytes made a frame hold {peak}");
 }
 
 /// The text in `bytes`, if they are valid UTF-8.
@@ -93,13 +94,13 @@ where
             Some(value)
         }
         Err(why) => {
-            assert_tame(&why.to_string());
+            assert_printable(&why.to_string());
             None
         }
     }
 }
 
 /// Checks that an error's text can't control a terminal.
-pub fn assert_tame(told: &str) {
-    assert!(!told.contains(chinwag_base::key::is_unprintable), "{told:?}");
+pub fn assert_printable(message: &str) {
+    assert!(!message.contains(chinwag_base::key::is_unprintable), "{message:?}");
 }

@@ -108,7 +108,10 @@ pub fn entries() -> (Vec<Entry>, Replica) {
         Op::Delete { key: key("app/greeting"), kind: None },
         Op::Enable { key: key("open") },
         Op::Set { key: field("user", "name"), value: value("ada") },
-        Op::Leased { term: Term::Ms(1_000), op: Box::new(Op::Add { key: key("seats"), element: value("7") }) },
+        Op::Leased {
+            term: Term::Ms(1_000),
+            op: Box::new(Op::Add { key: key("seats"), element: value("7") }),
+        },
         Op::Leased { term: Term::Ephemeral, op: Box::new(Op::Enable { key: key("here") }) },
         Op::Delete { key: key("user"), kind: Some(Kind::Map) },
     ];

@@ -72,7 +72,7 @@ pub enum Step {
     /// A client writes: operation, key, number of members to wait for.
     Write(u8, u8, u8),
     /// A client uses the DHT: operation, key, number of owners.
-    Ask(u8, u8, u8),
+    Dht(u8, u8, u8),
     /// The disk becomes fast, broken or slow.
     Disk(u8),
     /// A frame that the node has sent returns from a peer, with one changed byte.
@@ -117,8 +117,8 @@ impl Step {
             Step::Record(peer, generation, incarnation, how) => {
                 bytes.extend_from_slice(&[4, *peer, *generation, *incarnation, *how]);
             }
-            Step::Write(what, key, wait) => bytes.extend_from_slice(&[5, *what, *key, *wait]),
-            Step::Ask(what, key, quorum) => bytes.extend_from_slice(&[6, *what, *key, *quorum]),
+            Step::Write(kind, key, wait) => bytes.extend_from_slice(&[5, *kind, *key, *wait]),
+            Step::Dht(kind, key, quorum) => bytes.extend_from_slice(&[6, *kind, *key, *quorum]),
             Step::Disk(how) => bytes.extend_from_slice(&[7, *how]),
             Step::Echo(which, peer, at, to) => {
                 bytes.extend_from_slice(&[8, *which, *peer]);
@@ -165,8 +165,8 @@ fn step(bytes: &mut &[u8]) -> Option<Step> {
         2 => Step::Connect(take::<1>(bytes)?[0]),
         3 => take(bytes).map(|[peer, why]| Step::Disconnect(peer, why))?,
         4 => take(bytes).map(|[peer, generation, i, how]| Step::Record(peer, generation, i, how))?,
-        5 => take(bytes).map(|[what, key, wait]| Step::Write(what, key, wait))?,
-        6 => take(bytes).map(|[what, key, quorum]| Step::Ask(what, key, quorum))?,
+        5 => take(bytes).map(|[kind, key, wait]| Step::Write(kind, key, wait))?,
+        6 => take(bytes).map(|[kind, key, quorum]| Step::Dht(kind, key, quorum))?,
         7 => Step::Disk(take::<1>(bytes)?[0]),
         8 => take(bytes)
             .map(|[n, peer, low, high, to]| Step::Echo(n, peer, u16::from_le_bytes([low, high]), to))?,
@@ -182,7 +182,7 @@ fn step(bytes: &mut &[u8]) -> Option<Step> {
 /// The state of the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Disk {
-    Quick,
+    Fast,
     Broken,
     /// It answers when it becomes fast or broken.
     Slow,
@@ -208,7 +208,7 @@ impl Default for World {
         let mut world = World {
             node: node(ME, START),
             now: START,
-            disk: Disk::Quick,
+            disk: Disk::Fast,
             waiting: Vec::new(),
             blobs: BTreeMap::new(),
             links: BTreeSet::new(),
@@ -248,10 +248,10 @@ impl World {
             Step::Record(n, generation, incarnation, how) => {
                 self.record(peer(n), generation, incarnation, how);
             }
-            Step::Write(what, key, wait) => self.write(what, key, wait),
-            Step::Ask(what, key, quorum) => self.ask(what, key, quorum),
+            Step::Write(kind, key, wait) => self.write(kind, key, wait),
+            Step::Dht(kind, key, quorum) => self.dht_request(kind, key, quorum),
             Step::Disk(how) => {
-                self.disk = [Disk::Quick, Disk::Broken, Disk::Slow][usize::from(how) % 3];
+                self.disk = [Disk::Fast, Disk::Broken, Disk::Slow][usize::from(how) % 3];
                 if self.disk != Disk::Slow {
                     for answer in std::mem::take(&mut self.waiting) {
                         self.handle(answer);
@@ -337,18 +337,18 @@ impl World {
         self.frame(samples::id(from), lane, wire::encode(&wire::Frame::Membership(message)));
     }
 
-    fn write(&mut self, what: u8, key: u8, wait: u8) {
+    fn write(&mut self, kind: u8, key: u8, wait: u8) {
         let key: chinwag_base::Key = format!("k{}", key % 4).parse().expect("a key");
-        let value = samples::value(&format!("v{}", what / 8));
-        let op = match what % 9 {
+        let value = samples::value(&format!("v{}", kind / 8));
+        let op = match kind % 9 {
             0 => Op::Set { key, value },
             1 => Op::Add { key, element: value },
             2 => Op::Remove { key, element: value },
-            3 => Op::Increment { key, by: i64::from(what) - 100 },
+            3 => Op::Increment { key, by: i64::from(kind) - 100 },
             4 => Op::Delete { key, kind: None },
             5 => Op::Enable { key },
             6 => Op::Set { key: key.field("f").expect("a field"), value },
-            7 => Op::Leased { term: Term::Ms(u64::from(what) * 10), op: Box::new(Op::Set { key, value }) },
+            7 => Op::Leased { term: Term::Ms(u64::from(kind) * 10), op: Box::new(Op::Set { key, value }) },
             _ => Op::Delete { key, kind: Some(Kind::Set) },
         };
         let wait =
@@ -358,13 +358,13 @@ impl World {
         self.handle(Gossip::Write { request, ops: vec![op], wait, wait_until });
     }
 
-    fn ask(&mut self, what: u8, key: u8, quorum: u8) {
+    fn dht_request(&mut self, kind: u8, key: u8, quorum: u8) {
         let key: chinwag_base::Key = format!("r{}", key % 4).parse().expect("a key");
-        let value = samples::value(&format!("v{}", what / 8));
+        let value = samples::value(&format!("v{}", kind / 8));
         let quorum = (quorum != 0).then_some(usize::from(quorum % 8));
         let named = key.clone();
         let put = |edit| RecordOp::Put { key: named, edit, expires: None, quorum };
-        let ask = match what % 8 {
+        let op = match kind % 8 {
             0 => put(Edit::Set(value)),
             1 => put(Edit::Add(value)),
             2 => put(Edit::Remove(value)),
@@ -375,7 +375,7 @@ impl World {
             _ => RecordOp::Get { key: RecordKey::Blob(chinwag_dht::BlobHash::of(value.as_bytes())), quorum },
         };
         let request = RequestId(self.request());
-        self.handle(Dht::Request { request, op: ask, until: self.now + Duration::from_secs(2) });
+        self.handle(Dht::Request { request, op, until: self.now + Duration::from_secs(2) });
     }
 
     fn request(&mut self) -> u64 {
@@ -395,8 +395,8 @@ impl World {
         loop {
             while let Some(output) = self.node.poll_output() {
                 outputs += 1;
-                assert!(outputs <= OUTPUTS_AT_ONCE_MAX, "a node answers forever");
-                inputs.extend(self.take(output));
+                assert!(outputs <= OUTPUTS_AT_ONCE_MAX, "a node produces outputs forever");
+                inputs.extend(self.perform(output));
             }
             let Some(input) = inputs.pop_front() else { return };
             self.node.handle(self.now, input);
@@ -404,7 +404,7 @@ impl World {
     }
 
     /// Performs an output, and returns the resulting input.
-    fn take(&mut self, output: Output) -> Option<Input> {
+    fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::Send { lane, slot, bytes, .. } => {
                 assert!(!bytes.is_empty() && bytes.len() <= lane.frame_bytes_max());
@@ -416,11 +416,11 @@ impl World {
             }
             Output::Persist { batch, .. } => {
                 let why = "no space".to_owned();
-                self.answer(Gossip::Persisted { batch }, Gossip::PersistFailed { batch, why })
+                self.complete(Gossip::Persisted { batch }, Gossip::PersistFailed { batch, why })
             }
             Output::Checkpoint { .. } => {
                 let why = "no space".to_owned();
-                self.answer(Gossip::Checkpointed, Gossip::CheckpointFailed { why })
+                self.complete(Gossip::Checkpointed, Gossip::CheckpointFailed { why })
             }
             // Membership has no input for a failed write.
             Output::Store { serial, .. } => self.disk_reply(Membership::Stored { serial }.into(), None),
@@ -437,11 +437,14 @@ impl World {
                     }
                 }
                 let why = "no space".to_owned();
-                self.answer(Dht::Persisted { batch }, Dht::PersistFailed { batch, why })
+                self.complete(Dht::Persisted { batch }, Dht::PersistFailed { batch, why })
             }
             Output::LoadBlob { load, id } => {
                 let blob = Ok(self.blobs.get(&id).cloned());
-                self.answer(Dht::Loaded { load, blob }, Dht::Loaded { load, blob: Err("unreadable".into()) })
+                self.complete(
+                    Dht::Loaded { load, blob },
+                    Dht::Loaded { load, blob: Err("unreadable".into()) },
+                )
             }
             Output::DialThrough { .. } => unreachable!("all simulated routes are near"),
             Output::Close { peer } => {
@@ -453,7 +456,7 @@ impl World {
                 None
             }
             Output::Dial { addresses, .. } => {
-                assert!(!addresses.is_empty(), "a dial knows where");
+                assert!(!addresses.is_empty(), "a dial has an address");
                 None
             }
             Output::Event(event) => {
@@ -465,14 +468,14 @@ impl World {
         }
     }
 
-    fn answer<I: Into<Input>>(&mut self, done: I, failed: I) -> Option<Input> {
+    fn complete<I: Into<Input>>(&mut self, done: I, failed: I) -> Option<Input> {
         self.disk_reply(done.into(), Some(failed.into()))
     }
 
     /// The disk's immediate reply. A slow disk queues `done` instead.
     fn disk_reply(&mut self, done: Input, failed: Option<Input>) -> Option<Input> {
         match self.disk {
-            Disk::Quick => Some(done),
+            Disk::Fast => Some(done),
             Disk::Broken => failed,
             Disk::Slow => {
                 self.waiting.push(done);
@@ -506,7 +509,7 @@ impl World {
         let me = members.iter().find(|member| member.id == samples::id(ME)).expect("a node knows itself");
         let expected =
             if self.left { chinwag_membership::State::Stopped } else { chinwag_membership::State::Alive };
-        assert_eq!(me.state, expected, "nobody talks a node into its own death");
+        assert_eq!(me.state, expected, "no peer changes a node's own state");
     }
 }
 

@@ -132,7 +132,7 @@ async fn run() -> Result<ExitCode> {
 
 async fn measure(args: &Args, binaries: &Binaries, system: System, nodes: u16) -> Result<Figures> {
     let gone = args.gone.unwrap_or((nodes / 10).max(1));
-    ensure!(gone < nodes, "somebody has to be left: --gone is below each of --nodes");
+    ensure!(gone < nodes, "--gone must be less than each of --nodes");
     let (settle, limit) = (Duration::from_secs(args.settle), Duration::from_secs(args.limit));
     let mut figures = Figures { nodes, gone, ..Figures::default() };
     for round in 0..args.rounds {

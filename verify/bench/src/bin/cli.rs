@@ -16,8 +16,8 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-/// Target for the median; the README explains it.
-const GOAL: Duration = Duration::from_millis(50);
+/// Target for the median.
+const TARGET: Duration = Duration::from_millis(50);
 /// Unmeasured runs at the start, which fill the page cache.
 const WARM_UP: usize = 5;
 /// A process that does nothing.
@@ -90,7 +90,7 @@ async fn run() -> Result<ExitCode> {
         });
     }
     let result = json!({
-        "bench": "cli", "commands": rows, "goal_us": GOAL.as_micros() as u64, "machine": machine,
+        "bench": "cli", "commands": rows, "target_us": TARGET.as_micros() as u64, "machine": machine,
     });
     let table: Vec<Vec<String>> = rows
         .iter()
@@ -101,8 +101,8 @@ async fn run() -> Result<ExitCode> {
         })
         .collect();
     let table = report::table(&["", "runs", "p50", "p90", "p99", "max", "x nothing"], &table);
-    let goal = us(GOAL.as_micros() as f64);
-    let text = format!("commands, from start to end; goal {goal}\n\n{table}\n{}\n", machine.line());
+    let target = us(TARGET.as_micros() as f64);
+    let text = format!("commands, from start to end; target {target}\n\n{table}\n{}\n", machine.line());
     report::print(args.json, &result, &text).context("standard output is closed")?;
     Ok(ExitCode::SUCCESS)
 }

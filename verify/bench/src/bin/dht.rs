@@ -37,9 +37,9 @@ const WARM_UP: u64 = 64;
 /// Number of records, which gets read repeatedly.
 const RECORDS: u64 = 500;
 /// Concurrency of the unmeasured operations.
-const PREPARING: usize = 32;
+const PREPARE_CONCURRENCY: usize = 32;
 /// Time limit for them.
-const PREPARE_WITHIN: Duration = Duration::from_secs(120);
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Duration of the idle measurement.
 const IDLE: Duration = Duration::from_secs(2);
 /// Number of TCP echoes for the round-trip time.
@@ -50,7 +50,7 @@ const PING_FOR: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Parser)]
 #[command(name = "dht")]
 struct Args {
-    /// What to measure
+    /// The operation to measure
     #[arg(value_enum)]
     op: Op,
     /// Number of members, including hung ones
@@ -80,7 +80,7 @@ struct Args {
     /// Systems to measure
     #[arg(long, value_enum, default_value_t = Which::Both)]
     system: Which,
-    /// Where chinwag stores its data; Kademlia stores nothing
+    /// Type of file system for chinwag's data; Kademlia stores nothing
     #[arg(long, value_enum, default_value_t = Store::Memory)]
     store: Store,
     /// Directory for the data
@@ -142,7 +142,7 @@ fn run() -> Result<ExitCode> {
     let nodes = usize::from(args.nodes);
     ensure!(args.hung.of(nodes) * 2 < nodes, "half of the members or more would hang; try: fewer");
     let wire = if args.delay_ms > 0 {
-        if let Some(code) = wire::enclose()? {
+        if let Some(code) = wire::enter_namespace()? {
             return Ok(code);
         }
         Some(Wire::start(Duration::from_millis(args.delay_ms))?)
@@ -292,7 +292,7 @@ fn preparation(args: &Args) -> (&'static str, Plan) {
         Op::Put => ("warm-up", WARM_UP),
         Op::Get => ("put", args.count.min(RECORDS)),
     };
-    (phase, Plan { count, concurrent: PREPARING, at_most: PREPARE_WITHIN })
+    (phase, Plan { count, concurrent: PREPARE_CONCURRENCY, at_most: PREPARE_TIMEOUT })
 }
 
 fn prepared(outcome: &Outcome, plan: &Plan) -> Result<()> {

@@ -17,8 +17,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Target for an idle daemon; the README explains it.
-const GOAL_MIB: f64 = 14.0;
-const GOAL_CPU_PERCENT: f64 = 0.3;
+const TARGET_MIB: f64 = 14.0;
+const TARGET_CPU_PERCENT: f64 = 0.3;
 const MIB: f64 = 1_048_576.0;
 
 /// Measure memory and processor time of idle daemons, as processes
@@ -84,7 +84,7 @@ async fn run() -> Result<ExitCode> {
     let result = json!({
         "bench": "idle", "nodes": args.nodes, "seconds": elapsed.as_secs_f64(), "daemons": rows,
         "most": {"resident_mib": resident, "cpu_percent": cpu},
-        "goal": {"resident_mib": GOAL_MIB, "cpu_percent": GOAL_CPU_PERCENT},
+        "target": {"resident_mib": TARGET_MIB, "cpu_percent": TARGET_CPU_PERCENT},
         "built_s_ago": age.as_secs(), "machine": machine,
     });
     let mut lines: Vec<Vec<String>> = rows
@@ -94,7 +94,7 @@ async fn run() -> Result<ExitCode> {
             std::iter::once(row.name.to_owned()).chain(figures).collect()
         })
         .collect();
-    lines.push(vec!["goal".to_owned(), number(GOAL_MIB), "-".to_owned(), number(GOAL_CPU_PERCENT)]);
+    lines.push(vec!["target".to_owned(), number(TARGET_MIB), "-".to_owned(), number(TARGET_CPU_PERCENT)]);
     let text = report::table(&["", "resident MiB", "private MiB", "% of a core"], &lines);
     let text = format!(
         "{} idle daemons for {} s, built {} min ago\n\n{text}\n{}\n",

@@ -12,9 +12,9 @@ use chinwag_bench::membership::chitchat::ChitchatOverlay;
 use chinwag_bench::membership::experiment::{self, Experiment};
 use chinwag_bench::membership::figures::Figures;
 use chinwag_bench::membership::foca::FocaOverlay;
-use chinwag_bench::membership::goals::{self, Goal};
 use chinwag_bench::membership::options::{Delivery, Part, Setting, Share, Span, Speed, Stall, System};
 use chinwag_bench::membership::summary;
+use chinwag_bench::membership::targets::{self, Target};
 use chinwag_bench::report::{self, note};
 use clap::{Args, Parser, Subcommand};
 use serde_json::{Map, Value, json};
@@ -30,11 +30,11 @@ const CHITCHAT_NODES_MAX: usize = 256;
 #[command(name = "membership")]
 struct Command {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Benchmark {
     /// Members vanish with their hosts: time until all others detect it
     Crash {
         /// Kill the processes instead: connections are reset, and dials refused
@@ -109,7 +109,7 @@ struct Common {
     /// Packet loss
     #[arg(long, value_name = "SHARE", default_value = "0%")]
     loss: Share,
-    /// What happens to lost frames of chinwag; the other systems send datagrams
+    /// Delivery of chinwag's frames under loss; the other systems send datagrams
     #[arg(long, value_enum, default_value_t = Delivery::Streams)]
     delivery: Delivery,
     /// Waiting time after all members have joined
@@ -132,19 +132,19 @@ fn split(text: &str) -> Result<Part, String> {
     }
 }
 
-impl What {
+impl Benchmark {
     fn parts(&self) -> (&'static str, Experiment, &Common) {
         match self {
-            What::Crash { kill, gone, crashes, limit, common } => {
+            Benchmark::Crash { kill, gone, crashes, limit, common } => {
                 let times = usize::from(*crashes);
                 ("crash", Experiment::Crash { times, gone: *gone, kill: *kill, limit: limit.0 }, common)
             }
-            What::Join { limit, common } => ("join", Experiment::Join { limit: limit.0 }, common),
-            What::Steady { lasts, common } => ("steady", Experiment::Steady { lasts: lasts.0 }, common),
-            What::Stalls { stall, lasts, common } => {
+            Benchmark::Join { limit, common } => ("join", Experiment::Join { limit: limit.0 }, common),
+            Benchmark::Steady { lasts, common } => ("steady", Experiment::Steady { lasts: lasts.0 }, common),
+            Benchmark::Stalls { stall, lasts, common } => {
                 ("stalls", Experiment::Stalls { stall: *stall, lasts: lasts.0 }, common)
             }
-            What::Partition { split, lasts, common } => {
+            Benchmark::Partition { split, lasts, common } => {
                 ("partition", Experiment::Partition { split: *split, lasts: lasts.0 }, common)
             }
         }
@@ -178,11 +178,11 @@ fn run() -> Result<ExitCode> {
     let mut systems = common.systems.clone();
     systems.sort();
     systems.dedup();
-    let (mut told, mut columns, mut goals) = (Map::new(), Vec::new(), Vec::new());
+    let (mut by_system, mut columns, mut targets) = (Map::new(), Vec::new(), Vec::new());
     for system in systems {
         if let Some(why) = skipped(system, nodes) {
             note(&format!("{system}: skipped, {why}"));
-            told.insert(system.to_string(), json!({ "skipped": why }));
+            by_system.insert(system.to_string(), json!({ "skipped": why }));
             columns.push((system.to_string(), None));
             continue;
         }
@@ -191,10 +191,10 @@ fn run() -> Result<ExitCode> {
         let mut object = figures.json();
         object.insert("took_s".to_owned(), json!((begun.elapsed().as_secs_f64() * 10.0).round() / 10.0));
         if system == System::Chinwag {
-            goals = goals::goals(experiment, &setting, &figures);
-            object.insert("goals".to_owned(), json!(goals));
+            targets = targets::targets(experiment, &setting, &figures);
+            object.insert("targets".to_owned(), json!(targets));
         }
-        told.insert(system.to_string(), Value::Object(object));
+        by_system.insert(system.to_string(), Value::Object(object));
         columns.push((system.to_string(), Some(figures)));
     }
     let mut result = json!({
@@ -204,10 +204,10 @@ fn run() -> Result<ExitCode> {
     });
     if let (Value::Object(result), Value::Object(details)) = (&mut result, details(experiment)) {
         result.extend(details);
-        result.insert("systems".to_owned(), Value::Object(told));
+        result.insert("systems".to_owned(), Value::Object(by_system));
         result.insert("machine".to_owned(), json!(machine));
     }
-    let text = text(name, experiment, &setting, common, &columns, &goals, &machine);
+    let text = text(name, experiment, &setting, common, &columns, &targets, &machine);
     report::print(common.json, &result, &text)?;
     Ok(ExitCode::SUCCESS)
 }
@@ -228,8 +228,8 @@ fn measure(
     identities: &Rc<Identities>,
 ) -> Result<Figures> {
     /// Interval of progress messages.
-    const TELL: Duration = Duration::from_secs(10);
-    let (mut runs, mut told) = (Vec::new(), Instant::now());
+    const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+    let (mut runs, mut last_progress) = (Vec::new(), Instant::now());
     for seed in common.seed..common.seed.saturating_add(common.seeds) {
         let mut overlay: Box<dyn Overlay> = match system {
             System::Chinwag => Box::new(Chinwag::new(setting, identities.clone(), seed)),
@@ -237,8 +237,8 @@ fn measure(
             System::Chitchat => Box::new(ChitchatOverlay::new(setting, seed)?),
         };
         runs.extend(experiment::run(experiment, setting, common.settle.0, seed, overlay.as_mut()));
-        if told.elapsed() > TELL {
-            told = Instant::now();
+        if last_progress.elapsed() > PROGRESS_INTERVAL {
+            last_progress = Instant::now();
             let done = seed - common.seed + 1;
             note(&format!("{system}: {done} of {} seeds", common.seeds));
         }
@@ -273,7 +273,7 @@ fn text(
     setting: &Setting,
     common: &Common,
     columns: &[(String, Option<Figures>)],
-    goals: &[Goal],
+    targets: &[Target],
     machine: &Machine,
 ) -> String {
     let details = details(experiment);
@@ -285,7 +285,7 @@ fn text(
             format!("{key} {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
         })
         .collect();
-    let table = summary::table(columns, goals);
+    let table = summary::table(columns, targets);
     format!(
         "{name} of {} members, {} seeds from {}, {:?}, {} % lost, {}\n\n{table}\n{}\n",
         setting.nodes,

@@ -5,7 +5,7 @@
 //! ```
 
 use anyhow::{Context as _, Result, bail};
-use chinwag_bench::disk::Appended;
+use chinwag_bench::disk::AppendFile;
 use chinwag_bench::latency::{Latencies, Summary};
 use chinwag_bench::machine::Machine;
 use chinwag_bench::ours::Overlay;
@@ -32,7 +32,7 @@ const WARM_UP: u64 = 20;
 const FLOOR: u64 = 1_000;
 const FLOOR_FOR: Duration = Duration::from_secs(3);
 /// Time limit for one write.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Capacity of the channel for observations; one write causes two.
 const SEEN_MAX: usize = 64;
 
@@ -46,7 +46,7 @@ struct Args {
     /// Time limit: no further write starts after this
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Where the daemons store their data
+    /// Type of file system for the daemons' data
     #[arg(long, value_enum, default_value_t = Store::Disk)]
     store: Store,
     /// Directory for the data
@@ -124,7 +124,8 @@ async fn run() -> Result<ExitCode> {
 /// The duration of one durable append in the daemons' directory.
 fn appends(args: &Args) -> Result<Summary> {
     let dir = scratch::directory(args.store, args.dir.as_deref())?;
-    let (file, begun, mut latencies) = (Appended::create(dir.path())?, Instant::now(), Latencies::default());
+    let (file, begun, mut latencies) =
+        (AppendFile::create(dir.path())?, Instant::now(), Latencies::default());
     while latencies.count() < FLOOR && begun.elapsed() < FLOOR_FOR {
         let started = Instant::now();
         file.append(&[0; 128])?;
@@ -151,14 +152,14 @@ async fn times(daemons: &[Arc<Handle>], args: &Args) -> Result<Times> {
         let key = format!("bench/{number}");
         let op = Op::Set { key: key.parse()?, value: vec![b'v'; 128].try_into()? };
         let called = Instant::now();
-        writer.write(vec![op], Wait::Local, PATIENCE).await?;
+        writer.write(vec![op], Wait::Local, TIMEOUT).await?;
         let acknowledged = Instant::now();
         times.acknowledged.record(acknowledged - called);
         let mut at = Vec::new();
         while at.len() < others.len() {
-            let sighting = timeout(PATIENCE, seen.recv()).await;
+            let sighting = timeout(TIMEOUT, seen.recv()).await;
             let sighting = sighting.with_context(|| format!("{key} is not seen"))?;
-            match sighting.context("nobody watches any more")? {
+            match sighting.context("the watchers have ended")? {
                 Ok((seen, when)) if seen == key => at.push(when),
                 Ok((other, _)) => bail!("{other} was seen, and {key} was expected"),
                 Err(why) => bail!("{why}"),
@@ -181,9 +182,9 @@ async fn watch(daemon: Arc<Handle>, tell: mpsc::Sender<Sighting>) {
     let Ok(mut changes) = daemon.changes().await else { return };
     // The daemon ends when its last handle is dropped.
     drop(daemon);
-    while let Some(told) = changes.next().await {
-        let sighting = match told {
-            Ok(told) => Ok((told.subject().to_owned(), Instant::now())),
+    while let Some(change) = changes.next().await {
+        let sighting = match change {
+            Ok(change) => Ok((change.subject().to_owned(), Instant::now())),
             Err(chinwag_daemon::Missed(missed)) => Err(format!("{missed} changes were missed")),
         };
         if tell.send(sighting).await.is_err() {

@@ -21,11 +21,11 @@ use std::time::Instant;
 #[command(name = "state")]
 struct Command {
     #[command(subcommand)]
-    what: What,
+    what: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Benchmark {
     /// Two replicas differ in some keys: time to find the difference, and bytes sent
     Delta {
         #[command(flatten)]
@@ -162,7 +162,7 @@ enum What {
         #[command(flatten)]
         common: Common,
     },
-    /// How long reading, writing and deleting the largest maps and sets delays another client
+    /// Delay of another client while the largest maps and sets are read, written and deleted
     Large {
         /// Number of runs
         #[arg(long, value_name = "N", default_value_t = 21, value_parser = number(1, 1_000))]
@@ -192,7 +192,7 @@ enum What {
     },
 }
 
-/// Where real daemons store their data.
+/// The data directories of real daemons.
 #[derive(Debug, Clone, Args)]
 struct Place {
     /// Type of file system
@@ -257,7 +257,7 @@ fn run() -> Result<ExitCode> {
     result.insert("experiment".to_owned(), json!(name));
     result.extend(sheet.details.iter().map(|(name, value)| ((*name).to_owned(), value.clone())));
     result.insert("systems".to_owned(), sheet.systems());
-    result.insert("goals".to_owned(), json!(sheet.goals));
+    result.insert("targets".to_owned(), json!(sheet.targets));
     result.insert("took_s".to_owned(), json!(took));
     result.insert("machine".to_owned(), json!(machine));
     report::print(json, &Value::Object(result), &text(name, &sheet, &machine))
@@ -265,9 +265,9 @@ fn run() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn measure(what: What) -> Result<(&'static str, Sheet, bool)> {
+fn measure(what: Benchmark) -> Result<(&'static str, Sheet, bool)> {
     Ok(match what {
-        What::Delta { keys, differ, runs, common } => {
+        Benchmark::Delta { keys, differ, runs, common } => {
             let Keys { writers, keys, value_bytes } = keys;
             let all = writers * keys;
             let differ = differ.into_iter().map(|differ| differ.min(all)).collect();
@@ -275,46 +275,46 @@ fn measure(what: What) -> Result<(&'static str, Sheet, bool)> {
                 delta::Options { writers, keys, value_bytes, differ, runs, chitchat: !common.alone };
             ("delta", delta::run(&options)?, common.json)
         }
-        What::Merge { elements, sets, value_bytes, differ, runs, common } => {
+        Benchmark::Merge { elements, sets, value_bytes, differ, runs, common } => {
             let options = merge::Options { elements, sets, value_bytes, differ, runs, crdts: !common.alone };
             ("merge", merge::run(&options)?, common.json)
         }
-        What::Join { keys, runs, fsync_us, common } => {
+        Benchmark::Join { keys, runs, fsync_us, common } => {
             let Keys { writers, keys, value_bytes } = keys;
             let fsync_us = fsync_us as u64 / 4..fsync_us as u64;
             let options =
                 join::Options { writers, keys, value_bytes, runs, fsync_us, chitchat: !common.alone };
             ("join", join::run(&options)?, common.json)
         }
-        What::Spread { nodes, writes, loss, common } => {
+        Benchmark::Spread { nodes, writes, loss, common } => {
             let options = spread::Options { nodes, writes, loss, iroh_gossip: !common.alone };
             ("spread", spread::run(&options)?, common.json)
         }
-        What::Rounds { nodes, seeds, writes, json } => {
+        Benchmark::Rounds { nodes, seeds, writes, json } => {
             ("rounds", rounds::run(&rounds::Options { nodes, seeds, writes })?, json)
         }
-        What::Reconcile { cells, differ, value_bytes, nodes, writes, json } => {
+        Benchmark::Reconcile { cells, differ, value_bytes, nodes, writes, json } => {
             let options = reconcile::Options { cells, differ, value_bytes, nodes, writes };
             ("reconcile", reconcile::run(&options)?, json)
         }
-        What::Idle { writers, common } => {
+        Benchmark::Idle { writers, common } => {
             let options = idle::Options { writers, chitchat: !common.alone };
             ("idle", idle::run(&options)?, common.json)
         }
-        What::Writes { clients, seconds, value_bytes, place, common } => {
+        Benchmark::Writes { clients, seconds, value_bytes, place, common } => {
             let (Place { store, dir, bin_dir }, others) = (place, !common.alone);
             let options = writes::Options { clients, seconds, value_bytes, store, dir, bin_dir, others };
             ("writes", writes::run(&options)?, common.json)
         }
-        What::Open { keys, value_bytes, runs, place, common } => {
+        Benchmark::Open { keys, value_bytes, runs, place, common } => {
             let (Place { store, dir, bin_dir }, others) = (place, !common.alone);
             let options = open::Options { keys, value_bytes, runs, store, dir, bin_dir, others };
             ("open", open::run(&options)?, common.json)
         }
-        What::Large { runs, place: Place { store, dir, bin_dir }, json } => {
+        Benchmark::Large { runs, place: Place { store, dir, bin_dir }, json } => {
             ("large", large::run(&large::Options { runs, store, dir, bin_dir })?, json)
         }
-        What::Churn { keys, live, value_bytes, place, json } => {
+        Benchmark::Churn { keys, live, value_bytes, place, json } => {
             let Place { store, dir, bin_dir } = place;
             let options = churn::Options { keys, live, value_bytes, store, dir, bin_dir };
             ("churn", churn::run(&options)?, json)

@@ -1,4 +1,4 @@
-//! What signatures cost, and what a flooding member costs the others.
+//! The cost of signatures, and the effect of a flooding member on the others.
 //!
 //! ```console
 //! $ cargo run --release --bin trust -- flood
@@ -10,7 +10,7 @@ use chinwag_bench::latency::Latencies;
 use chinwag_bench::machine::Machine;
 use chinwag_bench::report::{self, number};
 use chinwag_bench::scratch::{self, Store};
-use chinwag_bench::state::material::{self, Material};
+use chinwag_bench::state::workload::{self, Workload};
 use chinwag_bench::{cost, load, ours};
 use chinwag_crdt::Signer;
 use chinwag_daemon::config::InviteSource;
@@ -30,7 +30,7 @@ use tokio::runtime::Builder;
 use tokio::time::{sleep, sleep_until, timeout};
 
 /// Time limit for each step.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Duration of one turn of a measurement.
 const TURN: Duration = Duration::from_secs(1);
 const MS: Duration = Duration::from_millis(1);
@@ -39,11 +39,11 @@ const MS: Duration = Duration::from_millis(1);
 #[derive(Debug, Parser)]
 #[command(name = "trust")]
 struct Args {
-    what: What,
+    what: Benchmark,
     /// Measuring time for each of the compared cases, which take turns of a second
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Where the daemons store their data
+    /// Type of file system for the daemons' data
     #[arg(long, value_enum, default_value_t = Store::Disk)]
     store: Store,
     /// Directory for the data
@@ -56,7 +56,7 @@ struct Args {
 
 #[derive(Debug, Clone, Copy, ValueEnum, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
-enum What {
+enum Benchmark {
     /// Processor time of 10,000 writes a second from 64 clients, signed and unsigned
     Signing,
     /// A member returns after 100,000 writes with one signature each
@@ -78,9 +78,9 @@ async fn run() -> Result<ExitCode> {
     chinwag_daemon::init_overlay(&dir.path().join("first"), "bench".parse()?, true)?;
     let first = start(dir.path(), "first", None).await?;
     let figures = match args.what {
-        What::Signing => signing(first, dir.path(), args.seconds).await?,
-        What::CatchUp => catch_up(first, dir.path()).await?,
-        What::Flood => flood(first, dir.path(), args.seconds).await?,
+        Benchmark::Signing => signing(first, dir.path(), args.seconds).await?,
+        Benchmark::CatchUp => catch_up(first, dir.path()).await?,
+        Benchmark::Flood => flood(first, dir.path(), args.seconds).await?,
     };
     let rows: Vec<_> = figures.iter().map(|(name, value)| vec![name.clone(), number(*value)]).collect();
     let text = format!("{}\n{}\n", report::table(&["figure", "value"], &rows), machine.line());
@@ -95,27 +95,27 @@ async fn run() -> Result<ExitCode> {
 /// Starts a daemon on two threads of its own, like `chinwagd`. They run until the program ends.
 async fn start(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle> {
     let config = ours::config(Ipv4Addr::LOCALHOST.into(), &dir.join(name), name)?;
-    // With a truncated log, a returning member would receive whole cells, which have no signatures.
+    // With a truncated log, a returning member would receive a state transfer, which has no signatures.
     let config = Config { join: invite.map(InviteSource::Invite), history_max: 256 << 20, ..config };
     let runtime = Box::leak(Box::new(Builder::new_multi_thread().worker_threads(2).enable_all().build()?));
     Ok(runtime.spawn(Daemon::start(config)).await??)
 }
 
 async fn join(first: &Handle, dir: &Path, name: &str) -> Result<Handle> {
-    start(dir, name, Some(first.invite(1, PATIENCE).await?)).await
+    start(dir, name, Some(first.invite(1, TIMEOUT).await?)).await
 }
 
 /// Writes these keys in one request.
 async fn write(daemon: &Handle, keys: Range<u64>) -> Result<()> {
-    let ops = keys.map(|n| material::set(&format!("bench/{n}"), &format!("{n:064}")));
-    daemon.write(ops.collect::<Result<_>>()?, Wait::Local, PATIENCE).await?;
+    let ops = keys.map(|n| workload::set(&format!("bench/{n}"), &format!("{n:064}")));
+    daemon.write(ops.collect::<Result<_>>()?, Wait::Local, TIMEOUT).await?;
     Ok(())
 }
 
 async fn await_key(daemon: &Handle, n: u64) -> Result<()> {
     let (key, begun) = (format!("bench/{n}").parse()?, Instant::now());
     while daemon.get(&key).await?.is_none() {
-        ensure!(begun.elapsed() < PATIENCE, "{key} does not arrive at {}", daemon.name());
+        ensure!(begun.elapsed() < TIMEOUT, "{key} does not arrive at {}", daemon.name());
         sleep(10 * MS).await;
     }
     Ok(())
@@ -134,7 +134,7 @@ async fn signing(signed: Handle, dir: &Path, turns: u64) -> Result<Figures> {
     for _ in 0..turns {
         for (daemon, percents) in daemons.iter().cloned().zip(&mut percents) {
             let begun = tokio::time::Instant::now();
-            let plan = load::Plan { count: WRITES.into(), concurrent: 64, at_most: PATIENCE };
+            let plan = load::Plan { count: WRITES.into(), concurrent: 64, at_most: TIMEOUT };
             let paced = move |n: u64| {
                 let daemon = daemon.clone();
                 async move {
@@ -199,7 +199,7 @@ async fn flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
             let sender =
                 message.clone().map(|message| tokio::spawn(repeat(network.clone(), victim, message)));
             sleep(TURN / 2).await;
-            timeout(PATIENCE, time_writes(&first, &second, latencies)).await??;
+            timeout(TIMEOUT, time_writes(&first, &second, latencies)).await??;
             if let Some(sender) = sender {
                 ensure!(!sender.is_finished(), "the hostile member was disconnected");
                 sender.abort();
@@ -226,7 +226,7 @@ async fn flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
 async fn relay(member: &Handle) -> Result<Message> {
     let overlay = member.overlay().await?.context("the daemon has no overlay")?.overlay();
     let author = Keypair::from_secret([7; 32]);
-    let mut entries = Material::new(1, 64, 64).write(0..64)?;
+    let mut entries = Workload::new(1, 64, 64).write(0..64)?;
     entries.iter_mut().for_each(|entry| Arc::make_mut(entry).dot.replica.node = author.id());
     Ok(Message::Relay { bundles: Signer::new(author, overlay).sign(&entries) })
 }

@@ -60,7 +60,7 @@ struct Node {
     paused_at: Moment,
 }
 
-/// What reaches a member after a delay.
+/// A delayed event at a member.
 #[allow(missing_docs, reason = "the fields are ids and numbers of connections")]
 pub enum Arrival {
     /// A frame of an open connection.
@@ -163,7 +163,7 @@ impl Overlay for Chinwag {
     fn vanish(&mut self, member: usize) {
         self.hosts.stop(member);
         self.nodes[member].has_vanished = true;
-        self.ledger.bury(member);
+        self.ledger.mark_dead(member);
         for (peer, connection) in self.each_connection(member) {
             self.expect_idle(peer, member, connection);
         }
@@ -171,7 +171,7 @@ impl Overlay for Chinwag {
 
     fn kill(&mut self, member: usize) {
         self.hosts.stop(member);
-        self.ledger.bury(member);
+        self.ledger.mark_dead(member);
         for (peer, connection) in self.each_connection(member) {
             self.post(
                 member,
@@ -197,8 +197,8 @@ impl Overlay for Chinwag {
         due.into_iter().for_each(|due| chinwag_world::World::execute(self, member, due));
     }
 
-    fn part(&mut self, border: usize) {
-        self.network.set_border(Some(border));
+    fn partition(&mut self, boundary: usize) {
+        self.network.set_partition(Some(boundary));
         for n in 0..self.nodes.len() {
             for (peer, connection) in self.each_connection(n) {
                 if self.network.is_cut(n, peer) {
@@ -209,7 +209,7 @@ impl Overlay for Chinwag {
     }
 
     fn heal(&mut self) {
-        self.network.set_border(None);
+        self.network.set_partition(None);
         self.release_held();
     }
 
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ledger_says_what_the_members_say() {
+    fn the_ledger_matches_the_members_views() {
         let mut overlay = grown(24, 1);
         agrees(&overlay);
         assert!(overlay.ledger.is_complete());
@@ -324,7 +324,7 @@ mod tests {
         overlay.run(Duration::from_secs(10));
         agrees(&overlay);
         assert_eq!([3, 4].map(|dead| overlay.ledger.down_by(dead)), [22, 22]);
-        overlay.part(8);
+        overlay.partition(8);
         overlay.run(Duration::from_secs(20));
         agrees(&overlay);
         assert!(overlay.ledger.wrong() > 0);
@@ -335,14 +335,14 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_is_one_run() {
-        let told = |seed| {
+    fn runs_are_deterministic() {
+        let accusations = |seed| {
             let mut overlay = grown(16, seed);
             overlay.vanish(2);
             overlay.run(Duration::from_secs(10));
             (overlay.ledger.accusations().to_vec(), overlay.traffic.messages)
         };
-        assert_eq!(told(7), told(7));
-        assert_ne!(told(7), told(8));
+        assert_eq!(accusations(7), accusations(7));
+        assert_ne!(accusations(7), accusations(8));
     }
 }

@@ -27,9 +27,9 @@ use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
 /// Interval at which the members' beliefs are read.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PORT: u16 = 7_171;
-/// How long deleted keys are kept. There are none.
+/// Retention of deleted keys. There are none.
 const GRACE: Duration = Duration::from_secs(3_600);
 
 /// An overlay of chitchat members.
@@ -167,7 +167,7 @@ impl Overlay for ChitchatOverlay {
     fn run(&mut self, time: Duration) {
         let end = self.now() + time;
         loop {
-            let next = (self.now() + LOOK).min(end);
+            let next = (self.now() + POLL_INTERVAL).min(end);
             let until = self.began + next;
             self.runtime.block_on(async { tokio::time::sleep_until(until).await });
             self.look();
@@ -181,7 +181,7 @@ impl Overlay for ChitchatOverlay {
         self.wire.remove(member);
         self.nodes[member].handle.abort();
         self.nodes[member].is_gone = true;
-        self.ledger.bury(member);
+        self.ledger.mark_dead(member);
     }
 
     /// For datagrams this equals a vanished host.
@@ -198,12 +198,12 @@ impl Overlay for ChitchatOverlay {
         self.nodes[member].held = None;
     }
 
-    fn part(&mut self, border: usize) {
-        self.wire.set_border(Some(border));
+    fn partition(&mut self, boundary: usize) {
+        self.wire.set_partition(Some(boundary));
     }
 
     fn heal(&mut self) {
-        self.wire.set_border(None);
+        self.wire.set_partition(None);
     }
 
     fn suspicions(&self) -> Suspicions {
@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_is_known_and_a_stopped_member_does_nothing() {
+    fn a_crash_is_detected_and_a_paused_member_is_silent() {
         let mut overlay = ChitchatOverlay::new(&setting(8), 1).unwrap();
         (0..8).for_each(|_| overlay.start());
         overlay.run(Duration::from_secs(60));

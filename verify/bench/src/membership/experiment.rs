@@ -13,22 +13,22 @@ use std::time::Duration;
 /// Interval at which conditions are checked. The exact times are in the ledger.
 const STEP: Duration = Duration::from_millis(20);
 /// Members start within this time, so that their periods aren't synchronous.
-const START_WITHIN: Duration = Duration::from_secs(1);
+const START_WINDOW: Duration = Duration::from_secs(1);
 /// Time limit for the initial join. A run that exceeds it isn't counted.
 const GROW_MAX: Duration = Duration::from_secs(900);
 /// Random delay before a crash, so that it isn't synchronous with any member's period.
 const JITTER_MS: u64 = 2_000;
-/// How long an overlay is observed after a detected crash or after the stalls, to include late false deaths.
-const AFTERMATH: Duration = Duration::from_secs(10);
+/// Observation time after a detected crash or after the stalls, to include late false deaths.
+const OBSERVATION_TIME: Duration = Duration::from_secs(10);
 /// Time limit for correct beliefs after a partition.
 const HEAL_MAX: Duration = Duration::from_secs(60);
 /// Share of members that stall.
-const ILL: f64 = 0.05;
+const STALLING_SHARE: f64 = 0.05;
 /// Time between two stalls of a member, in milliseconds.
-const WELL_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
+const STALL_GAP_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
 
 /// Number of members that are also timed alone.
-const ALONE: usize = 8;
+const REPLAYED_MEMBERS: usize = 8;
 
 /// An experiment.
 #[derive(Debug, Clone, Copy)]
@@ -84,7 +84,7 @@ pub fn run(
         return vec![join(setting.nodes, limit, overlay)];
     }
     if let Experiment::Steady { .. } = experiment {
-        let every = setting.nodes.div_ceil(ALONE);
+        let every = setting.nodes.div_ceil(REPLAYED_MEMBERS);
         overlay.watch(&(0..setting.nodes).step_by(every).collect::<Vec<_>>());
     }
     let is_grown = grow(setting.nodes, settle, &mut rng, overlay);
@@ -115,7 +115,7 @@ fn crashes(
     crash: impl Fn(&mut ChaCha8Rng, &mut dyn Overlay) -> Run,
 ) -> Vec<Run> {
     let mut runs = vec![crash(rng, overlay)];
-    while runs.len() < times && settle_down(settle, rng, overlay) {
+    while runs.len() < times && wait_settled(settle, rng, overlay) {
         runs.push(crash(rng, overlay));
     }
     runs
@@ -136,15 +136,15 @@ fn run_until(overlay: &mut dyn Overlay, limit: Duration, holds: impl Fn(&Ledger)
 fn grow(nodes: usize, settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn Overlay) -> bool {
     for _ in 0..nodes {
         overlay.start();
-        overlay.run(START_WITHIN / nodes as u32);
+        overlay.run(START_WINDOW / nodes as u32);
     }
     run_until(overlay, GROW_MAX, |ledger| ledger.present_pairs() == nodes * (nodes - 1))
-        && settle_down(settle, rng, overlay)
+        && wait_settled(settle, rng, overlay)
 }
 
 /// Lets an overlay run until all remaining members know exactly each other. With packet loss there are always some
 /// suspicions, and possibly a current false death.
-fn settle_down(settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn Overlay) -> bool {
+fn wait_settled(settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn Overlay) -> bool {
     overlay.run(settle + Duration::from_millis(rng.random_range(0..JITTER_MS)));
     run_until(overlay, GROW_MAX, Ledger::is_full)
 }
@@ -171,7 +171,7 @@ fn crash(
     let survivors = overlay.ledger().survivors();
     let all_know = |ledger: &Ledger| victims.iter().all(|victim| ledger.down_by(*victim) == survivors);
     run_until(overlay, limit, all_know);
-    overlay.run(AFTERMATH);
+    overlay.run(OBSERVATION_TIME);
     let ledger = overlay.ledger();
     let is_complete = all_know(ledger);
 
@@ -288,12 +288,12 @@ fn stalls(
     overlay: &mut dyn Overlay,
 ) -> Run {
     let begun = overlay.now();
-    let ill = Part::Share(ILL).of(nodes);
+    let stalling_count = Part::Share(STALLING_SHARE).of(nodes);
     // The next change of each member, and its time. The first stall interrupts a normal period.
-    let mut next: Vec<(Duration, bool)> = (0..ill)
-        .map(|_| (begun + Duration::from_millis(rng.random_range(0..=*WELL_MS.end())), true))
+    let mut next: Vec<(Duration, bool)> = (0..stalling_count)
+        .map(|_| (begun + Duration::from_millis(rng.random_range(0..=*STALL_GAP_MS.end())), true))
         .collect();
-    let mut suffered: Vec<Stalls> = vec![Vec::new(); ill];
+    let mut past_stalls: Vec<Stalls> = vec![Vec::new(); stalling_count];
     while let Some((at, which)) = next.iter().enumerate().map(|(which, (at, _))| (*at, which)).min()
         && at < begun + lasts
     {
@@ -302,34 +302,34 @@ fn stalls(
         if begins {
             let longest = stall.longest.as_millis() as u64;
             let long = Duration::from_millis(rng.random_range(stall.shortest.as_millis() as u64..=longest));
-            suffered[which].push((overlay.now(), long));
+            past_stalls[which].push((overlay.now(), long));
             overlay.pause(member);
             next[which] = (at + long, false);
         } else {
             overlay.resume(member);
-            next[which] = (at + Duration::from_millis(rng.random_range(WELL_MS)), true);
+            next[which] = (at + Duration::from_millis(rng.random_range(STALL_GAP_MS)), true);
         }
     }
-    (0..ill).filter(|which| !next[*which].1).for_each(|which| overlay.resume(which + 1));
-    overlay.run(AFTERMATH);
+    (0..stalling_count).filter(|which| !next[*which].1).for_each(|which| overlay.resume(which + 1));
+    overlay.run(OBSERVATION_TIME);
 
-    let is_ill = |death: &&FalseDeath| (1..=ill).contains(&death.of);
+    let is_stalling = |death: &&FalseDeath| (1..=stalling_count).contains(&death.of);
     let deaths: Vec<&FalseDeath> = false_deaths_since(overlay.ledger(), begun).collect();
-    let of_ill: Vec<&FalseDeath> = deaths.iter().copied().filter(is_ill).collect();
-    let before = |death: &FalseDeath| stalls_before(&suffered[death.of - 1], death.at);
-    let after_first = of_ill.iter().filter(|death| before(death).len() > 1).count();
-    let after_as_long = of_ill.iter().filter(|death| has_been_as_long(before(death))).count();
-    let healthy = deaths.len() - of_ill.len();
-    let healthy_seconds = (overlay.now() - begun).as_secs_f64() * (nodes - ill) as f64;
+    let of_stalling: Vec<&FalseDeath> = deaths.iter().copied().filter(is_stalling).collect();
+    let before = |death: &FalseDeath| stalls_before(&past_stalls[death.of - 1], death.at);
+    let after_first = of_stalling.iter().filter(|death| before(death).len() > 1).count();
+    let after_as_long = of_stalling.iter().filter(|death| has_been_as_long(before(death))).count();
+    let healthy = deaths.len() - of_stalling.len();
+    let healthy_seconds = (overlay.now() - begun).as_secs_f64() * (nodes - stalling_count) as f64;
     Run {
         spreads: vec![
             ("false_deaths_of_healthy", Some(healthy as f64)),
-            ("deaths_of_stalling", Some(of_ill.len() as f64)),
+            ("deaths_of_stalling", Some(of_stalling.len() as f64)),
             ("deaths_of_stalling_after_first_stall", Some(after_first as f64)),
             ("deaths_of_stalling_after_one_as_long", Some(after_as_long as f64)),
         ],
         sums: vec![
-            ("stalls", suffered.iter().map(Vec::len).sum::<usize>() as f64),
+            ("stalls", past_stalls.iter().map(Vec::len).sum::<usize>() as f64),
             ("false_deaths", healthy as f64),
             ("node_seconds", healthy_seconds),
         ],
@@ -346,8 +346,8 @@ fn has_been_as_long(stalls: &[(Duration, Duration)]) -> bool {
     stalls.split_last().is_some_and(|((_, last), earlier)| earlier.iter().any(|(_, long)| long >= last))
 }
 
-fn partition(border: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
-    overlay.part(border);
+fn partition(boundary: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
+    overlay.partition(boundary);
     overlay.run(lasts);
     let wrong_before = overlay.ledger().wrong();
     let healed = overlay.now();
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_is_held_against_those_before_it() {
+    fn a_stall_is_compared_with_earlier_stalls() {
         let stalls = vec![(s(10), s(3)), (s(20), s(4)), (s(30), s(2))];
         assert_eq!(stalls_before(&stalls, s(9)), []);
         assert!(!has_been_as_long(stalls_before(&stalls, s(12))));

@@ -1,7 +1,7 @@
 //! foca on the simulated network: its state machine with its own `Runtime`, its timers in the virtual queue.
 //!
 //! With foca's published configuration: `Config::new_lan` for the size of the overlay (one probe a second, 500 ms until
-//! other members are asked, gossip to three members every 200 ms while there is news, packets of 1,400 bytes,
+//! other members are asked, gossip to three members every 200 ms while there are updates, packets of 1,400 bytes,
 //! announcements to one member every 30 s and to two down members every 65 s). `fast` divides all times by five, `wan`
 //! is `Config::new_wan`. Identities are those of foca's example agent (a socket address and an increasing number), and
 //! are renewed after the member was declared down. A member without peers repeats its announcement to the first member
@@ -76,7 +76,7 @@ struct Outcome {
     sent: Vec<(usize, Vec<u8>)>,
     timers: Vec<(Duration, Timer<Id>)>,
     beliefs: Vec<(usize, Belief)>,
-    doubts: Vec<usize>,
+    suspects: Vec<usize>,
 }
 
 impl Runtime<Id> for Outcome {
@@ -84,7 +84,7 @@ impl Runtime<Id> for Outcome {
         match notification {
             Notification::MemberUp(id) => self.beliefs.push((id.member(), Belief::Alive)),
             Notification::MemberDown(id) => self.beliefs.push((id.member(), Belief::Down)),
-            Notification::ProbeFailed(_, id) => self.doubts.push(id.member()),
+            Notification::ProbeFailed(_, id) => self.suspects.push(id.member()),
             _ => {}
         }
     }
@@ -105,7 +105,7 @@ struct Node {
     machine: Machine,
     inbox: Vec<Vec<u8>>,
     /// Timers that expired while it was stopped.
-    late: Vec<(Moment, Happening)>,
+    late: Vec<(Moment, SimEvent)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +116,7 @@ enum Machine {
 }
 
 #[derive(Clone)]
-enum Happening {
+enum SimEvent {
     Data(Vec<u8>),
     Timer(Timer<Id>),
     Announce,
@@ -125,7 +125,7 @@ enum Happening {
 /// All inputs of one member, for a replay.
 struct Recording {
     seed: u64,
-    told: Vec<Happening>,
+    inputs: Vec<SimEvent>,
     /// Earlier inputs aren't timed.
     measured_from: usize,
 }
@@ -136,7 +136,7 @@ pub struct FocaOverlay {
     config: Config,
     network: Network,
     nodes: Vec<Node>,
-    queue: Queue<(usize, Happening)>,
+    queue: Queue<(usize, SimEvent)>,
     ledger: Ledger,
     traffic: Traffic,
     measures: bool,
@@ -192,67 +192,67 @@ impl FocaOverlay {
 
     fn pass(&self, n: usize, recording: &Recording) -> Vec<u32> {
         let (mut foca, mut times) = (self.member(n, recording.seed), Vec::new());
-        for (which, happening) in recording.told.iter().enumerate() {
+        for (which, event) in recording.inputs.iter().enumerate() {
             let mut outcome = Outcome::default();
             let begun = Instant::now();
             // Errors concern refused packets, as in the original run.
-            let _ = match happening {
-                Happening::Data(bytes) => foca.handle_data(bytes, &mut outcome),
-                Happening::Timer(timer) => foca.handle_timer(timer.clone(), &mut outcome),
-                Happening::Announce if foca.num_members() == 0 => foca.announce(Id::new(0), &mut outcome),
-                Happening::Announce => Ok(()),
+            let _ = match event {
+                SimEvent::Data(bytes) => foca.handle_data(bytes, &mut outcome),
+                SimEvent::Timer(timer) => foca.handle_timer(timer.clone(), &mut outcome),
+                SimEvent::Announce if foca.num_members() == 0 => foca.announce(Id::new(0), &mut outcome),
+                SimEvent::Announce => Ok(()),
             };
-            if which >= recording.measured_from && matches!(happening, Happening::Data(_)) {
+            if which >= recording.measured_from && matches!(event, SimEvent::Data(_)) {
                 times.push(u32::try_from(begun.elapsed().as_nanos()).unwrap_or(u32::MAX));
             }
         }
         times
     }
 
-    fn handle(&mut self, n: usize, happening: Happening) {
+    fn handle(&mut self, n: usize, event: SimEvent) {
         if let Some(recording) = self.recordings.get_mut(&n) {
-            recording.told.push(happening.clone());
+            recording.inputs.push(event.clone());
         }
         let node = &mut self.nodes[n];
         let mut outcome = Outcome::default();
-        let is_message = matches!(happening, Happening::Data(_));
+        let is_message = matches!(event, SimEvent::Data(_));
         let begun = (self.measures && is_message).then(Instant::now);
         // Errors concern refused packets; foca's example ignores them too.
-        let _ = match happening {
-            Happening::Data(bytes) => node.foca.handle_data(&bytes, &mut outcome),
-            Happening::Timer(timer) => node.foca.handle_timer(timer, &mut outcome),
-            Happening::Announce if node.foca.num_members() == 0 => {
-                self.queue.put(self.now + ANNOUNCE_AGAIN, (n, Happening::Announce));
+        let _ = match event {
+            SimEvent::Data(bytes) => node.foca.handle_data(&bytes, &mut outcome),
+            SimEvent::Timer(timer) => node.foca.handle_timer(timer, &mut outcome),
+            SimEvent::Announce if node.foca.num_members() == 0 => {
+                self.queue.put(self.now + ANNOUNCE_AGAIN, (n, SimEvent::Announce));
                 node.foca.announce(Id::new(0), &mut outcome)
             }
-            Happening::Announce => Ok(()),
+            SimEvent::Announce => Ok(()),
         };
         if let Some(begun) = begun {
             self.traffic.with_codec_ns.push(u32::try_from(begun.elapsed().as_nanos()).unwrap_or(u32::MAX));
         }
         self.traffic.handled += u64::from(is_message);
         for (after, timer) in outcome.timers {
-            self.queue.put(self.now + after, (n, Happening::Timer(timer)));
+            self.queue.put(self.now + after, (n, SimEvent::Timer(timer)));
         }
         for (to, bytes) in outcome.sent {
             self.traffic.messages += 1;
             self.traffic.bytes += bytes.len() as u64;
             if let Some(takes) = self.network.datagram(n, to) {
-                self.queue.put(self.now + takes, (to, Happening::Data(bytes)));
+                self.queue.put(self.now + takes, (to, SimEvent::Data(bytes)));
             }
         }
-        for of in outcome.doubts {
-            self.ledger.doubt(self.now(), n, of);
+        for of in outcome.suspects {
+            self.ledger.note_suspicion(self.now(), n, of);
         }
         for (of, belief) in outcome.beliefs {
             self.ledger.note(self.now(), n, of, belief);
         }
     }
 
-    fn on_event(&mut self, n: usize, happening: Happening) {
-        match (self.nodes[n].machine, happening) {
-            (Machine::Runs, happening) => self.handle(n, happening),
-            (Machine::Paused, Happening::Data(bytes)) => self.nodes[n].inbox.push(bytes),
+    fn on_event(&mut self, n: usize, event: SimEvent) {
+        match (self.nodes[n].machine, event) {
+            (Machine::Runs, event) => self.handle(n, event),
+            (Machine::Paused, SimEvent::Data(bytes)) => self.nodes[n].inbox.push(bytes),
             (Machine::Paused, timer) => self.nodes[n].late.push((self.now, timer)),
             (Machine::Gone, _) => {}
         }
@@ -264,12 +264,12 @@ impl Overlay for FocaOverlay {
         let n = self.nodes.len();
         let seed = self.network.rng().random();
         if self.watched.contains(&n) {
-            self.recordings.insert(n, Recording { seed, told: Vec::new(), measured_from: 0 });
+            self.recordings.insert(n, Recording { seed, inputs: Vec::new(), measured_from: 0 });
         }
         let foca = self.member(n, seed);
         self.nodes.push(Node { foca, machine: Machine::Runs, inbox: Vec::new(), late: Vec::new() });
         if n > 0 {
-            self.handle(n, Happening::Announce);
+            self.handle(n, SimEvent::Announce);
         }
     }
 
@@ -281,8 +281,8 @@ impl Overlay for FocaOverlay {
         let end = self.now + time;
         while let Some(at) = self.queue.next_at().filter(|at| *at <= end) {
             self.now = self.now.max(at);
-            if let Some((_, (n, happening))) = self.queue.pop() {
-                self.on_event(n, happening);
+            if let Some((_, (n, event))) = self.queue.pop() {
+                self.on_event(n, event);
             }
         }
         self.now = end;
@@ -290,7 +290,7 @@ impl Overlay for FocaOverlay {
 
     fn vanish(&mut self, member: usize) {
         self.nodes[member].machine = Machine::Gone;
-        self.ledger.bury(member);
+        self.ledger.mark_dead(member);
     }
 
     /// For datagrams this equals a vanished host.
@@ -308,10 +308,10 @@ impl Overlay for FocaOverlay {
         node.machine = Machine::Runs;
         let (inbox, mut late) = (std::mem::take(&mut node.inbox), std::mem::take(&mut node.late));
         for bytes in inbox {
-            self.handle(member, Happening::Data(bytes));
+            self.handle(member, SimEvent::Data(bytes));
         }
         late.sort_by(|(a, first), (b, second)| match (first, second) {
-            (Happening::Timer(first), Happening::Timer(second)) => a.cmp(b).then_with(|| first.cmp(second)),
+            (SimEvent::Timer(first), SimEvent::Timer(second)) => a.cmp(b).then_with(|| first.cmp(second)),
             _ => a.cmp(b),
         });
         for (_, timer) in late {
@@ -319,12 +319,12 @@ impl Overlay for FocaOverlay {
         }
     }
 
-    fn part(&mut self, border: usize) {
-        self.network.set_border(Some(border));
+    fn partition(&mut self, boundary: usize) {
+        self.network.set_partition(Some(boundary));
     }
 
     fn heal(&mut self) {
-        self.network.set_border(None);
+        self.network.set_partition(None);
     }
 
     fn suspicions(&self) -> Suspicions {
@@ -348,7 +348,7 @@ impl Overlay for FocaOverlay {
 
     fn measure(&mut self) {
         self.measures = true;
-        self.recordings.values_mut().for_each(|recording| recording.measured_from = recording.told.len());
+        self.recordings.values_mut().for_each(|recording| recording.measured_from = recording.inputs.len());
         self.traffic = Traffic::default();
     }
 
@@ -363,8 +363,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_is_doubted_and_then_known_and_the_same_again() {
-        let told = |seed| {
+    fn a_crash_is_suspected_then_confirmed_deterministically() {
+        let run_seed = |seed| {
             let mut overlay = FocaOverlay::new(&setting(16), seed);
             (0..16).for_each(|_| overlay.start());
             overlay.run(Duration::from_secs(60));
@@ -374,12 +374,12 @@ mod tests {
             assert_eq!(overlay.ledger.down_by(3), 15);
             overlay.ledger.accusations().to_vec()
         };
-        assert_eq!(told(1), told(1));
-        assert_eq!(told(1)[0].belief, Belief::Suspect);
+        assert_eq!(run_seed(1), run_seed(1));
+        assert_eq!(run_seed(1)[0].belief, Belief::Suspect);
     }
 
     #[test]
-    fn ids_say_which_member_it_is() {
+    fn ids_map_to_member_indices() {
         assert!([0, 1, 255, 256, 4_095].iter().all(|n| Id::new(*n).member() == *n));
         let renewed = Id::new(7).renew().unwrap();
         assert!(renewed.win_addr_conflict(&Id::new(7)) && renewed.member() == 7);

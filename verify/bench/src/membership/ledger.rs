@@ -132,12 +132,12 @@ impl Ledger {
     }
 
     /// Records a suspicion that isn't visible in the member's view.
-    pub fn doubt(&mut self, at: Duration, by: usize, of: usize) {
+    pub fn note_suspicion(&mut self, at: Duration, by: usize, of: usize) {
         self.accusations.push(Accusation { at, by, of, belief: Belief::Suspect });
     }
 
     /// Marks a member as really dead: its own beliefs no longer count, and verdicts about it are correct.
-    pub fn bury(&mut self, member: usize) {
+    pub fn mark_dead(&mut self, member: usize) {
         if std::mem::replace(&mut self.dead[member], true) {
             return;
         }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn complete_is_when_the_last_entry_is_there() {
+    fn views_are_complete_with_the_last_entry() {
         let mut ledger = grown(3);
         assert!(ledger.is_complete() && ledger.complete() == Some(AT));
         ledger.note(AT, 0, 1, Belief::Suspect);
@@ -256,9 +256,9 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_are_not_asked() {
+    fn beliefs_of_dead_members_are_ignored() {
         let mut ledger = grown(3);
-        ledger.bury(2);
+        ledger.mark_dead(2);
         assert!(!ledger.is_complete() && !ledger.is_full(), "two survivors still believe in it");
         (0..2).for_each(|by| ledger.note(AT, by, 2, Belief::Down));
         ledger.note(AT, 2, 0, Belief::Down);

@@ -3,23 +3,23 @@
 //! Each system is driven through its public interface, without changes: chinwag's state machine by its inputs and
 //! outputs, foca by its `Runtime`, chitchat by its `Transport` under tokio's paused clock. All use the same
 //! [`network`]: one-way latencies from one range, and the same loss, cuts, stalls and deaths. The members' beliefs are
-//! recorded in a [`ledger`], which the [`experiment`]s read; [`goals`] has the targets for chinwag.
+//! recorded in a [`ledger`], which the [`experiment`]s read; [`targets`] has the limits that chinwag should meet.
 
 pub mod chinwag;
 pub mod chitchat;
 pub mod experiment;
 pub mod figures;
 pub mod foca;
-pub mod goals;
 pub mod ledger;
 pub mod network;
 pub mod options;
 pub mod summary;
+pub mod targets;
 
 use self::ledger::Ledger;
 use std::time::Duration;
 
-/// How often recorded inputs are replayed to time a member alone.
+/// Number of replays of recorded inputs, to time a member alone.
 const PASSES: usize = 5;
 
 /// An overlay of one system, member by member, on a network of its own.
@@ -45,8 +45,8 @@ pub trait Overlay {
     /// Resumes it with the queued packets.
     fn resume(&mut self, member: usize);
 
-    /// Cuts all links between the members before `border` and the others.
-    fn part(&mut self, border: usize);
+    /// Cuts all links between the members before `boundary` and the others.
+    fn partition(&mut self, boundary: usize);
 
     /// Repairs these links.
     fn heal(&mut self);
@@ -60,7 +60,7 @@ pub trait Overlay {
     /// Records all inputs of these members. Must be called before any member starts.
     fn watch(&mut self, _members: &[usize]) {}
 
-    /// How long each recorded message since [`Overlay::measure`] took in a replay, in nanoseconds. Empty if a system
+    /// Replay time of each message recorded since [`Overlay::measure`], in nanoseconds. Empty if a system
     /// can't be replayed.
     fn alone_ns(&self) -> Vec<u32> {
         Vec::new()
@@ -95,7 +95,7 @@ pub struct Traffic {
     pub handled: u64,
     /// Processing time of each message in nanoseconds, if it can be measured.
     pub handle_ns: Vec<u32>,
-    /// The same, including decoding and encoding the resulting messages.
+    /// Processing times that include decoding, and encoding the resulting messages.
     pub with_codec_ns: Vec<u32>,
     encoding: Duration,
 }

@@ -24,7 +24,7 @@ pub struct Network {
     has_links: bool,
     loss: f64,
     /// The members before this one are cut off from the others.
-    border: Option<usize>,
+    boundary: Option<usize>,
 }
 
 impl Network {
@@ -33,12 +33,12 @@ impl Network {
         Network::between(LATENCY_US, seed, loss)
     }
 
-    /// The same with other one-way latencies, in microseconds.
+    /// A network with the given one-way latencies, in microseconds.
     pub fn between(latency_us: Range<u64>, seed: u64, loss: f64) -> Self {
-        Network { rng: ChaCha8Rng::seed_from_u64(seed), latency_us, has_links: false, loss, border: None }
+        Network { rng: ChaCha8Rng::seed_from_u64(seed), latency_us, has_links: false, loss, boundary: None }
     }
 
-    /// The same, but each link has a latency of its own, drawn once, and its packets differ by up to [`JITTER_US`].
+    /// A network in which each link has its own latency, drawn once, and its packets differ by up to [`JITTER_US`].
     pub fn of_links(latency_us: Range<u64>, seed: u64, loss: f64) -> Self {
         Network { has_links: true, ..Network::between(latency_us, seed, loss) }
     }
@@ -48,14 +48,14 @@ impl Network {
         &mut self.rng
     }
 
-    /// Cuts all links across `border`, or repairs them.
-    pub fn set_border(&mut self, border: Option<usize>) {
-        self.border = border;
+    /// Cuts all links across `boundary`, or repairs them.
+    pub fn set_partition(&mut self, boundary: Option<usize>) {
+        self.boundary = boundary;
     }
 
     /// Whether the path between two members is cut.
     pub fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.border.is_some_and(|border| (from < border) != (to < border))
+        self.boundary.is_some_and(|boundary| (from < boundary) != (to < boundary))
     }
 
     /// The latency of a packet.
@@ -88,7 +88,7 @@ impl Network {
         self.sent_again() + self.latency()
     }
 
-    /// The same, between two members.
+    /// Like [`Network::stream`], on the link between two members.
     pub fn stream_between(&mut self, from: usize, to: usize) -> Duration {
         self.sent_again() + self.latency_between(from, to)
     }
@@ -148,12 +148,12 @@ mod tests {
     }
 
     #[test]
-    fn a_border_has_two_sides() {
+    fn a_partition_cuts_only_links_across_it() {
         let mut network = Network::new(1, 0.0);
-        network.set_border(Some(2));
+        network.set_partition(Some(2));
         assert!(network.is_cut(1, 2) && network.is_cut(2, 1) && network.datagram(0, 3).is_none());
         assert!(!network.is_cut(0, 1) && !network.is_cut(2, 3));
-        network.set_border(None);
+        network.set_partition(None);
         assert!(!network.is_cut(1, 2));
     }
 

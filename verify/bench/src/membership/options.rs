@@ -187,7 +187,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn valid_options_parse() {
         assert_eq!("20%".parse(), Ok(Share(0.2)));
         assert_eq!("50%".parse::<Part>().map(|some| some.of(16)), Ok(8));
         assert_eq!("3".parse::<Part>().map(|some| some.of(2)), Ok(1));

@@ -1,11 +1,11 @@
 //! The figures of several systems side by side.
 
 use super::figures::Figures;
-use super::goals::{Goal, Of};
+use super::targets::{Statistic, Target};
 use crate::report;
 
-/// A table: a row for each figure, with chinwag's goals beside its own values.
-pub fn table(systems: &[(String, Option<Figures>)], goals: &[Goal]) -> String {
+/// A table: a row for each figure, with chinwag's targets beside its own values.
+pub fn table(systems: &[(String, Option<Figures>)], targets: &[Target]) -> String {
     let mut names: Vec<&'static str> = Vec::new();
     for name in systems.iter().filter_map(|(_, figures)| figures.as_ref()).flat_map(Figures::names) {
         if !names.contains(&name) {
@@ -15,8 +15,8 @@ pub fn table(systems: &[(String, Option<Figures>)], goals: &[Goal]) -> String {
     let mut head = vec!["median / p99".to_owned()];
     for (at, (system, _)) in systems.iter().enumerate() {
         head.push(system.clone());
-        if at == 0 && !goals.is_empty() {
-            head.push("goal".to_owned());
+        if at == 0 && !targets.is_empty() {
+            head.push("target".to_owned());
         }
     }
     let rows: Vec<Vec<String>> = names
@@ -27,8 +27,8 @@ pub fn table(systems: &[(String, Option<Figures>)], goals: &[Goal]) -> String {
                 row.push(
                     figures.as_ref().map_or_else(|| "skipped".to_owned(), |figures| cell(figures, name)),
                 );
-                if at == 0 && !goals.is_empty() {
-                    row.push(verdict(name, goals));
+                if at == 0 && !targets.is_empty() {
+                    row.push(verdict(name, targets));
                 }
             }
             row
@@ -46,16 +46,16 @@ fn cell(figures: &Figures, name: &str) -> String {
     }
 }
 
-fn verdict(name: &str, goals: &[Goal]) -> String {
-    let of_name = goals.iter().filter(|goal| goal.figure == name);
+fn verdict(name: &str, targets: &[Target]) -> String {
+    let of_name = targets.iter().filter(|target| target.figure == name);
     let words: Vec<String> = of_name
-        .map(|goal| {
-            let which = match goal.of {
-                Of::Median => "median ",
-                Of::P99 => "p99 ",
-                Of::Max | Of::Sum => "",
+        .map(|target| {
+            let which = match target.of {
+                Statistic::Median => "median ",
+                Statistic::P99 => "p99 ",
+                Statistic::Max | Statistic::Sum => "",
             };
-            format!("{which}{} {}", number(goal.goal), if goal.met { "met" } else { "missed" })
+            format!("{which}{} {}", number(target.limit), if target.met { "met" } else { "missed" })
         })
         .collect();
     words.join(", ")

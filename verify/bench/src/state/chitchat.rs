@@ -5,7 +5,7 @@
 //! to sending the answer, without encoding and decoding, which take place in a `ChannelTransport` and are counted
 //! separately.
 
-use super::material::{self, Material};
+use super::workload::{self, Workload};
 use crate::cost;
 use crate::membership::network::Network;
 use ::chitchat::transport::{ChannelTransport, RecvOutcome, SendOutcome, Socket, Transport};
@@ -163,12 +163,12 @@ fn address(number: usize) -> SocketAddr {
 
 /// The name of a writing node, with a realistic length.
 fn holder(writer: usize) -> ChitchatId {
-    ChitchatId::new(format!("node-{writer:04}"), material::WALL_MS, address(writer + 2))
+    ChitchatId::new(format!("node-{writer:04}"), workload::WALL_MS, address(writer + 2))
 }
 
 fn config(number: usize, every: Duration, seeds: bool) -> ChitchatConfig {
     ChitchatConfig {
-        chitchat_id: ChitchatId::new(format!("server-{number}"), material::WALL_MS, address(number)),
+        chitchat_id: ChitchatId::new(format!("server-{number}"), workload::WALL_MS, address(number)),
         cluster_id: "bench".to_owned(),
         gossip_interval: every,
         listen_addr: address(number),
@@ -217,8 +217,8 @@ impl Pair {
 
     /// Loads the states of the writing nodes: all keys with their first values, except the keys in `newer`, which have
     /// a later value and the highest version.
-    pub fn fill(&mut self, server: usize, material: &Material, value_bytes: usize, newer: &[usize]) {
-        let (writers, keys) = (material.writers(), material.keys());
+    pub fn fill(&mut self, server: usize, workload: &Workload, value_bytes: usize, newer: &[usize]) {
+        let (writers, keys) = (workload.writers(), workload.keys());
         let mut versions: Vec<Vec<(String, VersionedValue)>> = vec![Vec::new(); writers];
         let newer: std::collections::BTreeSet<usize> = newer.iter().copied().collect();
         let (older, newer): (Vec<usize>, Vec<usize>) = (0..keys).partition(|n| !newer.contains(n));
@@ -226,9 +226,9 @@ impl Pair {
         {
             let of_writer = &mut versions[n % writers];
             let version = of_writer.len() as u64 + 1 + if is_newer { keys as u64 } else { 0 };
-            let value = material::value(n, 1 + u64::from(is_newer), value_bytes);
+            let value = workload::value(n, 1 + u64::from(is_newer), value_bytes);
             let value = VersionedValue { value, version, status: DeletionStatus::Set };
-            of_writer.push((material::key_name(writers, n), value));
+            of_writer.push((workload::key_name(writers, n), value));
         }
         let reset = |chitchat: &mut Chitchat| {
             for (writer, values) in versions.iter().enumerate() {
@@ -294,11 +294,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_server_has_more_the_other_gets() {
+    fn an_exchange_transfers_missing_keys() {
         let mut pair = Pair::new(NEVER, 1_000..50_000, 1).unwrap();
-        let material = Material::new(3, 300, 16);
-        pair.fill(0, &material, 16, &[]);
-        pair.fill(1, &material, 16, &[1, 2, 3]);
+        let workload = Workload::new(3, 300, 16);
+        pair.fill(0, &workload, 16, &[]);
+        pair.fill(1, &workload, 16, &[1, 2, 3]);
         assert!(!pair.are_equal(3));
         for _ in 0..2 {
             pair.exchange(false).unwrap();

@@ -3,14 +3,14 @@
 //! Like `tests/overlay/faults/soak.rs`, which runs for ten minutes, but with a number of keys, the daemon's default
 //! settings, and keys with a limited lifetime.
 
-use super::figures::{Bound, Column, Of, Sheet};
+use super::figures::{Bound, Column, Sheet, Statistic};
 use super::open::bytes_of;
 use crate::cost;
 use crate::http::Connections;
-use crate::lone::Lone;
 use crate::processes::Binaries;
 use crate::report::note;
 use crate::scratch::{self, Store};
+use crate::standalone::Standalone;
 use anyhow::{Result, ensure};
 use chinwag_api::{WriteOp, WriteRequest, paths};
 use serde_json::{Value, json};
@@ -50,7 +50,7 @@ struct Size {
 }
 
 impl Size {
-    fn of(daemon: &Lone, data: &Path) -> Result<Size> {
+    fn of(daemon: &Standalone, data: &Path) -> Result<Size> {
         Ok(Size {
             resident_mib: cost::memory_of(daemon.pid())?.resident_bytes as f64 / MIB,
             disk_mib: bytes_of(data)? as f64 / MIB,
@@ -70,7 +70,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
 async fn measure(options: &Options) -> Result<Sheet> {
     let dir = scratch::directory(options.store, options.dir.as_deref())?;
     let data = dir.path().join("data");
-    let mut daemon = Lone::start(&Binaries::find(options.bin_dir.as_deref())?, &data, &[])?;
+    let mut daemon = Standalone::start(&Binaries::find(options.bin_dir.as_deref())?, &data, &[])?;
     let connections = daemon.connections().await?;
     let value = "v".repeat(options.value_bytes);
     let (begun, mut samples, mut made) = (Instant::now(), Vec::new(), 0);
@@ -114,8 +114,8 @@ async fn measure(options: &Options) -> Result<Sheet> {
         columns: vec![("chinwag", column)],
         ..Sheet::default()
     };
-    sheet.goal("resident_growth_ratio", Of::Median, Bound::AtMost, GROWTH_MAX);
-    sheet.goal("disk_growth_ratio", Of::Median, Bound::AtMost, GROWTH_MAX);
+    sheet.target("resident_growth_ratio", Statistic::Median, Bound::AtMost, GROWTH_MAX);
+    sheet.target("disk_growth_ratio", Statistic::Median, Bound::AtMost, GROWTH_MAX);
     Ok(sheet)
 }
 
@@ -144,13 +144,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn growth_is_seen_and_history_that_fills_is_not() {
+    fn growth_ratio_ignores_the_initial_fill() {
         let ratio = |samples: Vec<f64>| {
             let mut column = Column::default();
             grown(&mut column, "disk", samples);
             let mut sheet = Sheet { columns: vec![("chinwag", column)], ..Sheet::default() };
-            sheet.goal("disk_growth_ratio", Of::Median, Bound::AtMost, GROWTH_MAX);
-            (sheet.systems()["chinwag"]["disk_max_mib"].as_f64().unwrap(), sheet.goals[0].met)
+            sheet.target("disk_growth_ratio", Statistic::Median, Bound::AtMost, GROWTH_MAX);
+            (sheet.systems()["chinwag"]["disk_max_mib"].as_f64().unwrap(), sheet.targets[0].met)
         };
         let fills = (0..80).map(|n| f64::from(n).min(20.0)).collect();
         assert_eq!(ratio(fills), (20.0, true));

@@ -5,10 +5,10 @@
 //! entries and collecting them, but not applying them.
 
 use super::chitchat::{NEVER, Pair};
-use super::figures::{Bound, Column, Of, Sheet};
-use super::material::{self, Material};
+use super::figures::{Bound, Column, Sheet, Statistic};
+use super::workload::{self, Workload};
 use super::world::{Rules, World, phantoms};
-use super::{MEET, us};
+use super::{CLOCK_EXCHANGE_TIME, us};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_base::Lane;
 use chinwag_gossip::{Config, Input, Message, Recovered};
@@ -18,9 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Inputs of a replica during an exchange, before it applies entries.
-const COMPUTING: [&str; 9] = ["compare", "same", "report", "tell", "want", "open", "cells", "more", "tick"];
+const DIFF_INPUTS: [&str; 9] =
+    ["compare", "same", "report", "want-clock", "want", "open", "cells", "next-slice", "tick"];
 /// Entries per push.
-const PUSHED: usize = 200;
+const ENTRIES_PER_PUSH: usize = 200;
 /// A longer exchange isn't counted.
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -61,7 +62,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
     }
     for differ in &options.differ {
         if *differ == 160 {
-            sheet.goal("differ_160_compute_us", Of::Median, Bound::AtMost, 20.0);
+            sheet.target("differ_160_compute_us", Statistic::Median, Bound::AtMost, 20.0);
         }
     }
     Ok(sheet)
@@ -74,27 +75,27 @@ fn runs(options: &Options, differ: usize) -> usize {
 }
 
 /// Two replicas that have all keys and have exchanged their clocks. Only the second receives the phantoms' writes.
-pub(super) fn pair(material: &mut Material, config: Config, in_log: bool) -> Result<World> {
-    let base = material.write(0..material.keys())?;
-    material.live_again();
+pub(super) fn pair(workload: &mut Workload, config: Config, in_log: bool) -> Result<World> {
+    let base = workload.write(0..workload.keys())?;
+    workload.next_generation();
     let rules = Rules { timed: true, ..Rules::default() };
     let mut world = World::new(config, rules, 1);
     let recovered = if in_log {
-        let rows = material::log(&base);
+        let rows = workload::log(&base);
         Recovered { rows, ..Recovered::default() }
     } else {
-        let whole = material::replica_of(material::replica(9_999, 1), &base);
-        Recovered { checkpoint: material::checkpoint(&whole), ..Recovered::default() }
+        let whole = workload::replica_of(workload::replica(9_999, 1), &base);
+        Recovered { checkpoint: workload::checkpoint(&whole), ..Recovered::default() }
     };
-    world.add(material::replica(10_000, 1), recovered.clone());
-    world.add(material::replica(10_001, 1), recovered);
-    let writers = phantoms(material.writers());
-    world.tell_members(&writers);
+    world.add(workload::replica(10_000, 1), recovered.clone());
+    world.add(workload::replica(10_001, 1), recovered);
+    let writers = phantoms(workload.writers());
+    world.set_members(&writers);
     world.connect(0, 1);
     for peer in writers {
         world.handle(1, Input::PeerUp { peer, role: chinwag_base::Role::Member });
     }
-    world.run(MEET);
+    world.run(CLOCK_EXCHANGE_TIME);
     ensure!(world.are_equal(0, 1), "the two replicas begin with the same");
     Ok(world)
 }
@@ -108,8 +109,8 @@ pub(super) fn push(world: &mut World, entries: &[Arc<chinwag_crdt::Entry>]) -> R
     }
     let before = world.gossip(1).replica().clock().clone();
     for (from, entries) in by_writer {
-        for entries in entries.chunks(PUSHED) {
-            let message = Message::Push { bundles: material::signer().sign(entries) };
+        for entries in entries.chunks(ENTRIES_PER_PUSH) {
+            let message = Message::Push { bundles: workload::signer().sign(entries) };
             debug_assert_eq!(message.lane(), Lane::Gossip);
             world.handle(1, Input::Message { from, message });
             // The disk takes no time, but its answer is a separate event.
@@ -122,30 +123,30 @@ pub(super) fn push(world: &mut World, entries: &[Arc<chinwag_crdt::Entry>]) -> R
 }
 
 fn chinwag(options: &Options) -> Result<Column> {
-    let mut material = Material::new(options.writers, options.writers * options.keys, options.value_bytes);
-    let mut world = pair(&mut material, Config::default(), true)?;
+    let mut workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
+    let mut world = pair(&mut workload, Config::default(), true)?;
     let mut column = Column::default();
     for &differ in &options.differ {
         let (mut compute, mut bytes, mut over, mut apply, mut codec) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for run in 0..runs(options, differ) {
-            let all = material.keys();
+            let all = workload.keys();
             let step = (all / differ.max(1)).max(1);
-            let entries = material.write((0..differ).map(|n| (n * step + run) % all))?;
-            let ideal: usize = entries.iter().map(|entry| material::ideal_bytes(entry)).sum();
+            let entries = workload.write((0..differ).map(|n| (n * step + run) % all))?;
+            let ideal: usize = entries.iter().map(|entry| workload::ideal_bytes(entry)).sum();
             push(&mut world, &entries)?;
             world.take_tally();
             let came = world.try_run_until(LIMIT, |world| world.are_equal(0, 1));
             came.with_context(|| format!("{differ} keys were not reconciled within {LIMIT:?}"))?;
             let tally = world.take_tally();
-            let computing = tally.handled(&COMPUTING);
+            let computing = tally.handled(&DIFF_INPUTS);
             compute.push(us(computing));
             apply.push(us(tally.work().saturating_sub(computing + tally.codec)));
             codec.push(us(tally.codec));
             bytes.push(tally.bytes() as f64);
             over.push(tally.bytes() as f64 / ideal as f64);
             world.rules.gossip_lane = true;
-            world.run(MEET);
+            world.run(CLOCK_EXCHANGE_TIME);
         }
         column.spread(format!("differ_{differ}_compute_us"), compute);
         column.spread(format!("differ_{differ}_apply_us"), apply);
@@ -157,14 +158,14 @@ fn chinwag(options: &Options) -> Result<Column> {
 }
 
 fn chitchat(options: &Options) -> Result<Column> {
-    let material = Material::new(options.writers, options.writers * options.keys, options.value_bytes);
+    let workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let mut column = Column::default();
     for &differ in &options.differ {
         let mut pair = Pair::new(NEVER, 1_000..50_000, 1)?;
-        let step = (material.keys() / differ.max(1)).max(1);
-        let newer: Vec<usize> = (0..differ).map(|n| n * step % material.keys()).collect();
-        pair.fill(0, &material, options.value_bytes, &[]);
-        pair.fill(1, &material, options.value_bytes, &newer);
+        let step = (workload.keys() / differ.max(1)).max(1);
+        let newer: Vec<usize> = (0..differ).map(|n| n * step % workload.keys()).collect();
+        pair.fill(0, &workload, options.value_bytes, &[]);
+        pair.fill(1, &workload, options.value_bytes, &newer);
         let mut compute = Vec::new();
         for _ in 0..runs(options, differ) {
             pair.exchange(false)?;

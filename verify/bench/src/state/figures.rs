@@ -1,4 +1,4 @@
-//! The figures of one experiment: one column per system, with the goals for chinwag.
+//! The figures of one experiment: one column per system, with the targets for chinwag.
 
 use crate::membership::figures::Spread;
 use crate::report;
@@ -68,7 +68,7 @@ fn number(value: f64) -> Value {
     if rounded.fract() == 0.0 && rounded.abs() < 1e15 { json!(rounded as i64) } else { json!(rounded) }
 }
 
-/// The direction of a goal.
+/// The direction of a target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Bound {
@@ -78,30 +78,30 @@ pub enum Bound {
     AtLeast,
 }
 
-/// The value that a goal refers to.
+/// The value that a target refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Of {
+pub enum Statistic {
     /// The median, or the single value.
     Median,
     /// The 99th percentile.
     P99,
 }
 
-/// A goal for a figure of chinwag.
+/// A target for a figure of chinwag.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Goal {
+pub struct Target {
     /// The figure's name.
     pub figure: String,
-    /// The value that the goal refers to.
-    pub of: Of,
+    /// The value that the target refers to.
+    pub of: Statistic,
     /// The direction.
     pub bound: Bound,
     /// The limit.
-    pub goal: f64,
+    pub limit: f64,
     /// The measured value; `None` if the event wasn't reached.
     pub measured: Option<f64>,
-    /// Whether the goal is met.
+    /// Whether the target is met.
     pub met: bool,
 }
 
@@ -112,24 +112,24 @@ pub struct Sheet {
     pub details: Vec<(&'static str, Value)>,
     /// chinwag first.
     pub columns: Vec<(&'static str, Column)>,
-    /// The goals for chinwag.
-    pub goals: Vec<Goal>,
+    /// The targets for chinwag.
+    pub targets: Vec<Target>,
 }
 
 impl Sheet {
-    /// Adds a goal for a figure of the first column.
-    pub fn goal(&mut self, figure: impl Into<String>, of: Of, bound: Bound, goal: f64) {
+    /// Adds a target for a figure of the first column.
+    pub fn target(&mut self, figure: impl Into<String>, of: Statistic, bound: Bound, limit: f64) {
         let figure = figure.into();
         let measured = self.columns.first().and_then(|(_, ours)| ours.get(&figure)).map(|f| match (f, of) {
             (Figure::One(value), _) => value,
-            (Figure::Spread(spread), Of::Median) => spread.median,
-            (Figure::Spread(spread), Of::P99) => spread.p99,
+            (Figure::Spread(spread), Statistic::Median) => spread.median,
+            (Figure::Spread(spread), Statistic::P99) => spread.p99,
         });
         let met = measured.is_some_and(|measured| match bound {
-            Bound::AtMost => measured <= goal,
-            Bound::AtLeast => measured >= goal,
+            Bound::AtMost => measured <= limit,
+            Bound::AtLeast => measured >= limit,
         });
-        self.goals.push(Goal { figure, of, bound, goal, measured, met });
+        self.targets.push(Target { figure, of, bound, limit, measured, met });
     }
 
     /// The systems as one object.
@@ -138,7 +138,7 @@ impl Sheet {
         Value::Object(columns.collect())
     }
 
-    /// A table with a row per figure, and the goals next to chinwag's values.
+    /// A table with a row per figure, and the targets next to chinwag's values.
     pub fn table(&self) -> String {
         let mut names: Vec<&str> = Vec::new();
         for (name, _) in self.columns.iter().flat_map(|(_, column)| &column.figures) {
@@ -147,18 +147,18 @@ impl Sheet {
             }
         }
         let mut verdicts: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for goal in &self.goals {
-            let of = if goal.of == Of::P99 { "p99 " } else { "" };
-            let bound = if goal.bound == Bound::AtMost { "<=" } else { ">=" };
-            let met = if goal.met { "met" } else { "MISSED" };
-            let words = format!("{of}{bound} {}: {met}", short(goal.goal));
-            verdicts.entry(&goal.figure).or_default().push(words);
+        for target in &self.targets {
+            let of = if target.of == Statistic::P99 { "p99 " } else { "" };
+            let bound = if target.bound == Bound::AtMost { "<=" } else { ">=" };
+            let met = if target.met { "met" } else { "MISSED" };
+            let words = format!("{of}{bound} {}: {met}", short(target.limit));
+            verdicts.entry(&target.figure).or_default().push(words);
         }
         let mut head = vec!["median / p99"];
         for (at, (system, _)) in self.columns.iter().enumerate() {
             head.push(system);
             if at == 0 {
-                head.push("goal");
+                head.push("target");
             }
         }
         let rows: Vec<Vec<String>> = names
@@ -201,18 +201,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn goals_look_at_the_first_column_and_at_the_right_side() {
+    fn targets_bound_the_figures_of_the_first_column() {
         let mut ours = Column::default();
         ours.spread("compute_us", vec![10.0, 20.0, 30.0]);
         ours.one("joins_per_s", 5.0);
         let mut theirs = Column::default();
         theirs.one("compute_us", 900.5);
         let mut sheet = Sheet { columns: vec![("chinwag", ours), ("peer", theirs)], ..Sheet::default() };
-        sheet.goal("compute_us", Of::Median, Bound::AtMost, 20.0);
-        sheet.goal("compute_us", Of::P99, Bound::AtMost, 20.0);
-        sheet.goal("joins_per_s", Of::Median, Bound::AtLeast, 6.0);
-        sheet.goal("absent", Of::Median, Bound::AtMost, 6.0);
-        assert_eq!(sheet.goals.iter().map(|goal| goal.met).collect::<Vec<_>>(), [true, false, false, false]);
+        sheet.target("compute_us", Statistic::Median, Bound::AtMost, 20.0);
+        sheet.target("compute_us", Statistic::P99, Bound::AtMost, 20.0);
+        sheet.target("joins_per_s", Statistic::Median, Bound::AtLeast, 6.0);
+        sheet.target("absent", Statistic::Median, Bound::AtMost, 6.0);
+        assert_eq!(
+            sheet.targets.iter().map(|target| target.met).collect::<Vec<_>>(),
+            [true, false, false, false]
+        );
         let table = sheet.table();
         assert!(table.contains("<= 20: met, p99 <= 20: MISSED") && table.contains("900"), "{table}");
         assert_eq!(sheet.systems()["peer"]["compute_us"], 900.5);

@@ -1,9 +1,9 @@
 //! The traffic between two replicas with equal state, depending on the number of writers.
 
-use super::MEET;
+use super::CLOCK_EXCHANGE_TIME;
 use super::chitchat::{NEVER, Pair};
-use super::figures::{Bound, Column, Of, Sheet};
-use super::material::{self, Material};
+use super::figures::{Bound, Column, Sheet, Statistic};
+use super::workload::{self, Workload};
 use super::world::{Rules, World};
 use anyhow::{Result, ensure};
 use chinwag_crdt::Row;
@@ -13,7 +13,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Duration of the measurement.
-const LISTEN: Duration = Duration::from_secs(120);
+const DURATION: Duration = Duration::from_secs(120);
 /// Bytes of a value: it is never sent.
 const VALUE_BYTES: usize = 16;
 
@@ -45,24 +45,25 @@ pub fn run(options: &Options) -> Result<Sheet> {
         sheet.columns.push(("chitchat", column));
     }
     for writers in &options.writers {
-        sheet.goal(format!("writers_{writers}_exchange_bytes"), Of::Median, Bound::AtMost, 40.0);
+        sheet.target(format!("writers_{writers}_exchange_bytes"), Statistic::Median, Bound::AtMost, 40.0);
     }
     Ok(sheet)
 }
 
 fn chinwag(writers: usize, column: &mut Column) -> Result<()> {
-    let entries = Material::new(writers, writers, VALUE_BYTES).write(0..writers)?;
-    let rows: Vec<_> = (1..).zip(entries.into_iter().map(|entry| Row::Bundle(std::sync::Arc::new(entry.into())))).collect();
+    let entries = Workload::new(writers, writers, VALUE_BYTES).write(0..writers)?;
+    let rows: Vec<_> =
+        (1..).zip(entries.into_iter().map(|entry| Row::Bundle(std::sync::Arc::new(entry.into())))).collect();
     let mut world = World::new(Config::default(), Rules::default(), 1);
     for number in 0..2 {
         let recovered = Recovered { rows: rows.clone(), ..Recovered::default() };
-        world.add(material::replica(1_000_000 + number, 1), recovered);
+        world.add(workload::replica(1_000_000 + number, 1), recovered);
     }
-    world.tell_members(&[]);
+    world.set_members(&[]);
     world.connect(0, 1);
-    world.run(MEET);
+    world.run(CLOCK_EXCHANGE_TIME);
     world.take_tally();
-    world.run(LISTEN);
+    world.run(DURATION);
     ensure!(world.are_equal(0, 1), "the two replicas hold the same");
     let tally = world.take_tally();
     ensure!(tally.exchanges.0 == tally.exchanges.1 && tally.exchanges.0 > 0, "{:?}", tally.exchanges);
@@ -70,16 +71,16 @@ fn chinwag(writers: usize, column: &mut Column) -> Result<()> {
     let (question, answer) = (compared("compare"), compared("same"));
     let each = |(frames, bytes): (u64, u64)| bytes as f64 / frames.max(1) as f64;
     column.one(format!("writers_{writers}_exchange_bytes"), each(question) + each(answer));
-    let seconds = LISTEN.as_secs_f64() * 2.0;
+    let seconds = DURATION.as_secs_f64() * 2.0;
     column.one(format!("writers_{writers}_bytes_per_node_second"), tally.bytes() as f64 / seconds);
     Ok(())
 }
 
 fn chitchat(writers: usize, column: &mut Column) -> Result<()> {
-    let material = Material::new(writers, writers, VALUE_BYTES);
+    let workload = Workload::new(writers, writers, VALUE_BYTES);
     let mut pair = Pair::new(NEVER, 1_000..50_000, 1)?;
-    pair.fill(0, &material, VALUE_BYTES, &[]);
-    pair.fill(1, &material, VALUE_BYTES, &[]);
+    pair.fill(0, &workload, VALUE_BYTES, &[]);
+    pair.fill(1, &workload, VALUE_BYTES, &[]);
     // The servers learn of each other.
     pair.exchange(true)?;
     pair.take_tally();

@@ -5,7 +5,7 @@
 //! in its own simulator, and as for chinwag here, each link has a constant latency.
 
 use super::figures::Column;
-use super::spread::{CALM, LIMIT, Options, Spread, VALUE_BYTES};
+use super::spread::{LIMIT, Options, Spread, VALUE_BYTES, WRITE_GAP};
 use crate::membership::network::Network;
 use anyhow::{Result, ensure};
 use chinwag_base::Moment;
@@ -29,9 +29,9 @@ const SETTLE: Duration = Duration::from_secs(120);
 /// Unmeasured broadcasts at the start; each prunes redundant links.
 pub(super) const WARM_UP: usize = 20;
 /// Number of members whose address a newcomer has.
-const KNOWN: usize = 3;
+const BOOTSTRAP_PEERS: usize = 3;
 
-enum Happening {
+enum SimEvent {
     Arrive { from: usize, to: usize, message: Message<Peer> },
     Gone { of: usize, to: usize },
     Timer { at: usize, timer: Timer<Peer> },
@@ -43,7 +43,7 @@ struct World {
     origin: Instant,
     nodes: Vec<State<Peer, ChaCha8Rng>>,
     network: Network,
-    queue: Queue<Happening>,
+    queue: Queue<SimEvent>,
     /// The last arrival per direction, because a stream preserves the order.
     arrives: HashMap<(usize, usize), Moment>,
     topic: TopicId,
@@ -107,14 +107,14 @@ impl World {
                     self.send(at, number(&to), message);
                 }
                 OutEvent::ScheduleTimer(after, timer) => {
-                    self.queue.put(self.now + after, Happening::Timer { at, timer });
+                    self.queue.put(self.now + after, SimEvent::Timer { at, timer });
                 }
                 OutEvent::EmitEvent(_, Event::Received(_)) => self.received.push((at, self.now)),
                 OutEvent::DisconnectPeer(peer) => {
                     let to = number(&peer);
                     let takes = self.network.stream_between(at, to);
                     let arrives = self.in_order(at, to, takes);
-                    self.queue.put(arrives, Happening::Gone { of: at, to });
+                    self.queue.put(arrives, SimEvent::Gone { of: at, to });
                 }
                 OutEvent::EmitEvent(..) | OutEvent::PeerData(..) => {}
             }
@@ -131,7 +131,7 @@ impl World {
     fn send(&mut self, from: usize, to: usize, message: Message<Peer>) {
         let takes = self.network.stream_between(from, to);
         let at = self.in_order(from, to, takes);
-        self.queue.put(at, Happening::Arrive { from, to, message });
+        self.queue.put(at, SimEvent::Arrive { from, to, message });
     }
 
     /// Runs until the condition holds or the time limit is reached. Returns whether it holds.
@@ -143,13 +143,13 @@ impl World {
                 return Ok(false);
             };
             self.now = self.now.max(at);
-            match self.queue.pop().map(|(_, happening)| happening) {
-                Some(Happening::Arrive { from, to, message }) => {
+            match self.queue.pop().map(|(_, event)| event) {
+                Some(SimEvent::Arrive { from, to, message }) => {
                     self.data += u64::from(matches!(message.kind(), MessageKind::Data));
                     self.handle(to, InEvent::RecvMessage(peer(from), message))?;
                 }
-                Some(Happening::Gone { of, to }) => self.handle(to, InEvent::PeerDisconnected(peer(of)))?,
-                Some(Happening::Timer { at, timer }) => self.handle(at, InEvent::TimerExpired(timer))?,
+                Some(SimEvent::Gone { of, to }) => self.handle(to, InEvent::PeerDisconnected(peer(of)))?,
+                Some(SimEvent::Timer { at, timer }) => self.handle(at, InEvent::TimerExpired(timer))?,
                 None => {}
             }
         }
@@ -161,7 +161,7 @@ impl World {
     }
 }
 
-/// The same figures as for chinwag. No frame is lost before the tree exists.
+/// Measures the figures of `spread` for iroh-gossip. No frame is lost before the tree exists.
 ///
 /// # Errors
 /// If the members don't converge.
@@ -169,7 +169,7 @@ pub fn column(options: &Options) -> Result<Column> {
     let mut world = World::new();
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     for number in 0..options.nodes {
-        let known = (0..KNOWN.min(number)).map(|_| rng.random_range(0..number)).collect();
+        let known = (0..BOOTSTRAP_PEERS.min(number)).map(|_| rng.random_range(0..number)).collect();
         world.add(known)?;
         world.run(START_EVERY)?;
     }
@@ -190,11 +190,11 @@ pub fn column(options: &Options) -> Result<Column> {
         let is_everywhere = world.run_until(LIMIT, |world| world.received.len() >= options.nodes)?;
         ensure!(is_everywhere || is_counted, "a broadcast before any loss has not reached everybody");
         if !is_everywhere || !is_counted {
-            world.run(CALM)?;
+            world.run(WRITE_GAP)?;
             continue;
         }
         let times = world.received.iter().map(|(_, at)| at.since(begun).as_secs_f64() * 1e3).collect();
-        world.run(CALM)?;
+        world.run(WRITE_GAP)?;
         spread.count(times, world.data, world.bytes);
     }
     Ok(spread.column(options.writes))
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_on_a_stream_is_late() {
+    fn lost_stream_frames_arrive_late() {
         let all = |loss| figures(40, loss)["all_have_it_ms"]["median"].as_f64().unwrap();
         let (without, with) = (all(0.0), all(0.3));
         assert!(with > without + 150.0, "{without} ms, then {with} ms");

@@ -1,8 +1,8 @@
 //! A newcomer receives the whole state.
 
 use super::chitchat::Pair;
-use super::figures::{Bound, Column, Of, Sheet};
-use super::material::{self, Material};
+use super::figures::{Bound, Column, Sheet, Statistic};
+use super::workload::{self, Workload};
 use super::world::{Rules, World};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_gossip::{Config, Recovered};
@@ -54,21 +54,21 @@ pub fn run(options: &Options) -> Result<Sheet> {
     if options.chitchat {
         sheet.columns.push(("chitchat", chitchat(options)?));
     }
-    sheet.goal("work_of_both_s", Of::Median, Bound::AtMost, 1.0);
+    sheet.target("work_of_both_s", Statistic::Median, Bound::AtMost, 1.0);
     Ok(sheet)
 }
 
 /// The sender has the state as cells without a log, or the complete log.
 fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -> Result<()> {
-    let mut material = Material::new(options.writers, options.writers * options.keys, options.value_bytes);
-    let base = material.write(0..material.keys())?;
-    let ideal: usize = base.iter().map(|entry| material::ideal_bytes(entry)).sum();
+    let mut workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
+    let base = workload.write(0..workload.keys())?;
+    let ideal: usize = base.iter().map(|entry| workload::ideal_bytes(entry)).sum();
     let recovered = if in_log {
-        let rows = material::log(&base);
+        let rows = workload::log(&base);
         Recovered { rows, ..Recovered::default() }
     } else {
-        let whole = material::replica_of(material::replica(9_999, 1), &base);
-        Recovered { checkpoint: material::checkpoint(&whole), ..Recovered::default() }
+        let whole = workload::replica_of(workload::replica(9_999, 1), &base);
+        Recovered { checkpoint: workload::checkpoint(&whole), ..Recovered::default() }
     };
     // A log large enough for all entries, or none.
     let config = Config { log_bytes_max: if in_log { usize::MAX } else { 0 }, ..Config::default() };
@@ -77,15 +77,15 @@ fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -
     for run in 0..options.runs {
         let rules = Rules { timed: true, fsync_us: options.fsync_us.clone(), ..Rules::default() };
         let mut world = World::new(config.clone(), rules, run as u64 + 1);
-        world.add(material::replica(10_000, 1), recovered.clone());
-        world.add(material::replica(10_001, 1), Recovered::default());
-        world.tell_members(&[]);
+        world.add(workload::replica(10_000, 1), recovered.clone());
+        world.add(workload::replica(10_001, 1), Recovered::default());
+        world.set_members(&[]);
         world.take_tally();
         world.connect(1, 0);
         let time = world
             .try_run_until(LIMIT, |world| world.are_equal(0, 1))
             .context("the newcomer did not get all")?;
-        ensure!(world.gossip(1).replica().len() == material.keys(), "the newcomer has all keys");
+        ensure!(world.gossip(1).replica().len() == workload.keys(), "the newcomer has all keys");
         let tally = world.take_tally();
         took.push(time.as_secs_f64());
         work.push(tally.work().as_secs_f64());
@@ -108,14 +108,14 @@ fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -
 fn chitchat(options: &Options) -> Result<Column> {
     /// chitchat's default gossip interval.
     const EVERY: Duration = Duration::from_secs(1);
-    let material = Material::new(options.writers, options.writers * options.keys, options.value_bytes);
+    let workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let (mut took, mut work, mut bytes, mut messages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for run in 0..options.runs {
         let mut pair = Pair::new(EVERY, 1_000..50_000, run as u64 + 1)?;
-        pair.fill(0, &material, options.value_bytes, &[]);
+        pair.fill(0, &workload, options.value_bytes, &[]);
         pair.take_tally();
         let begun = pair.now();
-        while pair.known(1, options.writers) < material.keys() {
+        while pair.known(1, options.writers) < workload.keys() {
             pair.run(Duration::from_millis(20));
             ensure!(pair.now() - begun < LIMIT, "chitchat's newcomer did not get all within {LIMIT:?}");
         }

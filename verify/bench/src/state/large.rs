@@ -1,14 +1,14 @@
-//! How long a large request delays other clients.
+//! The delay that a large request causes for other clients.
 //!
 //! One task owns a daemon's state, so all clients wait while it works on one request. A second client reads a small key
 //! over and over during each large request. Its longest read is the time for which that task was held, plus the time of a
 //! read and of the scheduler, which `idle` shows.
 
-use super::figures::{Bound, Column, Of, Sheet};
+use super::figures::{Bound, Column, Sheet, Statistic};
 use crate::http::Connections;
-use crate::lone::Lone;
 use crate::processes::Binaries;
 use crate::scratch::{self, Store};
+use crate::standalone::Standalone;
 use anyhow::Result;
 use chinwag_api::paths;
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
@@ -44,10 +44,10 @@ pub fn run(options: &Options) -> Result<Sheet> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut sheet = Sheet { details: vec![("runs", json!(options.runs))], ..Sheet::default() };
     sheet.columns.push(("chinwag", runtime.block_on(measure(options))?));
-    for (figure, goal) in
+    for (figure, target) in
         [("page_of_maps", 1.0), ("page_of_keys", 1.0), ("delete_map", 3.0), ("delete_set", 3.0)]
     {
-        sheet.goal(format!("{figure}_ms"), Of::Median, Bound::AtMost, goal);
+        sheet.target(format!("{figure}_ms"), Statistic::Median, Bound::AtMost, target);
     }
     Ok(sheet)
 }
@@ -55,7 +55,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
 async fn measure(options: &Options) -> Result<Column> {
     let dir = scratch::directory(options.store, options.dir.as_deref())?;
     let mut daemon =
-        Lone::start(&Binaries::find(options.bin_dir.as_deref())?, &dir.path().join("data"), &[])?;
+        Standalone::start(&Binaries::find(options.bin_dir.as_deref())?, &dir.path().join("data"), &[])?;
     let api = &daemon.connections().await?;
     let write = |ops: Vec<Value>| api.post(paths::WRITE, json!({ "ops": ops }).to_string().into_bytes());
     let delete = |key: &str| write(vec![json!({ "op": "del", "key": key })]);

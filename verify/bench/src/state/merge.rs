@@ -3,18 +3,18 @@
 //! - *Register joins*: received writes to registers that already have a value, which they replace.
 //! - *Set joins*: received elements, added to sets.
 //! - *Merging two sets* of equal size, each with half of the difference, by adding and removing: by the writes that
-//!   make up the difference, as between replicas in contact, and as whole cells, as at first contact. The crate `crdts`
+//!   make up the difference, as between replicas in contact, and by state transfer, as at first contact. The crate `crdts`
 //!   merges whole values only.
 //!
 //! `crdts_with_digest` also computes one hash per join, the least that a digest of the state costs. It still has no sketch
 //! and no log.
 
-use super::figures::{Bound, Column, Of, Sheet};
-use super::material::{self, Material, WALL_MS, as_value};
+use super::figures::{Bound, Column, Sheet, Statistic};
+use super::workload::{self, WALL_MS, Workload, as_value};
 use crate::cost;
 use anyhow::{Result, ensure};
 use chinwag_base::{Digest, Key, ReplicaId, WallTime};
-use chinwag_crdt::{Bundle, Dot, Dots, Effect, Entry, Extent, Hlc, Cursor, Replica, Staged};
+use chinwag_crdt::{Bundle, Cursor, Dot, Dots, Effect, Entry, Extent, Hlc, Replica, Staged};
 use crdts::{CmRDT, CvRDT, MVReg, Map, Orswot};
 use serde_json::json;
 use std::hint::black_box;
@@ -63,9 +63,9 @@ pub fn run(options: &Options) -> Result<Sheet> {
         sheet.columns.push(("crdts", others(options, false)?));
         sheet.columns.push(("crdts_with_digest", others(options, true)?));
     }
-    sheet.goal("register_joins_per_s", Of::Median, Bound::AtLeast, 1e6);
-    sheet.goal("set_joins_per_s", Of::Median, Bound::AtLeast, 1e6);
-    sheet.goal("merge_sets_ms", Of::Median, Bound::AtMost, 1.0);
+    sheet.target("register_joins_per_s", Statistic::Median, Bound::AtLeast, 1e6);
+    sheet.target("set_joins_per_s", Statistic::Median, Bound::AtLeast, 1e6);
+    sheet.target("merge_sets_ms", Statistic::Median, Bound::AtMost, 1.0);
     Ok(sheet)
 }
 
@@ -78,7 +78,7 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
 
 fn element(n: usize, bytes: usize) -> String {
     let mut text = format!("element-{n:07}-");
-    text.push_str(&material::value(n, 1, bytes.saturating_sub(text.len())));
+    text.push_str(&workload::value(n, 1, bytes.saturating_sub(text.len())));
     text
 }
 
@@ -126,18 +126,18 @@ fn chinwag(options: &Options) -> Result<Column> {
     let mut column = Column::default();
     let (mut registers, mut sets) = (Vec::new(), Vec::new());
     for run in 0..options.runs {
-        let mut material = Material::new(16, options.elements, options.value_bytes);
-        let mut replica = Replica::new(material::replica(10_000, 1));
-        take(&mut replica, bundles(material.write(0..options.elements)?))?;
-        let newer = bundles(material.write(0..options.elements)?);
+        let mut workload = Workload::new(16, options.elements, options.value_bytes);
+        let mut replica = Replica::new(workload::replica(10_000, 1));
+        take(&mut replica, bundles(workload.write(0..options.elements)?))?;
+        let newer = bundles(workload.write(0..options.elements)?);
         let (taken, seconds) = timed(|| take(&mut replica, newer));
         taken?;
         ensure!(replica.len() == options.elements, "all registers are there");
         registers.push(options.elements as f64 / seconds);
 
-        let mut writer = Writer { me: material::replica(run, 1), counter: 0 };
-        let mut replica = Replica::new(material::replica(10_000, 1));
-        let keys: Vec<Key> = (0..options.sets).map(|n| material::key(16, n)).collect::<Result<_>>()?;
+        let mut writer = Writer { me: workload::replica(run, 1), counter: 0 };
+        let mut replica = Replica::new(workload::replica(10_000, 1));
+        let keys: Vec<Key> = (0..options.sets).map(|n| workload::key(16, n)).collect::<Result<_>>()?;
         let adds: Vec<Arc<Bundle>> = (0..options.elements)
             .map(|n| writer.add(&keys[n % keys.len()], n, options.value_bytes))
             .collect::<Result<_>>()?;
@@ -155,13 +155,13 @@ fn chinwag(options: &Options) -> Result<Column> {
 
 fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
     let key: Key = "app/large-set".parse()?;
-    let mut writer = Writer { me: material::replica(1, 1), counter: 0 };
+    let mut writer = Writer { me: workload::replica(1, 1), counter: 0 };
     let base: Vec<Arc<Bundle>> =
         (0..options.elements).map(|n| writer.add(&key, n, options.value_bytes)).collect::<Result<_>>()?;
-    let mut theirs = Replica::new(material::replica(2, 1));
+    let mut theirs = Replica::new(workload::replica(2, 1));
     take(&mut theirs, base.clone())?;
     let half = options.differ / 2;
-    let mut other = Writer { me: material::replica(2, 1), counter: 0 };
+    let mut other = Writer { me: workload::replica(2, 1), counter: 0 };
     let mut difference = Vec::new();
     for n in 0..half {
         difference.push(other.add(&key, options.elements + n, options.value_bytes)?);
@@ -172,7 +172,7 @@ fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
         theirs.recover(entry.clone());
     }
     let (mut by_writes, mut by_cells) = (Vec::new(), Vec::new());
-    let me = material::replica(3, 1);
+    let me = workload::replica(3, 1);
     for _ in 0..options.runs {
         let mut ours = Replica::new(me);
         take(&mut ours, base.clone())?;
@@ -185,11 +185,11 @@ fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
         let mut ours = Replica::new(me);
         take(&mut ours, base.clone())?;
         let ((), seconds) = timed(|| join_all(&mut ours, &theirs));
-        ensure!(ours.digest() == theirs.digest(), "the sets are equal as whole cells");
+        ensure!(ours.digest() == theirs.digest(), "the sets are equal after a state transfer");
         by_cells.push(seconds * 1e3);
     }
     column.spread("merge_sets_ms", by_writes);
-    column.spread("merge_sets_as_whole_cells_ms", by_cells);
+    column.spread("merge_sets_as_state_transfer_ms", by_cells);
     Ok(())
 }
 
@@ -227,8 +227,8 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
     let mut column = Column::default();
     // As in chinwag: the key and the value, each with its length, and the dot.
     let hashed =
-        with_digest.then(|| material::key_name(16, 0).len() + options.value_bytes + 16 + size_of::<Dot>());
-    let actor = material::replica(1, 1);
+        with_digest.then(|| workload::key_name(16, 0).len() + options.value_bytes + 16 + size_of::<Dot>());
+    let actor = workload::replica(1, 1);
     let (mut registers, mut sets, mut merged, mut maps) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..options.runs {
         let mut origin = Registers::new();
@@ -236,9 +236,9 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
         let write = |origin: &mut Registers, version: u64| -> Vec<_> {
             let write = |n: usize| {
                 let ctx = origin.read_ctx().derive_add_ctx(actor);
-                let value = material::value(n, version, options.value_bytes);
+                let value = workload::value(n, version, options.value_bytes);
                 let op =
-                    origin.update(material::key_name(16, n), ctx, |register, ctx| register.write(value, ctx));
+                    origin.update(workload::key_name(16, n), ctx, |register, ctx| register.write(value, ctx));
                 origin.apply(op.clone());
                 op
             };
@@ -256,9 +256,9 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
         let mut theirs = replica.clone();
         for n in 0..options.differ {
             let ctx = theirs.read_ctx().derive_add_ctx(actor);
-            let value = material::value(n, 3, options.value_bytes);
+            let value = workload::value(n, 3, options.value_bytes);
             let op =
-                theirs.update(material::key_name(16, n), ctx, |register, ctx| register.write(value, ctx));
+                theirs.update(workload::key_name(16, n), ctx, |register, ctx| register.write(value, ctx));
             theirs.apply(op);
         }
         let copy = theirs.clone();
@@ -282,7 +282,7 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
         let mut theirs = ours.clone();
         let half = options.differ / 2;
         for n in 0..half {
-            let ctx = theirs.read_ctx().derive_add_ctx(material::replica(2, 1));
+            let ctx = theirs.read_ctx().derive_add_ctx(workload::replica(2, 1));
             let op = theirs.add(element(options.elements + n, options.value_bytes), ctx);
             theirs.apply(op);
             let gone = element(n * (options.elements / half.max(1)), options.value_bytes);
@@ -296,7 +296,7 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
     }
     column.spread("register_joins_per_s", registers);
     column.spread("set_joins_per_s", sets);
-    column.spread("merge_sets_as_whole_cells_ms", merged);
+    column.spread("merge_sets_as_state_transfer_ms", merged);
     column.spread("merge_maps_whole_ms", maps);
     Ok(column)
 }
@@ -312,12 +312,12 @@ mod tests {
         let systems = sheet.systems();
         for (system, figure) in [
             ("chinwag", "merge_sets_ms"),
-            ("chinwag", "merge_sets_as_whole_cells_ms"),
-            ("crdts", "merge_sets_as_whole_cells_ms"),
+            ("chinwag", "merge_sets_as_state_transfer_ms"),
+            ("crdts", "merge_sets_as_state_transfer_ms"),
             ("crdts", "register_joins_per_s"),
         ] {
             assert!(systems[system][figure]["median"].as_f64().unwrap() > 0.0, "{systems:#}");
         }
-        assert_eq!(sheet.goals.len(), 3);
+        assert_eq!(sheet.targets.len(), 3);
     }
 }

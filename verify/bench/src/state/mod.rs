@@ -2,7 +2,7 @@
 //!
 //! chinwag's replicas are driven by their inputs and outputs only, in virtual time ([`world`]); chitchat through its
 //! own server and transport ([`chitchat`]), iroh-gossip through its protocol core ([`iroh`]). All write the same keys
-//! and values ([`material`]). Computing times are processor time of one thread.
+//! and values ([`workload`]). Computing times are processor time of one thread.
 //!
 //! Experiments that involve a disk ([`writes`], [`open`], [`churn`], [`large`]) use real processes and wall-clock time.
 //!
@@ -16,19 +16,19 @@ pub mod idle;
 pub mod iroh;
 pub mod join;
 pub mod large;
-pub mod material;
 pub mod merge;
 pub mod open;
 pub mod reconcile;
 pub mod rounds;
 pub mod spread;
+pub mod workload;
 pub mod world;
 pub mod writes;
 
 use std::time::Duration;
 
 /// Waiting time until replicas have exchanged their clocks.
-const MEET: Duration = Duration::from_secs(4);
+const CLOCK_EXCHANGE_TIME: Duration = Duration::from_secs(4);
 
 fn us(time: Duration) -> f64 {
     time.as_secs_f64() * 1e6

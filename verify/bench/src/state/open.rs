@@ -4,16 +4,16 @@
 //! Only the process is killed, not the machine: for all systems, the files are in the page cache. SQLite runs in this
 //! process; `kill -9` would leave its files as they are, so a copy of them is opened.
 
-use super::figures::{Bound, Column, Of, Sheet};
+use super::figures::{Bound, Column, Sheet, Statistic};
 use crate::cost;
 use crate::etcd::{self, Etcd};
 use crate::http::Connections;
 use crate::load::{self, Plan};
-use crate::lone::Lone;
 use crate::processes::Binaries;
 use crate::report::note;
 use crate::scratch::{self, Store};
 use crate::sqlite;
+use crate::standalone::Standalone;
 use anyhow::{Context as _, Result, ensure};
 use chinwag_api::{InviteReply, Status, WriteOp, WriteRequest, paths};
 use chinwag_daemon::config::InviteSource;
@@ -30,11 +30,11 @@ const BATCH: usize = 256;
 /// Concurrent requests while a store is filled.
 const FILLERS: usize = 8;
 /// Time limit for filling a store.
-const FILL_WITHIN: Duration = Duration::from_secs(3_600);
+const FILL_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time limit for opening a store.
-const OPEN_WITHIN: Duration = Duration::from_secs(600);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Interval between attempts to read.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const MIB: f64 = 1_048_576.0;
 
 /// Parameters.
@@ -109,21 +109,21 @@ async fn measure(options: &Options) -> Result<Sheet> {
         };
         sheet.columns.push(("etcd", etcd));
     }
-    sheet.goal("reads_answered_after_ms", Of::Median, Bound::AtMost, 2_000.0);
-    sheet.goal("alive_at_peer_after_ms", Of::Median, Bound::AtMost, 100.0);
+    sheet.target("reads_answered_after_ms", Statistic::Median, Bound::AtMost, 2_000.0);
+    sheet.target("alive_at_peer_after_ms", Statistic::Median, Bound::AtMost, 100.0);
     Ok(sheet)
 }
 
 /// The figures of several starts.
 #[derive(Debug, Default)]
-struct Opened {
+struct OpenTimes {
     members: Vec<f64>,
     reads: Vec<f64>,
     /// Processor time of the process until then, which excludes other activity of the machine.
     processor: Vec<f64>,
 }
 
-impl Opened {
+impl OpenTimes {
     fn into_column(self, fill: Duration, disk: u64, resident: Option<u64>) -> Column {
         let mut column = Column::default();
         column.spread("reads_answered_after_ms", self.reads);
@@ -150,8 +150,8 @@ where
     loop {
         match ask().await {
             Ok(_) => return Ok(ms(begun)),
-            Err(error) if begun.elapsed() > OPEN_WITHIN => return Err(error.context("it does not open")),
-            Err(_) => tokio::time::sleep(LOOK_EVERY).await,
+            Err(error) if begun.elapsed() > OPEN_TIMEOUT => return Err(error.context("it does not open")),
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -159,7 +159,7 @@ where
 async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
     note(&format!("chinwag takes {} keys ...", options.keys));
     let binaries = Binaries::find(options.bin_dir.as_deref())?;
-    let mut daemon = Lone::start(&binaries, data, &[])?;
+    let mut daemon = Standalone::start(&binaries, data, &[])?;
     let peer = peer_of(&daemon.connections().await?, &data.with_file_name("peer")).await?;
     let begun = Instant::now();
     fill(options, BATCH, daemon.connections().await?, |connections, rows| async move {
@@ -170,7 +170,7 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
     .await?;
     let filled = begun.elapsed();
     let mut alive = Vec::new();
-    let (mut opened, path) = (Opened::default(), paths::cell(&key(options.probe()), &[]));
+    let (mut opened, path) = (OpenTimes::default(), paths::cell(&key(options.probe()), &[]));
     for run in 1..=options.runs {
         note(&format!("chinwag is opened, {run} of {} ...", options.runs));
         await_peer(&daemon.connections().await?).await?;
@@ -182,7 +182,7 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
         .await?;
         let mut events = peer.events();
         let begun = Instant::now();
-        daemon.start_again()?;
+        daemon.restart()?;
         let is_alive = async {
             while let Some(Ok(event)) = events.next().await {
                 if event.subject() == "member.alive" {
@@ -191,7 +191,8 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
             }
             None
         };
-        alive.push(tokio::time::timeout(OPEN_WITHIN, is_alive).await?.context("the peer has missed events")?);
+        alive
+            .push(tokio::time::timeout(OPEN_TIMEOUT, is_alive).await?.context("the peer has missed events")?);
         let connections = daemon.connections().await?;
         opened.members.push(until(begun, || connections.get(paths::MEMBERS)).await?);
         opened.reads.push(until(begun, || connections.get(&path)).await?);
@@ -223,13 +224,13 @@ async fn peer_of(daemon: &Connections, data: &Path) -> Result<Handle> {
 
 /// Waits until the peer has the daemon's state, and is idle.
 async fn await_peer(daemon: &Connections) -> Result<()> {
-    let is_in_step = async || {
+    let is_in_sync = async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let status: Status = serde_json::from_slice(&daemon.get(paths::STATUS).await?)?;
         ensure!(status.in_sync.members == 2, "the peer does not catch up");
         Ok(())
     };
-    until(Instant::now(), is_in_step).await.map(drop)
+    until(Instant::now(), is_in_sync).await.map(drop)
 }
 
 async fn of_etcd(options: &Options, data: &Path) -> Result<Column> {
@@ -242,12 +243,12 @@ async fn of_etcd(options: &Options, data: &Path) -> Result<Column> {
     })
     .await?;
     let filled = begun.elapsed();
-    let (mut opened, probe) = (Opened::default(), key(options.probe()));
+    let (mut opened, probe) = (OpenTimes::default(), key(options.probe()));
     for run in 1..=options.runs {
         note(&format!("etcd is opened, {run} of {} ...", options.runs));
         server.kill_9();
         let begun = Instant::now();
-        server.start_again()?;
+        server.restart()?;
         let connections = server.connections();
         opened.members.push(until(begun, || etcd::members(&connections)).await?);
         opened.reads.push(until(begun, || etcd::get(&connections, &probe)).await?);
@@ -265,7 +266,7 @@ fn of_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<Column> {
     let begun = Instant::now();
     sqlite::fill(&mut db, (0..options.keys).map(|n| (key(n), options.value(n))))?;
     let filled = begun.elapsed();
-    let mut opened = Opened::default();
+    let mut opened = OpenTimes::default();
     for _ in 0..options.runs {
         let files = sqlite::copy_of_files(dir, copy)?;
         let begun = Instant::now();
@@ -290,7 +291,7 @@ where
 {
     let (options, connections) = (options.clone(), Arc::new(connections));
     let count = options.keys.div_ceil(batch) as u64;
-    let plan = Plan { count, concurrent: FILLERS, at_most: FILL_WITHIN };
+    let plan = Plan { count, concurrent: FILLERS, at_most: FILL_TIMEOUT };
     let outcome = load::drive(plan, move |number| {
         let from = number as usize * batch;
         let rows = (from..options.keys.min(from + batch)).map(|n| (key(n), options.value(n))).collect();
@@ -319,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sqlite_opens_what_it_was_given() {
+    fn sqlite_reopens_with_its_rows() {
         let [dir, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let options = Options {
             keys: 25_000,
@@ -340,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn files_below_count() {
+    fn directory_size_includes_subdirectories() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("a")).unwrap();
         std::fs::write(dir.path().join("a/b"), [0; 10]).unwrap();

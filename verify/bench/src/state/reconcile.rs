@@ -1,10 +1,10 @@
 //! The cost of converging again: for cells whose entries are in no log any more, and for the two halves of an overlay
 //! that both wrote.
 
-use super::MEET;
+use super::CLOCK_EXCHANGE_TIME;
 use super::delta::{pair, push};
-use super::figures::{Bound, Column, Of, Sheet};
-use super::material::{self, Material};
+use super::figures::{Bound, Column, Sheet, Statistic};
+use super::workload::{self, Workload};
 use super::world::{Rules, World};
 use anyhow::{Context as _, Result};
 use chinwag_crdt::Op;
@@ -54,32 +54,37 @@ pub fn run(options: &Options) -> Result<Sheet> {
     heal(options, &mut column)?;
     sheet.columns.push(("chinwag", column));
     for differ in &options.differ {
-        sheet.goal(
+        sheet.target(
             format!("by_log_differ_{differ}_times_ideal_and_64_bytes"),
-            Of::Median,
+            Statistic::Median,
             Bound::AtMost,
             1.10,
         );
-        sheet.goal(format!("by_cells_differ_{differ}_times_ideal_bytes"), Of::Median, Bound::AtMost, 1.6);
+        sheet.target(
+            format!("by_cells_differ_{differ}_times_ideal_bytes"),
+            Statistic::Median,
+            Bound::AtMost,
+            1.6,
+        );
     }
-    sheet.goal("heal_exchanges_per_node", Of::Median, Bound::AtMost, 3.0);
-    sheet.goal("heal_times_ideal_bytes", Of::Median, Bound::AtMost, 1.2);
+    sheet.target("heal_exchanges_per_node", Statistic::Median, Bound::AtMost, 3.0);
+    sheet.target("heal_times_ideal_bytes", Statistic::Median, Bound::AtMost, 1.2);
     Ok(sheet)
 }
 
-/// Two replicas in contact, one of which has more writes. They reconcile with log entries, or with whole cells if there
+/// Two replicas in contact, one of which has more writes. They reconcile with log entries, or by state transfer if there
 /// is no log.
 fn by(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Result<()> {
     let writers = 16;
-    let mut material = Material::new(writers, options.cells, options.value_bytes);
+    let mut workload = Workload::new(writers, options.cells, options.value_bytes);
     let log_bytes_max = if in_log { usize::MAX } else { 0 };
     let config = Config { log_bytes_max, ..Config::default() };
-    let mut world = pair(&mut material, config, in_log)?;
+    let mut world = pair(&mut workload, config, in_log)?;
     for &differ in &options.differ {
-        let all = material.keys();
+        let all = workload.keys();
         let step = (all / differ.max(1)).max(1);
-        let entries = material.write((0..differ).map(|n| n * step % all))?;
-        let ideal: usize = entries.iter().map(|entry| material::ideal_bytes(entry)).sum();
+        let entries = workload.write((0..differ).map(|n| n * step % all))?;
+        let ideal: usize = entries.iter().map(|entry| workload::ideal_bytes(entry)).sum();
         push(&mut world, &entries)?;
         world.take_tally();
         let took = world.try_run_until(LIMIT, |world| world.are_equal(0, 1));
@@ -92,7 +97,7 @@ fn by(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Resul
         column.one(format!("{name}_differ_{differ}_took_virtual_ms"), took.as_secs_f64() * 1e3);
         column.one(format!("{name}_differ_{differ}_work_of_both_us"), super::us(tally.work()));
         world.rules.gossip_lane = true;
-        world.run(MEET);
+        world.run(CLOCK_EXCHANGE_TIME);
     }
     Ok(())
 }
@@ -101,20 +106,20 @@ fn by(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Resul
 fn heal(options: &Options, column: &mut Column) -> Result<()> {
     let mut world = World::new(Config::default(), Rules::default(), 1);
     for number in 0..options.nodes {
-        world.add(material::replica(number, 1), Recovered::default());
+        world.add(workload::replica(number, 1), Recovered::default());
     }
-    world.tell_members(&[]);
+    world.set_members(&[]);
     world.connect_all();
-    world.run(MEET);
-    let border = options.nodes / 2;
-    world.set_border(Some(border));
+    world.run(CLOCK_EXCHANGE_TIME);
+    let boundary = options.nodes / 2;
+    world.set_partition(Some(boundary));
     let mut ideal = 0;
     for batch in 0..options.writes / BATCH {
-        for (side, from, of) in [(0, 0, border), (1, border, options.nodes - border)] {
+        for (side, from, of) in [(0, 0, boundary), (1, boundary, options.nodes - boundary)] {
             let set = |n: usize| -> Result<Op> {
                 let n = (batch * BATCH + n) * 2 + side;
-                let value = material::as_value(&material::value(n, 1, options.value_bytes))?;
-                Ok(Op::Set { key: material::key(1, n)?, value })
+                let value = workload::as_value(&workload::value(n, 1, options.value_bytes))?;
+                Ok(Op::Set { key: workload::key(1, n)?, value })
             };
             let ops: Vec<Op> = (0..BATCH).map(set).collect::<Result<_>>()?;
             ideal +=
@@ -123,9 +128,9 @@ fn heal(options: &Options, column: &mut Column) -> Result<()> {
         }
         world.run(Duration::from_millis(20));
     }
-    world.run(MEET);
+    world.run(CLOCK_EXCHANGE_TIME);
     world.take_tally();
-    world.set_border(None);
+    world.set_partition(None);
     let took = world.try_run_until(LIMIT, World::all_equal).context("the halves did not become equal")?;
     let tally = world.take_tally();
     // Every member lacks the writes of the other half.
@@ -146,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_is_what_is_sent() {
+    fn traffic_is_proportional_to_the_difference() {
         let options = Options { cells: 2_000, differ: vec![10, 200], value_bytes: 64, nodes: 6, writes: 400 };
         let sheet = run(&options).unwrap();
         let systems = sheet.systems();

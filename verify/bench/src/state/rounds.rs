@@ -4,9 +4,9 @@
 //! In a round each member starts one exchange. Members start their rounds at different times, and the interval varies
 //! by a fifth, so rounds are measured as time in units of [`Config::round`].
 
-use super::figures::{Bound, Column, Of, Sheet};
-use super::material;
+use super::figures::{Bound, Column, Sheet, Statistic};
 use super::spread::connect;
+use super::workload;
 use super::world::{Rules, World};
 use crate::report::note;
 use anyhow::{Result, ensure};
@@ -66,8 +66,8 @@ pub fn run(options: &Options) -> Result<Sheet> {
         columns: vec![("chinwag", column)],
         ..Sheet::default()
     };
-    sheet.goal("all_have_it_rounds", Of::P99, Bound::AtMost, 13.0);
-    sheet.goal("delivered_ratio", Of::Median, Bound::AtLeast, 1.0);
+    sheet.target("all_have_it_rounds", Statistic::P99, Bound::AtMost, 13.0);
+    sheet.target("delivered_ratio", Statistic::Median, Bound::AtLeast, 1.0);
     Ok(sheet)
 }
 
@@ -82,9 +82,9 @@ fn one_overlay(options: &Options, config: &Config, seed: u64, runs: &mut Runs) -
     let rules = Rules { latency_us: 10_000..50_000, gossip_lane: false, ..Rules::default() };
     let mut world = World::new(config.clone(), rules, seed);
     for number in 0..options.nodes {
-        world.add(material::replica(number, 1), Recovered::default());
+        world.add(workload::replica(number, 1), Recovered::default());
     }
-    world.tell_members(&[]);
+    world.set_members(&[]);
     connect(&mut world, options.nodes, seed);
     world.watches = true;
     world.run(config.round * SETTLE_ROUNDS);
@@ -93,11 +93,11 @@ fn one_overlay(options: &Options, config: &Config, seed: u64, runs: &mut Runs) -
         // A random point within a round of the writer.
         world.run(config.round.mul_f64(rng.random_range(1.0..2.0)));
         let writer = rng.random_range(0..options.nodes);
-        let value = material::as_value(&material::value(number, 1, VALUE_BYTES))?;
+        let value = workload::as_value(&workload::value(number, 1, VALUE_BYTES))?;
         world.applied.clear();
         world.take_tally();
         let begun = world.now();
-        world.write(writer, vec![Op::Set { key: material::key(1, number)?, value }]);
+        world.write(writer, vec![Op::Set { key: workload::key(1, number)?, value }]);
         let has_all = |world: &World| world.applied.values().any(|at| at.len() == options.nodes);
         let Some(took) = world.try_run_until(config.round * LIMIT_ROUNDS, has_all) else { continue };
         let in_rounds = |time: Duration| time.as_secs_f64() / config.round.as_secs_f64();

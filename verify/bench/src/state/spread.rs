@@ -4,9 +4,9 @@
 //! random others, about as many as membership keeps. Each link has a constant latency. Disks take no time, so that only
 //! the network is measured. The first writes form the tree and aren't counted.
 
-use super::figures::{Bound, Column, Of, Sheet};
+use super::figures::{Bound, Column, Sheet, Statistic};
 use super::iroh;
-use super::material;
+use super::workload;
 use super::world::{Rules, World};
 use anyhow::{Context as _, Result};
 use chinwag_crdt::Op;
@@ -26,7 +26,7 @@ const LINKS: usize = 12;
 /// A write that takes longer counts as not delivered.
 pub(super) const LIMIT: Duration = Duration::from_secs(60);
 /// Time between two writes, in which announcements and summaries are exchanged.
-pub(super) const CALM: Duration = Duration::from_secs(3);
+pub(super) const WRITE_GAP: Duration = Duration::from_secs(3);
 /// Size of the value in bytes.
 pub(super) const VALUE_BYTES: usize = 64;
 
@@ -61,10 +61,10 @@ pub fn run(options: &Options) -> Result<Sheet> {
     if options.iroh_gossip {
         sheet.columns.push(("iroh_gossip", iroh::column(options)?));
     }
-    sheet.goal("delivered_ratio", Of::Median, Bound::AtLeast, 1.0);
+    sheet.target("delivered_ratio", Statistic::Median, Bound::AtLeast, 1.0);
     if options.loss == 0.0 {
-        sheet.goal("all_have_it_ms", Of::Median, Bound::AtMost, 250.0);
-        sheet.goal("duplicates_per_message", Of::Median, Bound::AtMost, 0.05);
+        sheet.target("all_have_it_ms", Statistic::Median, Bound::AtMost, 250.0);
+        sheet.target("duplicates_per_message", Statistic::Median, Bound::AtMost, 0.05);
     }
     Ok(sheet)
 }
@@ -125,25 +125,25 @@ fn chinwag(options: &Options) -> Result<Column> {
     let rules = Rules { latency_us: 10_000..50_000, links: true, loss: options.loss, ..Rules::default() };
     let mut world = World::new(Config::default(), rules, 1);
     for number in 0..options.nodes {
-        world.add(material::replica(number, 1), Recovered::default());
+        world.add(workload::replica(number, 1), Recovered::default());
     }
-    world.tell_members(&[]);
+    world.set_members(&[]);
     connect(&mut world, options.nodes, 1);
     world.watches = true;
-    world.run(CALM);
+    world.run(WRITE_GAP);
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     let mut spread = Spread::default();
     for number in 0..iroh::WARM_UP + options.writes {
         let writer = rng.random_range(0..options.nodes);
-        let value = material::as_value(&material::value(number, 1, VALUE_BYTES))?;
+        let value = workload::as_value(&workload::value(number, 1, VALUE_BYTES))?;
         world.take_tally();
         let begun = world.now();
         world.applied.clear();
-        world.write(writer, vec![Op::Set { key: material::key(1, number)?, value }]);
+        world.write(writer, vec![Op::Set { key: workload::key(1, number)?, value }]);
         let has_all = |world: &World| world.applied.values().any(|at| at.len() == options.nodes);
         let has_come = world.try_run_until(LIMIT, has_all).is_some();
         if number < iroh::WARM_UP {
-            world.run(CALM);
+            world.run(WRITE_GAP);
         }
         if !has_come || number < iroh::WARM_UP {
             continue;
@@ -151,7 +151,7 @@ fn chinwag(options: &Options) -> Result<Column> {
         let arrivals =
             world.applied.values().find(|at| at.len() == options.nodes).context("it has arrived")?;
         let times = arrivals.iter().map(|(_, at)| at.since(begun).as_secs_f64() * 1e3).collect();
-        world.run(CALM);
+        world.run(WRITE_GAP);
         let tally = world.take_tally();
         spread.count(times, tally.entries, tally.bytes());
     }

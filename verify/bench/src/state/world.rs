@@ -4,7 +4,7 @@
 //! memory. Peers that don't exist in the world are *phantoms*: messages to them are lost, and messages from them are
 //! created by the experiment.
 
-use super::material::{WALL_MS, node, signer};
+use super::workload::{WALL_MS, node, signer};
 use crate::cost;
 use crate::membership::network::Network;
 use chinwag_base::{Generation, Lane, Moment, NodeId, ReplicaId, Role, WallTime};
@@ -87,8 +87,8 @@ impl Tally {
     }
 }
 
-/// What happens at a replica after a delay.
-pub enum Happening {
+/// A delayed event at a replica.
+pub enum SimEvent {
     /// A frame arrives.
     Arrive {
         /// Its sender.
@@ -121,12 +121,12 @@ pub struct World {
     /// Whether `applied` is recorded.
     pub watches: bool,
     config: Config,
-    hosts: Hosts<Gossip, Happening>,
+    hosts: Hosts<Gossip, SimEvent>,
     disks: Vec<MemoryStore>,
     network: Network,
     /// The last arrival per lane, because a stream preserves the order.
     arrives: HashMap<(usize, usize, Lane), Moment>,
-    border: Option<usize>,
+    boundary: Option<usize>,
     requests: u64,
 }
 
@@ -147,7 +147,7 @@ impl World {
             hosts: Hosts::new(seed, 0..0),
             disks: Vec::new(),
             arrives: HashMap::new(),
-            border: None,
+            boundary: None,
             requests: 0,
         }
     }
@@ -190,12 +190,13 @@ impl World {
     }
 
     /// Passes the membership to all replicas: all of them, and these phantoms.
-    pub fn tell_members(&mut self, phantoms: &[NodeId]) {
-        let lives = (0..self.len()).map(|number| self.gossip(number).replica().me());
-        let lives = lives.map(|me| (me.node, me.generation));
+    pub fn set_members(&mut self, phantoms: &[NodeId]) {
+        let generations = (0..self.len()).map(|number| self.gossip(number).replica().me());
+        let generations = generations.map(|me| (me.node, me.generation));
         let phantoms = phantoms.iter().map(|node| (*node, Generation::default()));
-        let member = |(node, generation)| Member { node, alive: true, stopped: false, generation, role: Role::Member };
-        let members: Vec<Member> = lives.chain(phantoms).map(member).collect();
+        let member =
+            |(node, generation)| Member { node, alive: true, stopped: false, generation, role: Role::Member };
+        let members: Vec<Member> = generations.chain(phantoms).map(member).collect();
         for number in 0..self.len() {
             self.handle(number, Input::Members { members: members.clone() });
         }
@@ -217,13 +218,13 @@ impl World {
         }
     }
 
-    /// Cuts all connections across a border, or restores them.
-    pub fn set_border(&mut self, border: Option<usize>) {
-        let at = border.or(self.border).unwrap_or(0);
-        self.border = border;
+    /// Cuts all connections across `boundary`, or restores them.
+    pub fn set_partition(&mut self, boundary: Option<usize>) {
+        let at = boundary.or(self.boundary).unwrap_or(0);
+        self.boundary = boundary;
         for a in 0..at {
             for b in at..self.len() {
-                if border.is_none() {
+                if boundary.is_none() {
                     self.connect(a, b);
                     continue;
                 }
@@ -275,11 +276,11 @@ impl World {
         let at = self.now() + self.network.stream_between(from, to);
         let last = self.arrives.entry((from, to, lane)).or_default();
         *last = at.max(*last);
-        self.hosts.put(*last, to, Happening::Arrive { from, frame });
+        self.hosts.put(*last, to, SimEvent::Arrive { from, frame });
     }
 
     fn is_cut(&self, a: usize, b: usize) -> bool {
-        self.border.is_some_and(|border| (a < border) != (b < border))
+        self.boundary.is_some_and(|boundary| (a < boundary) != (b < boundary))
     }
 
     /// Whether two replicas have applied the same entries and have equal states.
@@ -296,9 +297,9 @@ impl World {
 
 impl chinwag_world::World for World {
     type Core = Gossip;
-    type Event = Happening;
+    type Event = SimEvent;
 
-    fn hosts(&mut self) -> &mut Hosts<Gossip, Happening> {
+    fn hosts(&mut self) -> &mut Hosts<Gossip, SimEvent> {
         &mut self.hosts
     }
 
@@ -327,12 +328,12 @@ impl chinwag_world::World for World {
             Output::Persist { batch, first, rows, replaced: _ } => {
                 self.disks[number].commit(first, &rows);
                 let at = self.now() + self.fsync();
-                self.hosts.put(at, number, Happening::Fsynced(batch));
+                self.hosts.put(at, number, SimEvent::Fsynced(batch));
             }
             Output::Checkpoint { checkpoint, cut } => {
                 self.disks[number].checkpoint(*checkpoint, cut);
                 let at = self.now() + self.fsync();
-                self.hosts.put(at, number, Happening::Checkpointed);
+                self.hosts.put(at, number, SimEvent::Checkpointed);
             }
             Output::Event(Event::Applied { change, .. }) if self.watches => {
                 if let Some(dot) = change.dot {
@@ -347,10 +348,10 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn on_event(&mut self, number: usize, happening: Happening) {
-        match happening {
-            Happening::Arrive { from, .. } if self.is_cut(from, number) => {}
-            Happening::Arrive { from, frame } => {
+    fn on_event(&mut self, number: usize, event: SimEvent) {
+        match event {
+            SimEvent::Arrive { from, .. } if self.is_cut(from, number) => {}
+            SimEvent::Arrive { from, frame } => {
                 let message = match frame {
                     Frames::Message(message) => *message,
                     Frames::Bytes(lane, bytes) => {
@@ -367,20 +368,20 @@ impl chinwag_world::World for World {
                 self.tally.entries += entries.sum::<u64>();
                 self.handle(number, Input::Message { from: self.id(from), message });
             }
-            Happening::Fsynced(batch) => self.handle(number, Input::Persisted { batch }),
-            Happening::Checkpointed => self.handle(number, Input::Checkpointed),
+            SimEvent::Fsynced(batch) => self.handle(number, Input::Persisted { batch }),
+            SimEvent::Checkpointed => self.handle(number, Input::Checkpointed),
         }
     }
 }
 
-/// The phantom members that write what [`Material`](super::material::Material) writes.
+/// The phantom members that write what [`Workload`](super::workload::Workload) writes.
 pub fn phantoms(writers: usize) -> Vec<NodeId> {
     (0..writers).map(node).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::material::{replica, set};
+    use super::super::workload::{replica, set};
     use super::*;
 
     fn world(nodes: usize, rules: Rules) -> World {
@@ -388,7 +389,7 @@ mod tests {
         for number in 0..nodes {
             world.add(replica(number, 1), Recovered::default());
         }
-        world.tell_members(&[]);
+        world.set_members(&[]);
         world.connect_all();
         world.run(Duration::from_secs(3));
         world
@@ -412,14 +413,14 @@ mod tests {
     }
 
     #[test]
-    fn without_the_gossip_lane_rounds_bring_it_and_a_cut_holds_it_back() {
+    fn anti_entropy_delivers_a_write_unless_partitioned() {
         let mut world = world(4, Rules { gossip_lane: false, ..Rules::default() });
-        world.set_border(Some(2));
+        world.set_partition(Some(2));
         world.write(0, vec![set("app/a", "1").unwrap()]);
         world.run(Duration::ZERO);
         assert_eq!(world.try_run_until(Duration::from_secs(20), World::all_equal), None);
         assert!(world.are_equal(0, 1) && world.are_equal(2, 3));
-        world.set_border(None);
+        world.set_partition(None);
         assert!(world.try_run_until(Duration::from_secs(20), World::all_equal).is_some());
         assert!(world.tally.exchanges.0 > 0);
     }

@@ -4,16 +4,16 @@
 //! use persistent connections to another process. The systems take turns, so that other disk activity affects all of
 //! them.
 
-use super::figures::{Bound, Column, Of, Sheet};
-use crate::disk::{Appended, Stored};
+use super::figures::{Bound, Column, Sheet, Statistic};
+use crate::disk::{AppendFile, BareRedb};
 use crate::http::Connections;
 use crate::load::{self, Outcome, Plan};
-use crate::lone::Lone;
 use crate::metrics::Commits;
 use crate::processes::Binaries;
 use crate::report::note;
 use crate::scratch::{self, Store};
 use crate::sqlite::Sqlite;
+use crate::standalone::Standalone;
 use crate::{etcd, fsyncs};
 use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_api::runtime::Runtime;
@@ -31,11 +31,11 @@ const ROUNDS: u32 = 3;
 /// Number of keys, which are overwritten repeatedly.
 const KEYS: u64 = 1_000;
 /// Time limit for one write to a daemon.
-const WRITE_WITHIN: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The disk's limit is reported up to this value. Beyond it, the processor is the limit.
 const PER_SECOND_MAX: f64 = 50_000.0;
 /// Duration of the fsync count.
-const COUNT: Duration = Duration::from_secs(2);
+const FSYNC_COUNT_TIME: Duration = Duration::from_secs(2);
 
 /// Parameters.
 #[derive(Debug, Clone)]
@@ -62,8 +62,8 @@ enum System {
     Embedded(Handle),
     Sqlite(Sqlite),
     Etcd(Connections),
-    Redb(Stored, AtomicU64),
-    File(Appended),
+    Redb(BareRedb, AtomicU64),
+    File(AppendFile),
 }
 
 impl System {
@@ -96,7 +96,7 @@ impl System {
             }
             System::Embedded(daemon) => {
                 let op = Op::Set { key: key.parse()?, value: value.try_into()? };
-                daemon.write(vec![op], Wait::Local, WRITE_WITHIN).await?;
+                daemon.write(vec![op], Wait::Local, WRITE_TIMEOUT).await?;
                 Ok(())
             }
             System::Sqlite(db) => db.put(key, value).await,
@@ -129,7 +129,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
 /// The running systems. They are stopped when this is dropped.
 struct Started {
     systems: Vec<Arc<System>>,
-    chinwag: Lone,
+    chinwag: Standalone,
     _etcd: Option<etcd::Etcd>,
     /// Must be dropped last.
     _dirs: [TempDir; 2],
@@ -143,14 +143,14 @@ async fn start(options: &Options) -> Result<Started> {
         Ok(path)
     };
     let binaries = Binaries::find(options.bin_dir.as_deref())?;
-    let mut chinwag = Lone::start(&binaries, &at("chinwag")?, &[])?;
+    let mut chinwag = Standalone::start(&binaries, &at("chinwag")?, &[])?;
     let connections = chinwag.connections().await?;
     // A short path, because it contains a socket.
     let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp").context("no /tmp")?;
     let embedded = embedded(&at("embedded")?, sockets.path()).await?;
     let mut systems = vec![
-        System::File(Appended::create(dir.path())?),
-        System::Redb(Stored::create(dir.path())?, AtomicU64::new(0)),
+        System::File(AppendFile::create(dir.path())?),
+        System::Redb(BareRedb::create(dir.path())?, AtomicU64::new(0)),
         System::Chinwag(connections),
         System::Embedded(embedded),
     ];
@@ -247,7 +247,7 @@ async fn count_fsyncs(started: &Started, value_bytes: usize) -> Result<f64> {
     let System::Chinwag(connections) = &**system else { bail!("there is no daemon") };
     let counting = fsyncs::Counting::of(started.chinwag.pid()).await?;
     let before = Commits::of(connections).await?;
-    drive(system, 1, COUNT, value_bytes).await;
+    drive(system, 1, FSYNC_COUNT_TIME, value_bytes).await;
     let commits = Commits::of(connections).await? - before;
     let fsyncs = counting.end().await?;
     let commits = commits.commits + commits.checkpoints;
@@ -275,7 +275,7 @@ fn sheet(options: &Options, turns: &[Turn], fsyncs_per_commit: Result<f64>) -> S
     let bare = turns.iter().find(|turn| turn.system.name() == "file").and_then(figures);
     let (fsyncs_per_s, fsync_us) = bare.map_or((0.0, 0.0), |bare| (bare.per_second, bare.latency.p50_us));
     let mut columns: Vec<(&'static str, Column)> = Vec::new();
-    let mut goals = Vec::new();
+    let mut targets = Vec::new();
     for turn in turns {
         let (Some(figures), name) = (figures(turn), turn.system.name()) else { continue };
         if columns.iter().all(|(known, _)| *known != name) {
@@ -295,22 +295,22 @@ fn sheet(options: &Options, turns: &[Turn], fsyncs_per_commit: Result<f64>) -> S
             let commits = turn.commits.commits.max(1) as f64;
             column.one(named("writes_per_commit"), turn.commits.rows as f64 / commits);
             column.one(named("checkpoints"), turn.commits.checkpoints as f64);
-            let goal = (0.8 * allowed).min(PER_SECOND_MAX);
-            goals.push((named("writes_per_s"), Bound::AtLeast, goal));
-            goals.push((named("p99_in_fsync_times_ratio"), Bound::AtMost, 3.0));
+            let target = (0.8 * allowed).min(PER_SECOND_MAX);
+            targets.push((named("writes_per_s"), Bound::AtLeast, target));
+            targets.push((named("p99_in_fsync_times_ratio"), Bound::AtMost, 3.0));
         }
     }
     if let Ok(fsyncs) = fsyncs_per_commit {
         columns.iter_mut().filter(|(name, _)| *name == "chinwag").for_each(|(_, column)| {
             column.one("fsyncs_per_commit", fsyncs);
         });
-        goals.push(("fsyncs_per_commit".to_owned(), Bound::AtMost, 1.0));
+        targets.push(("fsyncs_per_commit".to_owned(), Bound::AtMost, 1.0));
     }
-    // The first column is the one with goals.
+    // The first column is the one with targets.
     columns.sort_by_key(|(name, _)| *name != "chinwag");
     sheet.columns = columns;
-    for (figure, bound, goal) in goals {
-        sheet.goal(figure, Of::Median, bound, goal);
+    for (figure, bound, target) in targets {
+        sheet.target(figure, Statistic::Median, bound, target);
     }
     sheet
 }

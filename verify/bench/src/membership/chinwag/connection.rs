@@ -1,4 +1,4 @@
-//! The life of chinwag's simulated connections.
+//! Opening and closing of chinwag's simulated connections.
 //!
 //! A connection has three lanes in each direction. As *streams*, a lost frame arrives late, and delays the frames
 //! behind it on its lane. A frame that meets a cut is retransmitted with growing delays, and arrives after the cut is

@@ -52,8 +52,8 @@ impl Wire {
         self.state().ports[member] = None;
     }
 
-    pub(super) fn set_border(&self, border: Option<usize>) {
-        self.state().network.set_border(border);
+    pub(super) fn set_partition(&self, boundary: Option<usize>) {
+        self.state().network.set_partition(boundary);
     }
 
     /// Messages and bytes sent, and messages received.

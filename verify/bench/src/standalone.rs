@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Start-up time limit.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// Polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The daemon. It is killed when this is dropped.
 #[derive(Debug)]
-pub struct Lone {
+pub struct Standalone {
     binaries: Binaries,
     data: PathBuf,
     flags: Vec<String>,
@@ -26,7 +26,7 @@ pub struct Lone {
     sockets: TempDir,
 }
 
-impl Lone {
+impl Standalone {
     /// Starts a daemon with its data in `data` and these additional flags, without waiting for it.
     ///
     /// # Errors
@@ -39,7 +39,7 @@ impl Lone {
         runtime.create()?;
         let child = spawn(binaries, data, flags, &sockets)?;
         let (binaries, data, flags) = (binaries.clone(), data.to_owned(), flags.to_vec());
-        Ok(Lone { binaries, data, flags, child, runtime, sockets })
+        Ok(Standalone { binaries, data, flags, child, runtime, sockets })
     }
 
     /// Its process id.
@@ -65,8 +65,8 @@ impl Lone {
             if let Some(status) = self.child.try_wait()? {
                 bail!("the daemon ended at once: {status}");
             }
-            ensure!(begun.elapsed() < PATIENCE, "the daemon does not answer");
-            tokio::time::sleep(LOOK_EVERY).await;
+            ensure!(begun.elapsed() < TIMEOUT, "the daemon does not answer");
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -81,14 +81,14 @@ impl Lone {
     ///
     /// # Errors
     /// If it cannot be started.
-    pub fn start_again(&mut self) -> Result<()> {
+    pub fn restart(&mut self) -> Result<()> {
         self.kill_9();
         self.child = spawn(&self.binaries, &self.data, &self.flags, &self.sockets)?;
         Ok(())
     }
 }
 
-impl Drop for Lone {
+impl Drop for Standalone {
     fn drop(&mut self) {
         self.kill_9();
     }
@@ -97,7 +97,7 @@ impl Drop for Lone {
 fn spawn(binaries: &Binaries, data: &Path, flags: &[String], sockets: &TempDir) -> Result<Child> {
     let mut command = binaries.chinwagd();
     command.env_clear().env("HOME", sockets.path()).env(RUNTIME_DIR_ENV, sockets.path().join("run"));
-    command.args(["--name", "lone", "--init", "bench", "--listen", "127.0.0.1:0", "--mdns=off"]);
+    command.args(["--name", "standalone", "--init", "bench", "--listen", "127.0.0.1:0", "--mdns=off"]);
     command.args(["--log", "error", "--stop-on-stdin-close", "--data"]).arg(data).args(flags);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
     command.spawn().context("cannot start chinwagd")

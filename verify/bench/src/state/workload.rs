@@ -2,7 +2,9 @@
 
 use anyhow::{Context as _, Result};
 use chinwag_base::{Generation, Key, Keypair, NodeId, OverlayId, ReplicaId, Value, WallTime, codec};
-use chinwag_crdt::{Checkpoint, Dot, Dots, Effect, Entry, Hlc, Op, Cursor, Replica, Row, Signer, CellStoreBuilder};
+use chinwag_crdt::{
+    CellStoreBuilder, Checkpoint, Cursor, Dot, Dots, Effect, Entry, Hlc, Op, Replica, Row, Signer,
+};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::Arc;
@@ -17,9 +19,9 @@ pub fn node(number: usize) -> NodeId {
     NodeId::from_bytes(bytes)
 }
 
-/// A process life of a node, with a generation as large as a daemon's.
-pub fn replica(number: usize, life: u64) -> ReplicaId {
-    let wall = WallTime::from_unix_ms(WALL_MS - 1_000_000 + life);
+/// A replica of a node, with a generation as large as a daemon's.
+pub fn replica(number: usize, generation: u64) -> ReplicaId {
+    let wall = WallTime::from_unix_ms(WALL_MS - 1_000_000 + generation);
     ReplicaId { node: node(number), generation: Generation::next(None, wall, number as u32) }
 }
 
@@ -42,26 +44,26 @@ pub fn value(n: usize, version: u64, bytes: usize) -> String {
 
 /// Keys with their values and latest writers.
 #[derive(Debug, Clone)]
-pub struct Material {
+pub struct Workload {
     writers: usize,
     value_bytes: usize,
     /// The newest dot of each key.
     newest: Vec<Option<Dot>>,
-    /// The last counter of each writer's current process life.
+    /// The last counter of each writer's current generation.
     counters: Vec<u64>,
-    life: u64,
+    generation: u64,
     version: u64,
 }
 
-impl Material {
+impl Workload {
     /// Keys of several writers, not written yet.
     pub fn new(writers: usize, keys: usize, value_bytes: usize) -> Self {
-        Material {
+        Workload {
             writers,
             value_bytes,
             newest: vec![None; keys],
             counters: vec![0; writers],
-            life: 1,
+            generation: 1,
             version: 0,
         }
     }
@@ -76,9 +78,9 @@ impl Material {
         self.writers
     }
 
-    /// Starts a new process life of all writers.
-    pub fn live_again(&mut self) {
-        self.life += 1;
+    /// Starts a new generation of all writers.
+    pub fn next_generation(&mut self) {
+        self.generation += 1;
         self.counters.fill(0);
     }
 
@@ -92,7 +94,7 @@ impl Material {
         for n in keys {
             let writer = n % self.writers;
             self.counters[writer] += 1;
-            let dot = Dot::new(replica(writer, self.life), self.counters[writer]);
+            let dot = Dot::new(replica(writer, self.generation), self.counters[writer]);
             let seen = self.newest[n].replace(dot);
             entries.push(Arc::new(Entry {
                 dot,
@@ -168,8 +170,8 @@ pub fn signer() -> Signer {
 pub fn log(entries: &[Arc<Entry>]) -> Vec<(u64, Row)> {
     let mut entries = entries.to_vec();
     entries.sort_by_key(|entry| entry.dot);
-    let lives = entries.chunk_by(|one, next| one.dot.replica == next.dot.replica);
-    (1..).zip(lives.flat_map(|entries| signer().sign(entries)).map(Row::Bundle)).collect()
+    let generations = entries.chunk_by(|one, next| one.dot.replica == next.dot.replica);
+    (1..).zip(generations.flat_map(|entries| signer().sign(entries)).map(Row::Bundle)).collect()
 }
 
 /// A replica that has applied these entries.
@@ -187,10 +189,10 @@ mod tests {
 
     #[test]
     fn writes_replace_each_other_and_a_checkpoint_has_all_of_them() {
-        let mut material = Material::new(4, 3_000, 40);
-        let mut all = material.write(0..3_000).unwrap();
-        material.live_again();
-        all.extend(material.write([7, 8]).unwrap());
+        let mut workload = Workload::new(4, 3_000, 40);
+        let mut all = workload.write(0..3_000).unwrap();
+        workload.next_generation();
+        all.extend(workload.write([7, 8]).unwrap());
         assert_eq!(all[3_000].removed.iter().next(), Some(all[7].dot));
         let whole = replica_of(replica(100, 1), &all);
         assert_eq!(whole.len(), 3_000);
