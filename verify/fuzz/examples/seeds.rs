@@ -559,7 +559,7 @@ mod daemon {
         let grant = samples::grant(2);
         // The daemon's `Hello` and `Answer` are private, so these tuples repeat their fields.
         let (min, max, overlay) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, samples::overlay());
-        let proof = samples::invite().secret.joiner_proof(&samples::id(2), &samples::id(ME));
+        let proof = samples::invite().secret.key().joiner_proof(&samples::id(2), &samples::id(ME));
         for (name, bytes) in [
             ("hello", codec::encode(&(min, max, overlay, 7_u64, (0_u8, &grant), Some(NOW)))),
             ("joiner", codec::encode(&(min, max, overlay, 7_u64, (1_u8, proof), None::<WallTime>))),

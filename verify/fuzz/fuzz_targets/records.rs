@@ -65,7 +65,8 @@ fn cells(bytes: &[u8]) {
     let one = decoded_tightly::<LIMIT, Cell>(one);
     let other = decoded_tightly::<LIMIT, Cell>(other);
     let (Some(one), Some(other)) = (one, other) else { return };
-    let _ = (one.read(), one.expires(), one.entombed(), one.latest(), one.without_concurrent_values(&other));
+    let _ =
+        (one.read(), one.expires(), one.to_tombstone(), one.latest(), one.without_concurrent_values(&other));
     let (mut a, mut b) = (one.clone(), other.clone());
     if a.join(&other).is_ok() && b.join(&one).is_ok() {
         assert_eq!(a, b, "owners agree");
