@@ -10,7 +10,7 @@
 //! root, to include the network faults):
 //!
 //! ```text
-//! CHINWAG_LONG=1 cargo test --profile slow --test overlay faults -- --include-ignored
+//! CHINWAG_LONG=1 cargo test --config .cargo/slow.toml --test overlay faults -- --include-ignored
 //! ```
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "this is all test, helpers too")]
