@@ -52,7 +52,7 @@ async fn talk(name: &str, client: &Client) -> Outcome<()> {
     // Watch before reading: a message sent in between is shown twice instead of being missed.
     let mut watch = client.watch(Some(ROOM)).await?;
     for message in history(client).await? {
-        println!("{}", display(&message));
+        println!("{}", format_message(&message));
     }
     if stdin().is_terminal() {
         println!("(you are {name}; type and press return, end with Ctrl-D)");
@@ -74,8 +74,8 @@ async fn talk(name: &str, client: &Client) -> Outcome<()> {
                 None => return Ok(()),
             },
             item = watch.next() => {
-                if let Some(message) = added(item?) {
-                    println!("{}", display(&message));
+                if let Some(message) = added_message(item?) {
+                    println!("{}", format_message(&message));
                 }
             }
         }
@@ -106,7 +106,7 @@ async fn history(client: &Client) -> Outcome<Vec<String>> {
 }
 
 /// Returns the chat message that a watch item adds to the room, if any.
-fn added(item: WatchItem) -> Option<String> {
+fn added_message(item: WatchItem) -> Option<String> {
     match item {
         WatchItem::Change(change) => match change.what {
             AppliedOp::Add { value } => value.as_text().map(str::to_owned),
@@ -117,7 +117,7 @@ fn added(item: WatchItem) -> Option<String> {
 }
 
 /// Formats a message for display: strips its timestamp, and control characters, which must not reach a terminal.
-fn display(message: &str) -> String {
+fn format_message(message: &str) -> String {
     let text = message.split_once(' ').map_or(message, |(_, text)| text);
     text.chars().filter(|c| !c.is_control()).collect()
 }
@@ -154,8 +154,8 @@ async fn demo() -> Outcome<()> {
 async fn receive(watch: &mut chinwag_api::client::Watch, messages: usize) -> Outcome<()> {
     let mut received = 0;
     while received < messages {
-        if let Some(message) = added(watch.next().await?) {
-            println!("{}", display(&message));
+        if let Some(message) = added_message(watch.next().await?) {
+            println!("{}", format_message(&message));
             received += 1;
         }
     }

@@ -32,22 +32,22 @@ async fn main() -> Outcome<()> {
     let bob = common::start(dir, "bob", Some(&ada)).await?;
     increment(&ada, &visits, 10).await?;
     increment(&bob, &visits, 10).await?;
-    agree(&ada, &bob, &visits, 20).await?;
+    wait_for_sum_on_both(&ada, &bob, &visits, 20).await?;
     println!("together: 20 increments, and both count 20");
 
     // The partition: ada and bob never run at the same time, so they can't exchange writes.
     bob.stop().await;
     increment(&ada, &visits, 300).await?;
-    println!("bob is away: ada acknowledges 300, and counts {}", count(&ada, &visits).await?);
+    println!("bob is away: ada acknowledges 300, and counts {}", read_counter(&ada, &visits).await?);
     ada.stop().await;
     let bob = common::start(dir, "bob", None).await?;
     increment(&bob, &visits, 200).await?;
-    println!("ada is away: bob acknowledges 200, and counts {}", count(&bob, &visits).await?);
+    println!("ada is away: bob acknowledges 200, and counts {}", read_counter(&bob, &visits).await?);
 
     // End the partition: restart ada, so that both members run.
     let begun = Instant::now();
     let ada = common::start(dir, "ada", None).await?;
-    agree(&ada, &bob, &visits, 520).await?;
+    wait_for_sum_on_both(&ada, &bob, &visits, 520).await?;
     println!("they meet: both count 520");
     println!("(it took {} ms, with the start of ada's daemon)", begun.elapsed().as_millis());
 
@@ -65,7 +65,7 @@ async fn increment(member: &Handle, key: &Key, times: usize) -> Outcome<()> {
     Ok(())
 }
 
-async fn count(member: &Handle, key: &Key) -> Outcome<i128> {
+async fn read_counter(member: &Handle, key: &Key) -> Outcome<i128> {
     match member.get(key).await? {
         Some(Read::Counter(sum)) => Ok(sum),
         None => Ok(0),
@@ -74,10 +74,10 @@ async fn count(member: &Handle, key: &Key) -> Outcome<i128> {
 }
 
 /// Waits until the counter is `sum` on both members, and checks that it never exceeds `sum` on either.
-async fn agree(ada: &Handle, bob: &Handle, key: &Key, sum: i128) -> Outcome<()> {
+async fn wait_for_sum_on_both(ada: &Handle, bob: &Handle, key: &Key, sum: i128) -> Outcome<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let counts = (count(ada, key).await?, count(bob, key).await?);
+        let counts = (read_counter(ada, key).await?, read_counter(bob, key).await?);
         if counts == (sum, sum) {
             return Ok(());
         }

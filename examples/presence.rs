@@ -45,7 +45,7 @@ fn main() -> Outcome<()> {
             offer(client, service).await?;
         }
         println!("cleo finds:");
-        show(&clients[2], 3).await
+        wait_and_print_services(&clients[2], 3).await
     })?;
 
     println!("bob crashes");
@@ -53,14 +53,14 @@ fn main() -> Outcome<()> {
     bob_runtime.shutdown_timeout(Duration::from_secs(1));
     // Drop bob's handle only after the crash: dropping it earlier would announce a clean shutdown to the other members.
     drop(bob);
-    cleo_runtime.block_on(show(&clients[2], 2))?;
+    cleo_runtime.block_on(wait_and_print_services(&clients[2], 2))?;
     println!("(it took {} ms to suspect it)", crashed.elapsed().as_millis());
     cleo_runtime.block_on(wait_for_state(&clients[2], "bob", MemberState::Down))?;
     println!("(and {} ms to be sure)", crashed.elapsed().as_millis());
 
     println!("cleo leaves");
     cleo_runtime.block_on(cleo.stop());
-    ada_runtime.block_on(show(&clients[0], 1))?;
+    ada_runtime.block_on(wait_and_print_services(&clients[0], 1))?;
     ada_runtime.block_on(ada.stop());
     Ok(())
 }
@@ -77,7 +77,7 @@ async fn offer(client: &Client, service: &str) -> Result<(), Failure> {
 }
 
 /// The services of live members, one line each.
-async fn present(client: &Client) -> Result<Vec<String>, Failure> {
+async fn live_services(client: &Client) -> Result<Vec<String>, Failure> {
     let members = client.members().await?.members;
     let mut offers = Vec::new();
     let query = KeysQuery { pattern: Some(format!("{PREFIX}*")), ..KeysQuery::default() };
@@ -115,10 +115,10 @@ async fn wait_for_state(client: &Client, name: &str, state: MemberState) -> Outc
 }
 
 /// Waits until exactly `count` services are on offer, and prints them.
-async fn show(client: &Client, count: usize) -> Outcome<()> {
+async fn wait_and_print_services(client: &Client, count: usize) -> Outcome<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let offers = present(client).await?;
+        let offers = live_services(client).await?;
         if offers.len() == count {
             println!("{}", offers.join("\n"));
             return Ok(());

@@ -34,29 +34,35 @@ pub(crate) fn answer(command: fn() -> clap::Command) {
 pub(crate) fn keys() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| {
         let asked = typed.to_str().unwrap_or_default().to_owned();
-        offer(typed, keys_of(Runtime::of_user(), typed_words(), asked))
+        offer(typed, fetch_key_candidates(Runtime::of_user(), typed_words(), asked))
     })
 }
 
 /// Completes the name of a member, whether it is alive or not.
 pub(crate) fn members() -> ArgValueCompleter {
-    ArgValueCompleter::new(|typed: &OsStr| offer(typed, members_of(Runtime::of_user(), typed_words())))
+    ArgValueCompleter::new(|typed: &OsStr| {
+        offer(typed, fetch_member_candidates(Runtime::of_user(), typed_words()))
+    })
 }
 
 /// Completes the name of a daemon that runs on this machine.
 pub(crate) fn daemons() -> ArgValueCompleter {
-    ArgValueCompleter::new(|typed: &OsStr| offer(typed, daemons_of(Runtime::of_user())))
+    ArgValueCompleter::new(|typed: &OsStr| offer(typed, list_daemon_candidates(Runtime::of_user())))
 }
 
 /// Completes the overlay of a daemon that runs on this machine.
 pub(crate) fn overlays() -> ArgValueCompleter {
-    ArgValueCompleter::new(|typed: &OsStr| offer(typed, overlays_of(Runtime::of_user())))
+    ArgValueCompleter::new(|typed: &OsStr| offer(typed, list_overlay_candidates(Runtime::of_user())))
 }
 
 /// A completion candidate, and a description for shells that show descriptions.
-type Word = (String, String);
+type DescribedCandidate = (String, String);
 
-async fn keys_of(runtime: Runtime, line: Vec<String>, typed: String) -> Result<Vec<Word>, Failure> {
+async fn fetch_key_candidates(
+    runtime: Runtime,
+    line: Vec<String>,
+    typed: String,
+) -> Result<Vec<DescribedCandidate>, Failure> {
     // A typed `*` or `?` matches too many keys here; `offer` filters them by prefix.
     let query = KeysQuery {
         pattern: Some(format!("{typed}*")),
@@ -67,17 +73,20 @@ async fn keys_of(runtime: Runtime, line: Vec<String>, typed: String) -> Result<V
     Ok(page.keys.into_iter().map(|row| (row.key, row.kind.to_string())).collect())
 }
 
-async fn members_of(runtime: Runtime, line: Vec<String>) -> Result<Vec<Word>, Failure> {
+async fn fetch_member_candidates(
+    runtime: Runtime,
+    line: Vec<String>,
+) -> Result<Vec<DescribedCandidate>, Failure> {
     let members = client(&runtime, &line)?.members().await?.members;
     Ok(members.into_iter().map(|member| (member.name, member.state.to_string())).collect())
 }
 
-async fn daemons_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
+async fn list_daemon_candidates(runtime: Runtime) -> Result<Vec<DescribedCandidate>, Failure> {
     let live = runtime.list_all()?.concat();
     Ok(live.into_iter().map(|entry| (entry.name.to_string(), format!("pid {}", entry.pid))).collect())
 }
 
-async fn overlays_of(runtime: Runtime) -> Result<Vec<Word>, Failure> {
+async fn list_overlay_candidates(runtime: Runtime) -> Result<Vec<DescribedCandidate>, Failure> {
     let live = runtime.list_all()?.concat();
     let row = |entry: Entry| Some((entry.overlay_name?.to_string(), entry.name.to_string()));
     Ok(live.into_iter().filter_map(row).collect())
@@ -121,11 +130,11 @@ fn typed_words() -> Vec<String> {
 /// Fetches candidates, and keeps the plain words that begin with `typed`.
 fn offer(
     typed: &OsStr,
-    request: impl Future<Output = Result<Vec<Word>, Failure>> + Send + 'static,
+    request: impl Future<Output = Result<Vec<DescribedCandidate>, Failure>> + Send + 'static,
 ) -> Vec<CompletionCandidate> {
     let Some(typed) = typed.to_str() else { return Vec::new() };
     let mut words = with_timeout(request).unwrap_or_default();
-    words.retain(|(word, _)| word.starts_with(typed) && is_plain(word));
+    words.retain(|(word, _)| word.starts_with(typed) && is_literal_shell_word(word));
     words.sort();
     words.into_iter().map(|(word, help)| CompletionCandidate::new(word).help(Some(help.into()))).collect()
 }
@@ -144,7 +153,7 @@ fn with_timeout<T: Send + 'static>(
 }
 
 /// Whether every shell reads `word` as a single literal word, without expansion.
-fn is_plain(word: &str) -> bool {
+fn is_literal_shell_word(word: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./:@%+,~".contains(c);
     // A shell expands a tilde only at the beginning of a word, and after `:` in some assignments.
     !word.is_empty() && !word.starts_with(['-', '~']) && !word.contains(":~") && word.chars().all(plain)
@@ -158,7 +167,7 @@ mod tests {
         text.split_whitespace().map(str::to_owned).collect()
     }
 
-    fn offered(typed: &str, words: &[&str]) -> Vec<String> {
+    fn offered_words(typed: &str, words: &[&str]) -> Vec<String> {
         let words = words.iter().map(|w| ((*w).to_owned(), "register".to_owned())).collect();
         let offered = offer(OsStr::new(typed), async { Ok(words) });
         offered.iter().map(|c| c.get_value().to_string_lossy().into_owned()).collect()
@@ -166,12 +175,16 @@ mod tests {
 
     #[test]
     fn words_with_shell_metacharacters_are_not_offered() {
-        assert_eq!(offered("a", &["app/b", "app/a", "zoo"]), ["app/a", "app/b"]);
+        assert_eq!(offered_words("a", &["app/b", "app/a", "zoo"]), ["app/a", "app/b"]);
         let hostile =
             ["a;reboot", "a b", "a$(id)", "a`id`", "a\u{1b}[2J", "a|b", "a*", "a'b", "a\\", "a\nb", "ä"];
-        assert_eq!(offered("", &hostile), [""; 0]);
-        assert_eq!(offered("", &["--help", "-n"]), [""; 0], "a word is no flag");
-        assert_eq!(offered("", &["~root", "a:~", "pi~q7Vf"]), ["pi~q7Vf"], "a tilde within a word is plain");
+        assert_eq!(offered_words("", &hostile), [""; 0]);
+        assert_eq!(offered_words("", &["--help", "-n"]), [""; 0], "a word is no flag");
+        assert_eq!(
+            offered_words("", &["~root", "a:~", "pi~q7Vf"]),
+            ["pi~q7Vf"],
+            "a tilde within a word is plain"
+        );
     }
 
     #[test]
@@ -202,11 +215,11 @@ mod tests {
         let socket = dir.path().join("mute.sock");
         let _mute = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         let line = line(&format!("chinwag --socket {} get", socket.display()));
-        let asked = keys_of(Runtime::at(dir.path()), line, String::new());
+        let asked = fetch_key_candidates(Runtime::at(dir.path()), line, String::new());
         assert!(offer(OsStr::new(""), asked).is_empty());
 
         let nowhere = Runtime::at(dir.path().join("none"));
-        assert!(offer(OsStr::new(""), daemons_of(nowhere.clone())).is_empty());
-        assert!(offer(OsStr::new(""), members_of(nowhere, Vec::new())).is_empty());
+        assert!(offer(OsStr::new(""), list_daemon_candidates(nowhere.clone())).is_empty());
+        assert!(offer(OsStr::new(""), fetch_member_candidates(nowhere, Vec::new())).is_empty());
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn change(key: &str, what: AppliedOp, origin: &str) -> Change {
     }
 }
 
-pub(crate) fn asked(name: &str, rank: u64, response: DhtResponse) -> DhtTraceEntry {
+pub(crate) fn dht_trace_entry(name: &str, rank: u64, response: DhtResponse) -> DhtTraceEntry {
     DhtTraceEntry {
         name: name.into(),
         id: id(),

@@ -17,7 +17,7 @@ pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> 
     prompt(out);
     let mut bytes = Vec::new();
     let read = io::stdin().lock().take(VALUE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
-    read.map_err(|e| unreadable("standard input", &e))?;
+    read.map_err(|e| read_failure("standard input", &e))?;
     if bytes.len() > VALUE_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a value has at most {VALUE_BYTES_MAX} bytes"))
             .because("every member keeps every value in memory")
@@ -68,7 +68,7 @@ impl Lines {
             }
             Some(path) => {
                 let name = printable(&path.to_string_lossy()).into_owned();
-                let file = File::open(path).map_err(|e| unreadable(&name, &e))?;
+                let file = File::open(path).map_err(|e| read_failure(&name, &e))?;
                 (Box::new(BufReader::new(file)), name)
             }
         };
@@ -78,14 +78,14 @@ impl Lines {
     /// The next line that is not blank.
     pub(crate) fn next(&mut self) -> Result<Option<Line>, Failure> {
         if self.number == 0 {
-            self.begin()?;
+            self.check_format_and_skip_bom()?;
         }
         loop {
             let mut bytes = Vec::new();
             // Read at most one byte beyond the limit, which detects an overlong line without buffering all of it.
             let most = self.line_bytes_max as u64 + 1;
             let read = self.input.by_ref().take(most).read_until(b'\n', &mut bytes);
-            if read.map_err(|e| unreadable(&self.name, &e))? == 0 {
+            if read.map_err(|e| read_failure(&self.name, &e))? == 0 {
                 return Ok(None);
             }
             self.number += 1;
@@ -102,8 +102,8 @@ impl Lines {
     }
 
     /// Skips a byte order mark, and refuses input in an unsupported format, such as gzip or UTF-16.
-    fn begin(&mut self) -> Result<(), Failure> {
-        let first = self.input.fill_buf().map_err(|e| unreadable(&self.name, &e))?;
+    fn check_format_and_skip_bom(&mut self) -> Result<(), Failure> {
+        let first = self.input.fill_buf().map_err(|e| read_failure(&self.name, &e))?;
         if let Some(UnsupportedFormat { format, filter }) = text_file::unsupported_format(first) {
             let input = if self.name == "standard input" { "FILE" } else { &self.name };
             return Err(Failure::new(Kind::BadRequest, format!("{} is {format}", self.name))
@@ -119,7 +119,7 @@ impl Lines {
 impl Line {
     /// Builds the error for a line that does not parse. It reports the parser's reason `why`, unless a common mistake such as a
     /// JSON array explains the error.
-    pub(crate) fn unparsed(&self, message: &str, why: String) -> Failure {
+    pub(crate) fn parse_failure(&self, message: &str, why: String) -> Failure {
         let failure = at_line(self.number, Failure::new(Kind::BadRequest, message));
         match self.bytes.as_slice() {
             [b'[', ..] => {
@@ -134,7 +134,7 @@ impl Line {
     }
 }
 
-fn unreadable(name: &str, error: &io::Error) -> Failure {
+fn read_failure(name: &str, error: &io::Error) -> Failure {
     Failure::new(Kind::BadRequest, format!("cannot read {name}")).because(error.to_string())
 }
 
@@ -173,7 +173,8 @@ mod tests {
             let failure = lines(bytes, 99).next().unwrap_err().to_string();
             assert!(failure.starts_with(expected), "{failure}");
         }
-        let why = |text| lines(text, 99).next().unwrap().unwrap().unparsed("no", "why".into()).to_string();
+        let why =
+            |text| lines(text, 99).next().unwrap().unwrap().parse_failure("no", "why".into()).to_string();
         assert_eq!(
             why(b"[{}]"),
             "line 1: no: it is a JSON array, not one object a line; try: jq -c '.[]' FILE"

@@ -12,9 +12,9 @@ use chinwag_base::{Name, OverlayName};
 use std::path::{Path, PathBuf};
 
 /// The most stale runtime files that an error lists; more would bury the hint.
-const STALE_SHOWN_MAX: usize = 5;
+const STALE_FILES_SHOWN_MAX: usize = 5;
 /// The most daemons that an error names; a lab has up to 64.
-const NAMED_MAX: usize = 8;
+const DAEMONS_NAMED_MAX: usize = 8;
 
 /// The environment variable for `-n`.
 pub(crate) const NAME_ENV: &str = "CHINWAG_NAME";
@@ -34,7 +34,7 @@ pub(crate) struct Selector {
 /// # Errors
 /// If no daemon runs, no daemon matches the flags, or several match and none of them is the default.
 pub(crate) fn daemon(selector: &Selector, runtime: &Runtime) -> Result<Client, Failure> {
-    find(selector, runtime)?.ok_or_else(|| not_running(runtime))
+    find(selector, runtime)?.ok_or_else(|| not_running_failure(runtime))
 }
 
 /// Like [`daemon`], but `None` where no daemon runs.
@@ -54,7 +54,7 @@ pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Clie
         }
         running.extend(rest);
     }
-    if running.is_empty() { Ok(None) } else { Err(no_match(selector, &running)) }
+    if running.is_empty() { Ok(None) } else { Err(no_match_failure(selector, &running)) }
 }
 
 /// Returns a client of the daemon that runs on the data directory `data`, or `None`. It never falls back to another daemon.
@@ -114,13 +114,13 @@ fn only_or_default(mut matching: Vec<Entry>, selector: &Selector) -> Result<Entr
         let default = daemon::default_dir().ok().and_then(|data| data.canonicalize().ok());
         match default.and_then(|data| matching.iter().position(|entry| entry.data == data)) {
             Some(at) => return Ok(matching.swap_remove(at)),
-            None => return Err(ambiguous(&matching, selector)),
+            None => return Err(ambiguous_selection_failure(&matching, selector)),
         }
     }
     Ok(matching.pop().expect("an entry, because the caller has found one"))
 }
 
-fn ambiguous(matching: &[Entry], selector: &Selector) -> Failure {
+fn ambiguous_selection_failure(matching: &[Entry], selector: &Selector) -> Failure {
     let first = &matching[0];
     let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
     let message =
@@ -134,7 +134,7 @@ fn ambiguous(matching: &[Entry], selector: &Selector) -> Failure {
     }
 }
 
-fn no_match(selector: &Selector, running: &[Entry]) -> Failure {
+fn no_match_failure(selector: &Selector, running: &[Entry]) -> Failure {
     let named = selector.name.as_ref().map(|name| format!(" named {name}")).unwrap_or_default();
     let of = selector.overlay.as_ref().map(|overlay| format!(" of overlay {overlay}")).unwrap_or_default();
     let failure = Failure::new(Kind::Unreachable, format!("no daemon{named}{of} is running"))
@@ -151,14 +151,14 @@ fn names(entries: &[Entry]) -> String {
         Some(overlay) if differ => format!("{} in {overlay}", entry.name),
         _ => entry.name.to_string(),
     };
-    let mut names: Vec<String> = entries.iter().take(NAMED_MAX).map(name).collect();
-    if entries.len() > NAMED_MAX {
-        names.push(format!("{} more", entries.len() - NAMED_MAX));
+    let mut names: Vec<String> = entries.iter().take(DAEMONS_NAMED_MAX).map(name).collect();
+    if entries.len() > DAEMONS_NAMED_MAX {
+        names.push(format!("{} more", entries.len() - DAEMONS_NAMED_MAX));
     }
     names.join(", ")
 }
 
-fn not_running(runtime: &Runtime) -> Failure {
+fn not_running_failure(runtime: &Runtime) -> Failure {
     let closed = runtime.elsewhere().iter().find_map(|place| match place.check() {
         Err(RuntimeError::Foreign { path, .. }) => Some(path),
         _ => None,
@@ -181,7 +181,7 @@ fn not_running(runtime: &Runtime) -> Failure {
             n => format!("{looked}: {n} stale files"),
         },
     );
-    for stale in listing.stale.iter().take(STALE_SHOWN_MAX) {
+    for stale in listing.stale.iter().take(STALE_FILES_SHOWN_MAX) {
         failure = failure.because(format!("{}: {}", stale.file, stale.why));
     }
     failure.hint("chinwag up").hint("chinwag lab 3")

@@ -29,19 +29,19 @@ const SUBCOMMANDS: [(&[&str], &str); 19] = [
 
 /// Adds a hint to a usage error, if one is known.
 pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
-    if let Some(hint) = hint(&error) {
+    if let Some(hint) = hint_for_usage_error(&error) {
         // clap's own suggestion of a similar name would distract from the hint.
         error.remove(ContextKind::SuggestedSubcommand);
         let hint = ContextValue::StyledStrs(vec![StyledStr::from(hint)]);
         error.insert(ContextKind::Suggested, hint);
-    } else if let Some(nearest) = nearest(&error) {
+    } else if let Some(nearest) = nearest_suggested_commands(&error) {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(nearest));
     }
     error
 }
 
 /// Returns those of clap's suggested commands that have the smallest edit distance to the typed name.
-fn nearest(error: &clap::Error) -> Option<Vec<String>> {
+fn nearest_suggested_commands(error: &clap::Error) -> Option<Vec<String>> {
     let (Some(ContextValue::String(typed)), Some(ContextValue::Strings(similar))) =
         (error.get(ContextKind::InvalidSubcommand), error.get(ContextKind::SuggestedSubcommand))
     else {
@@ -52,7 +52,7 @@ fn nearest(error: &clap::Error) -> Option<Vec<String>> {
     Some(similar.iter().filter(|name| errors(name) == fewest).cloned().collect())
 }
 
-fn hint(error: &clap::Error) -> Option<&'static str> {
+fn hint_for_usage_error(error: &clap::Error) -> Option<&'static str> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.clone()),
         Some(ContextValue::StyledStr(text)) => Some(text.to_string()),
@@ -79,7 +79,7 @@ mod tests {
     use crate::args::Cli;
 
     fn error_text(line: &str) -> String {
-        let error = Cli::grouped().try_get_matches_from(line.split(' ')).unwrap_err();
+        let error = Cli::command_with_grouped_help().try_get_matches_from(line.split(' ')).unwrap_err();
         assert_eq!(error.exit_code(), 2, "{line}");
         with_hint(error).to_string()
     }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn subcommand_hints_cover_only_unknown_names_and_suggest_existing_commands() {
-        let command = Cli::grouped();
+        let command = Cli::command_with_grouped_help();
         for (names, hint) in SUBCOMMANDS {
             for name in names {
                 assert!(command.find_subcommand(name).is_none(), "{name} has become a command");
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn common_aliases_parse() {
+    fn subcommand_aliases_from_other_tools_parse() {
         for line in [
             "chinwag ls",
             "chinwag list app/*",
@@ -125,9 +125,10 @@ mod tests {
             "chinwag delete k",
             "chinwag peers",
         ] {
-            assert!(Cli::grouped().try_get_matches_from(line.split(' ')).is_ok(), "{line}");
+            assert!(Cli::command_with_grouped_help().try_get_matches_from(line.split(' ')).is_ok(), "{line}");
         }
-        let help = Cli::grouped().try_get_matches_from(["chinwag", "help", "get"]).unwrap_err();
+        let help =
+            Cli::command_with_grouped_help().try_get_matches_from(["chinwag", "help", "get"]).unwrap_err();
         assert_eq!((help.exit_code(), help.kind()), (0, ErrorKind::DisplayHelp));
     }
 }

@@ -113,14 +113,16 @@ const GROUPS: [(&str, &[&str]); 6] = [
 impl Cli {
     /// Parses the process's arguments. A usage error ends the process with exit code 2, help with 0.
     pub(crate) fn from_process() -> Self {
-        let matches = Cli::grouped().try_get_matches().unwrap_or_else(|error| hints::with_hint(error).exit());
+        let matches = Cli::command_with_grouped_help()
+            .try_get_matches()
+            .unwrap_or_else(|error| hints::with_hint(error).exit());
         let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         cli.global.invocation = Invocation::new(&matches);
         cli
     }
 
     /// Builds the clap command, with a help text that lists the subcommands under the headings of [`GROUPS`].
-    pub(crate) fn grouped() -> clap::Command {
+    pub(crate) fn command_with_grouped_help() -> clap::Command {
         let command = Cli::command();
         let mut groups = String::new();
         for (title, names) in GROUPS {
@@ -143,12 +145,12 @@ mod tests {
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
         let words = line.split_whitespace();
-        Cli::grouped().try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m))
+        Cli::command_with_grouped_help().try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m))
     }
 
     #[test]
     fn the_clap_definition_is_valid() {
-        Cli::grouped().debug_assert();
+        Cli::command_with_grouped_help().debug_assert();
     }
 
     #[test]
@@ -162,7 +164,7 @@ mod tests {
         for sub in command.get_subcommands() {
             assert!(sub.get_about().is_some(), "{}", sub.get_name());
         }
-        let help = Cli::grouped().render_help().to_string();
+        let help = Cli::command_with_grouped_help().render_help().to_string();
         assert!(help.contains("\nInspect:\n  status   "), "{help}");
         assert!(help.contains("--json"), "{help}");
     }

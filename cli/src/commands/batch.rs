@@ -55,10 +55,13 @@ impl BatchArgs {
         })?;
         if !context.out.json(&reply)? {
             for (result, op) in reply.results.iter().zip(&ops) {
-                context.out.line(&write::outcome(result, op))?;
+                context.out.line(&write::format_outcome(result, op))?;
             }
-            let summary =
-                format!("{} · {}", text::count(ops.len() as u64, "operation"), write::replication(&reply));
+            let summary = format!(
+                "{} · {}",
+                text::count(ops.len() as u64, "operation"),
+                write::format_replication(&reply)
+            );
             context.out.line(&summary)?;
         }
         self.wait.check_met(&reply)?;
@@ -80,7 +83,8 @@ impl BatchArgs {
                 return Err(at_line(*number, failure));
             }
             let op = Operation::from_json(bytes).map_err(|why| {
-                line.unparsed("this is not a valid operation", why).because("nothing of the batch is written")
+                line.parse_failure("this is not a valid operation", why)
+                    .because("nothing of the batch is written")
             })?;
             ops.push(op);
             numbers.push(*number);

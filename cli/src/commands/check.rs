@@ -28,7 +28,7 @@ impl CheckArgs {
         if context.out.json(&check)? {
             return Ok(exit);
         }
-        doctor::show_all(context, &check.findings)?;
+        doctor::print_findings(context, &check.findings)?;
         Ok(exit)
     }
 

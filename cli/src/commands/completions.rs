@@ -29,14 +29,14 @@ const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 impl CompletionsArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let called = std::env::args_os().next().unwrap_or_default();
-        let script = script(&self.shell, &program(&called.to_string_lossy()))?;
+        let script = script(&self.shell, &program_to_run(&called.to_string_lossy()))?;
         context.out.raw(&script)?;
         Ok(Exit::Yes)
     }
 }
 
 /// Returns the program that the completion script runs: `chinwag` from `PATH`, unless this process was invoked by a path.
-fn program(called: &str) -> String {
+fn program_to_run(called: &str) -> String {
     if !called.contains('/') {
         return PROGRAM.into();
     }
@@ -70,8 +70,8 @@ mod tests {
 
     #[test]
     fn the_completion_script_uses_an_absolute_path_only_if_invoked_by_a_path() {
-        assert_eq!(program("chinwag"), "chinwag");
-        assert_eq!(program("/opt/chinwag"), "/opt/chinwag");
-        assert!(program("target/release/chinwag").starts_with('/'));
+        assert_eq!(program_to_run("chinwag"), "chinwag");
+        assert_eq!(program_to_run("/opt/chinwag"), "/opt/chinwag");
+        assert!(program_to_run("target/release/chinwag").starts_with('/'));
     }
 }

@@ -7,7 +7,7 @@ use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
 /// The most keys that the text output lists; `--json` lists up to a thousand.
-const SHOWN_MAX: usize = 20;
+const KEYS_SHOWN_MAX: usize = 20;
 
 /// Show which writes a member and this daemon lack of each other
 ///
@@ -33,14 +33,14 @@ impl DiffArgs {
         let rows: Vec<Vec<String>> = diff
             .keys
             .iter()
-            .take(SHOWN_MAX)
+            .take(KEYS_SHOWN_MAX)
             .map(|key| vec![printable(&key.key).into_owned(), thousands(key.writes)])
             .collect();
         if rows.is_empty() {
             return Ok(exit);
         }
         context.out.table(&[("KEY", Align::Left), ("WRITES", Align::Right)], &rows, |_| None)?;
-        match diff.keys.len().saturating_sub(SHOWN_MAX) as u64 + diff.more_keys {
+        match diff.keys.len().saturating_sub(KEYS_SHOWN_MAX) as u64 + diff.more_keys {
             0 => {}
             more => context.out.line(&format!("… and {} more", count(more, "key")))?,
         }

@@ -31,12 +31,12 @@ impl DoctorArgs {
         if context.out.json(&report)? {
             return Ok(exit);
         }
-        show_all(context, &report.findings)?;
+        print_findings(context, &report.findings)?;
         Ok(exit)
     }
 
     async fn examine(&self, context: &Context) -> Result<Doctor, Failure> {
-        let mut findings = vec![runtime(&context.runtime)];
+        let mut findings = vec![check_runtime_dir(&context.runtime)];
         let listing = context.runtime.list().unwrap_or_default();
         findings.extend(check_running_daemons(&listing).await);
         // `runtime` above has already reported a runtime directory that cannot be used.
@@ -53,12 +53,12 @@ impl DoctorArgs {
         let Some(client) = client else {
             let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
             daemon::check_utf8(&data)?;
-            findings.push(no_daemon(&data, self.data.is_some()));
+            findings.push(no_daemon_finding(&data, self.data.is_some()));
             return Ok(offline_report(None, data, findings));
         };
         match client.doctor().await {
             Ok(report) => {
-                findings.push(version(&client).await?);
+                findings.push(check_daemon_version(&client).await?);
                 findings.extend(report.findings);
                 Ok(Doctor::new(report.name, report.data, findings))
             }
@@ -74,7 +74,7 @@ impl DoctorArgs {
 }
 
 /// Reports that no daemon runs. That is a problem only if the data directory belongs to an overlay.
-fn no_daemon(data: &Path, is_named: bool) -> Finding {
+fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     let unchecked = "network, members and clocks were not checked";
     let Some(overlay) = daemon::overlay_of(data) else {
         let message = format!("no daemon runs, so {unchecked}");
@@ -92,10 +92,10 @@ fn offline_report(name: Option<String>, data: PathBuf, mut findings: Vec<Finding
 }
 
 /// Prints one line for each finding, and then the number of problems.
-pub(super) fn show_all(context: &mut Context, findings: &[Finding]) -> std::io::Result<()> {
+pub(super) fn print_findings(context: &mut Context, findings: &[Finding]) -> std::io::Result<()> {
     let width = findings.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
     for finding in findings {
-        show(context, finding, width)?;
+        print_finding(context, finding, width)?;
     }
     let problems = findings.iter().filter(|finding| finding.status.needs_action()).count() as u64;
     context.out.note(&match problems {
@@ -105,7 +105,7 @@ pub(super) fn show_all(context: &mut Context, findings: &[Finding]) -> std::io::
     })
 }
 
-fn show(context: &mut Context, finding: &Finding, width: usize) -> std::io::Result<()> {
+fn print_finding(context: &mut Context, finding: &Finding, width: usize) -> std::io::Result<()> {
     let (tone, sign) = match finding.status {
         CheckStatus::Good => (Tone::Good, "✓"),
         CheckStatus::Unknown => (Tone::Faint, UNKNOWN),
@@ -123,7 +123,7 @@ fn show(context: &mut Context, finding: &Finding, width: usize) -> std::io::Resu
     Ok(())
 }
 
-fn runtime(runtime: &Runtime) -> Finding {
+fn check_runtime_dir(runtime: &Runtime) -> Finding {
     let path = |path: &Path| path.display().to_string();
     match runtime.check() {
         Ok(true) => Finding::good("runtime", format!("{} is private to you", path(runtime.path()))),
@@ -175,7 +175,7 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
     findings
 }
 
-async fn version(client: &Client) -> Result<Finding, Failure> {
+async fn check_daemon_version(client: &Client) -> Result<Finding, Failure> {
     let theirs = client.version().await?.version;
     let ours = env!("CARGO_PKG_VERSION");
     Ok(match theirs == ours {

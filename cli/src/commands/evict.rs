@@ -66,7 +66,7 @@ impl EvictArgs {
             request.renew = Some(plan.renewed.iter().map(|one| one.id).collect());
             if self.dry_run {
                 if !context.out.json(&plan)? {
-                    context.out.line(&describe(&plan))?;
+                    context.out.line(&describe_eviction(&plan))?;
                 }
                 return Ok(Exit::Yes);
             }
@@ -80,7 +80,7 @@ impl EvictArgs {
             return Ok(Exit::Yes);
         }
         if self.yes && !evicted.renewed.is_empty() {
-            context.out.note(&describe(&evicted))?;
+            context.out.note(&describe_eviction(&evicted))?;
         }
         let Evicted { name, informed, connected, after_ms, .. } = &evicted;
         context.out.done(&format!(
@@ -93,7 +93,7 @@ impl EvictArgs {
     }
 }
 
-fn describe(plan: &Evicted) -> String {
+fn describe_eviction(plan: &Evicted) -> String {
     let name = printable(&plan.name);
     let mut text =
         format!("{name} ({}) is removed permanently, and keeps the keys that it has.", plan.id.short());
@@ -115,6 +115,6 @@ fn confirm(context: &mut Context, plan: &Evicted) -> Result<bool, Abort> {
         let message = format!("nothing was done: the eviction of {} can't be undone", printable(&plan.name));
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
-    context.out.message(&describe(plan))?;
+    context.out.message(&describe_eviction(plan))?;
     Ok(context.confirm(&format!("Evict {}?", printable(&plan.name)))?)
 }

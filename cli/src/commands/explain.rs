@@ -32,7 +32,7 @@ impl ExplainArgs {
         let evidence: &[EvidenceEntry] =
             if self.all { &explained.evidence } else { latest_incident(&explained.evidence) };
         let rows: Vec<Vec<String>> =
-            evidence.iter().map(|entry| vec![age(entry), describe_entry(entry)]).collect();
+            evidence.iter().map(|entry| vec![format_entry_age(entry), describe_entry(entry)]).collect();
         if rows.is_empty() {
             context.out.note("There is no recent evidence for or against it.")?;
             return Ok(Exit::Yes);
@@ -47,7 +47,7 @@ impl ExplainArgs {
 }
 
 /// Formats the age of an evidence entry, as a range from first to last occurrence if the entry was repeated.
-fn age(entry: &EvidenceEntry) -> String {
+fn format_entry_age(entry: &EvidenceEntry) -> String {
     let (first, last) = (human::duration_ms(entry.first_ms as f64), human::duration_ms(entry.last_ms as f64));
     if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }
 }

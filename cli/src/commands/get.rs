@@ -44,7 +44,7 @@ impl GetArgs {
             .map_err(|e| with_key_hint(e, "chinwag keys"))?;
         if !context.out.json(&cell)? {
             // Print the expiry before the value, because the value may not end with a newline.
-            if let Some(note) = expiry(&cell) {
+            if let Some(note) = format_expiry(&cell) {
                 context.out.note(&note)?;
             }
             print(context, "get", &self.key, &self.field.field, &cell.content, self.siblings, self.raw)?;
@@ -54,7 +54,7 @@ impl GetArgs {
 }
 
 /// Formats a cell's expiry as `expires 21 Dec 02:37 (in 3d00h)`; `None` if nothing in the cell expires.
-fn expiry(cell: &Cell) -> Option<String> {
+fn format_expiry(cell: &Cell) -> Option<String> {
     let is_whole = matches!(cell.content, Content::Register { .. } | Content::Flag { .. });
     let subject = if is_whole { "" } else { "part of it " };
     match (cell.expires_unix_ms, cell.ephemeral) {
@@ -94,14 +94,14 @@ pub(crate) fn print(
                 ("WRITTEN", Align::Left),
                 ("DOT", Align::Left),
             ];
-            context.out.table(&columns, &siblings.iter().map(row).collect::<Vec<_>>(), |_| None)?;
+            context.out.table(&columns, &siblings.iter().map(sibling_row).collect::<Vec<_>>(), |_| None)?;
         }
         Content::Register { value, .. } if raw || !context.out.is_terminal() => {
             context.out.raw(value.as_bytes())?;
         }
         Content::Register { value, .. } => match value.as_text() {
             Some(text) => context.out.line(&text::lines(text.strip_suffix('\n').unwrap_or(text)))?,
-            None => return Err(not_text(verb, &typed, value.as_bytes().len()).into()),
+            None => return Err(binary_value_failure(verb, &typed, value.as_bytes().len()).into()),
         },
         _ if raw => {
             let kind = content.kind();
@@ -123,7 +123,7 @@ pub(crate) fn print(
         Content::Flag { .. } => context.out.line("on")?,
         Content::Map { fields } => {
             let mut rows = Vec::new();
-            rows_of(fields, "", &mut rows);
+            append_field_rows(fields, "", &mut rows);
             let columns = [("FIELD", Align::Left), ("TYPE", Align::Left), ("VALUE", Align::Left)];
             context.out.table(&columns, &rows, |_| None)?;
         }
@@ -143,11 +143,11 @@ pub(crate) fn print(
 }
 
 /// Appends a table row for each leaf field of a map, named by the field's path.
-fn rows_of(fields: &BTreeMap<String, Content>, above: &str, rows: &mut Vec<Vec<String>>) {
+fn append_field_rows(fields: &BTreeMap<String, Content>, above: &str, rows: &mut Vec<Vec<String>>) {
     for (name, content) in fields {
         let name = format!("{above}{}", printable(name));
         match content {
-            Content::Map { fields } => rows_of(fields, &format!("{name} / "), rows),
+            Content::Map { fields } => append_field_rows(fields, &format!("{name} / "), rows),
             content => rows.push(vec![name, content.kind().to_string(), summary(content)]),
         }
     }
@@ -159,13 +159,13 @@ fn key_arguments(key: &str, field: &[String]) -> String {
     format!("{}{fields}", printable(key))
 }
 
-fn not_text(verb: &str, typed: &str, bytes: usize) -> Failure {
+fn binary_value_failure(verb: &str, typed: &str, bytes: usize) -> Failure {
     Failure::new(Kind::BadRequest, format!("the value is not text ({})", text::count(bytes as u64, "byte")))
         .hint(format!("chinwag {verb} {typed} > FILE"))
         .hint(format!("chinwag {verb} {typed} --json"))
 }
 
-fn row(sibling: &Sibling) -> Vec<String> {
+fn sibling_row(sibling: &Sibling) -> Vec<String> {
     vec![
         quoted_value(&sibling.value),
         printable(&sibling.origin).into_owned(),

@@ -1,5 +1,5 @@
 use super::backup::{self, BatchSize, Completeness, Omitted, Plan};
-use super::write::{WaitArgs, replication};
+use super::write::{WaitArgs, format_replication};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::input::at_line;
@@ -16,7 +16,7 @@ use std::path::PathBuf;
 /// The most deletions of existing values in one request. Together with a full batch they stay within the request limit.
 const DELETIONS_MAX: usize = 2 * BatchSize::BATCH_WRITES;
 /// The most attempts to write a batch whose keys other clients keep changing.
-const TRIES_MAX: usize = 8;
+const BATCH_ATTEMPTS_MAX: usize = 8;
 
 /// Write the lines that `export` printed
 ///
@@ -81,7 +81,7 @@ impl ImportArgs {
         let client = context.client()?;
         let completeness = if self.partial { Completeness::Partial } else { Completeness::Whole };
         let cells = backup::read(self.file.as_deref(), completeness, |_| true, &mut context.out)
-            .map_err(with_hint)?;
+            .map_err(with_partial_hint)?;
         // Empty input usually comes from an export that failed at once, or from a truncated file.
         if cells.is_empty() {
             return Err(Failure::new(Kind::NoSuchKey, "the input has no keys").into());
@@ -99,7 +99,7 @@ impl ImportArgs {
 }
 
 /// Adds the hint `--partial` to the error about a damaged or incomplete file.
-fn with_hint(failure: Failure) -> Failure {
+fn with_partial_hint(failure: Failure) -> Failure {
     match failure.kind {
         Kind::CheckFailed => {
             failure.hint("--partial, to import the lines that are left; remove damaged ones first")
@@ -114,7 +114,7 @@ pub(super) struct Import {
     existing: Existing,
     wait: WaitArgs,
     /// The operations of the next batch, which are not written yet.
-    batch: Vec<Part>,
+    batch: Vec<LinePart>,
     done: Imported,
     /// The numbers of the lines that were skipped because their key exists. Later batches may have more parts of the last line.
     existing_lines: Vec<u64>,
@@ -122,7 +122,7 @@ pub(super) struct Import {
 }
 
 /// One operation of an input line. A line with a large set or a map has several parts.
-struct Part {
+struct LinePart {
     line: u64,
     op: Operation,
     /// The path of the field that the line writes; empty if the line writes the whole key.
@@ -142,7 +142,7 @@ enum KeyState {
     Present { kinds: Vec<CellKind>, condition: Option<Condition> },
 }
 
-impl Part {
+impl LinePart {
     /// Formats the key or field that the part's line writes, for messages.
     fn key_path(&self) -> String {
         key_path(self.op.op.key(), &self.at)
@@ -185,7 +185,7 @@ impl Import {
                 self.flush().await?;
             }
             let (at, omitted) = (cell.field.clone(), std::mem::take(&mut omitted));
-            self.batch.push(Part {
+            self.batch.push(LinePart {
                 line,
                 op,
                 at,
@@ -202,7 +202,7 @@ impl Import {
     /// Writes the batch.
     pub(super) async fn flush(&mut self) -> Result<(), Failure> {
         self.read_maps().await?;
-        for _ in 0..TRIES_MAX {
+        for _ in 0..BATCH_ATTEMPTS_MAX {
             let skipped = self.existing_lines.last().copied();
             self.batch.retain(|part| skipped != Some(part.line));
             if self.batch.is_empty() {
@@ -210,7 +210,7 @@ impl Import {
             }
             let (ops, part_of) = self.request();
             let failure = match self.client.write(&self.wait.request(ops)).await {
-                Ok(reply) => return self.written(reply),
+                Ok(reply) => return self.record_written_batch(reply),
                 Err(failure) => failure,
             };
             let part = failure.op.map_or(0, |op| part_of.get(op).copied().unwrap_or_default());
@@ -220,13 +220,13 @@ impl Import {
                 Kind::ConditionFailed | Kind::WrongKind | Kind::NoSuchKey | Kind::Conflict
             );
             if self.existing == Existing::Fail || !is_changed {
-                return Err(self.refused(part, failure));
+                return Err(self.refused_batch_failure(part, failure));
             }
             self.read_keys(part).await?;
             // The field does not exist, and its parent is not a map, so a retry can't succeed.
             let part_at = self.batch.get(part).filter(|_| failure.kind == Kind::WrongKind);
             if part_at.is_some_and(|part| !part.at.is_empty() && matches!(part.found, KeyState::Absent)) {
-                return Err(self.refused(part, failure));
+                return Err(self.refused_batch_failure(part, failure));
             }
         }
         Err(Failure::new(Kind::Busy, "other clients keep writing the same keys")
@@ -287,11 +287,13 @@ impl Import {
             match self.existing {
                 Existing::Fail => {
                     let exists = Failure::new(Kind::ConditionFailed, format!("{} exists", part.key_path()));
-                    return Err(self.refused(number, exists));
+                    return Err(self.refused_batch_failure(number, exists));
                 }
                 Existing::Skip => return self.read_keys(number).await,
                 Existing::Overwrite if cell.content.kind() == CellKind::Map => {
-                    self.delete_map(number, &cell).await.map_err(|failure| self.refused(number, failure))?;
+                    self.delete_map(number, &cell)
+                        .await
+                        .map_err(|failure| self.refused_batch_failure(number, failure))?;
                 }
                 // A value of another type makes the daemon refuse the batch; the retry deletes that value.
                 Existing::Overwrite => {}
@@ -338,7 +340,7 @@ impl Import {
                         Ok(()) => cell = self.cell(number).await?,
                         // Another client changed the map: the daemon will refuse the batch, and the retry reads the key again.
                         Err(failure) if matches!(failure.kind, Kind::ConditionFailed | Kind::NoSuchKey) => {}
-                        Err(failure) => return Err(self.refused(number, failure)),
+                        Err(failure) => return Err(self.refused_batch_failure(number, failure)),
                     }
                 }
             }
@@ -351,7 +353,7 @@ impl Import {
             };
         }
         if self.existing == Existing::Skip {
-            let exists = |part: &&Part| matches!(part.found, KeyState::Present { .. });
+            let exists = |part: &&LinePart| matches!(part.found, KeyState::Present { .. });
             let lines: Vec<u64> = self.batch.iter().filter(exists).map(|part| part.line).collect();
             self.done.kept += lines.len() as u64;
             self.batch.retain(|part| !lines.contains(&part.line));
@@ -360,7 +362,7 @@ impl Import {
         Ok(())
     }
 
-    fn written(&mut self, reply: WriteReply) -> Result<(), Failure> {
+    fn record_written_batch(&mut self, reply: WriteReply) -> Result<(), Failure> {
         for part in self.batch.drain(..).filter(|part| part.is_first) {
             self.done.imported += 1;
             let has_replaced = part.has_replaced || matches!(part.found, KeyState::Present { .. });
@@ -373,7 +375,7 @@ impl Import {
     }
 
     /// Converts the daemon's refusal of a batch to an error that names the line of the failed part.
-    fn refused(&self, part: usize, mut failure: Failure) -> Failure {
+    fn refused_batch_failure(&self, part: usize, mut failure: Failure) -> Failure {
         let Some(of_line) = self.batch.get(part) else { return failure };
         let line = &of_line.line;
         if failure.kind == Kind::ConditionFailed {
@@ -416,7 +418,7 @@ impl Import {
         summary += &omitted.summary();
         match &self.last {
             // With --wait, every batch has met the wait, so the last reply is representative of all batches.
-            Some(reply) => format!("{summary} · {}", replication(reply)),
+            Some(reply) => format!("{summary} · {}", format_replication(reply)),
             None => summary,
         }
     }

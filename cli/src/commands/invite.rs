@@ -77,7 +77,7 @@ impl InviteArgs {
         ))?;
         context.out.line(&format!("  chinwag join {}", printable(&reply.token)))?;
         if self.qr {
-            context.out.line(&qr(&reply.token, &context.out)?)?;
+            context.out.line(&render_qr_code(&reply.token, &context.out)?)?;
         }
         if reply.addresses.iter().all(|a| a.is_loopback()) {
             context.out.note("This daemon listens on loopback only, so only this machine can join by it.")?;
@@ -93,7 +93,7 @@ impl InviteArgs {
 }
 
 /// Renders the token as a black-on-white QR code, with two rows of the code in each line of text.
-fn qr(token: &str, out: &Output) -> Result<String, Failure> {
+fn render_qr_code(token: &str, out: &Output) -> Result<String, Failure> {
     // QR codes have a compact mode for capitals, digits and dashes, which makes the code a third smaller.
     let code = QrCode::with_error_correction_level(token.to_ascii_uppercase(), EcLevel::L)
         .map_err(|e| Failure::new(Kind::TooLarge, "the invite fits no QR code").because(e.to_string()))?;
@@ -111,9 +111,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_fits_a_small_qr_code() {
+    fn an_invite_token_fits_a_small_qr_code() {
         let out = Output::from_writers(std::io::sink(), std::io::sink(), false);
-        let picture = qr("cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR", &out).unwrap();
+        let picture = render_qr_code("cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR", &out).unwrap();
         // 25 rows and a margin of four on each side.
         assert_eq!(picture.lines().count(), (25 + 8_usize).div_ceil(2), "{picture}");
         assert!(picture.lines().all(|line| line.chars().count() == 25 + 8), "{picture}");

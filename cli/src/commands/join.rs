@@ -72,7 +72,7 @@ impl JoinArgs {
         )?;
         let client = match &running {
             Some(client) => client.clone(),
-            None => self.start(context)?,
+            None => self.start_daemon(context)?,
         };
         let joined = self.join(context, &client, token, overlay.as_str()).await;
         if joined.is_err() && running.is_none() {
@@ -101,7 +101,7 @@ impl JoinArgs {
     }
 
     /// Starts a daemon in the background.
-    fn start(&self, context: &Context) -> Result<Client, Abort> {
+    fn start_daemon(&self, context: &Context) -> Result<Client, Abort> {
         daemon::start_detached(self.data.as_deref(), context.global.name.as_ref())?;
         let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
         let gone =

@@ -44,7 +44,7 @@ impl LabArgs {
         let dir = LabDir::new(self.dir.as_deref(), self.check, &context.runtime)?;
         let mut lab = Lab::new(usize::from(self.daemons), dir, self.profile.clone());
         let result = tokio::select! {
-            result = self.work(&mut lab, context) => result,
+            result = self.run_lab_or_check(&mut lab, context) => result,
             () = stop.wait() => Ok(Exit::Yes),
         };
         // The daemons stop, also after an error; a second signal kills them.
@@ -61,7 +61,7 @@ impl LabArgs {
         }
     }
 
-    async fn work(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, Abort> {
+    async fn run_lab_or_check(&self, lab: &mut Lab, context: &mut Context) -> Result<Exit, Abort> {
         if self.check {
             return check::run(lab, context, self.keep_going).await;
         }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The number of past events that `--follow` shows first, unless `--since` is given.
-const TAIL: usize = 20;
+const FOLLOW_PAST_EVENTS: usize = 20;
 
 /// Show the daemon's log: members, writes, conflicts, convergence
 ///
@@ -29,14 +29,14 @@ pub(crate) struct LogsArgs {
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     since: Option<Duration>,
     /// Show events from this level up
-    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = levels())]
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level_parser())]
     level: Level,
     /// Show the log of the daemon with this data directory, whether it runs or not
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
 
-fn levels() -> impl TypedValueParser<Value = Level> {
+fn level_parser() -> impl TypedValueParser<Value = Level> {
     PossibleValuesParser::new(Level::ALL.map(Level::as_str))
         .try_map(|name| Level::ALL.into_iter().find(|level| level.as_str() == name).ok_or("no such level"))
 }
@@ -51,10 +51,10 @@ impl LogsArgs {
         let is_chosen = context.global.name.is_some() || context.global.overlay.is_some();
         match (running, &self.data) {
             (Some(client), _) => self.print_daemon_log(context, &client, since).await?,
-            (None, Some(data)) => self.read(context, data, since)?,
+            (None, Some(data)) => self.print_stored_log(context, data, since)?,
             // The flags select a specific daemon, and the default data directory may belong to a different daemon.
             (None, None) if is_chosen => self.print_daemon_log(context, &context.client()?, since).await?,
-            (None, None) => self.read(context, &daemon::default_dir()?, since)?,
+            (None, None) => self.print_stored_log(context, &daemon::default_dir()?, since)?,
         }
         Ok(Exit::Yes)
     }
@@ -71,14 +71,18 @@ impl LogsArgs {
         while let EventItem::Event(event) = events.next().await? {
             past.push(event);
         }
-        let skipped = if self.follow && self.since.is_none() { past.len().saturating_sub(TAIL) } else { 0 };
-        past[skipped..].iter().try_for_each(|event| show(context, event))?;
+        let skipped = if self.follow && self.since.is_none() {
+            past.len().saturating_sub(FOLLOW_PAST_EVENTS)
+        } else {
+            0
+        };
+        past[skipped..].iter().try_for_each(|event| print_event(context, event))?;
         if !self.follow {
             return Ok(());
         }
         loop {
             match events.next().await? {
-                EventItem::Event(event) => show(context, &event)?,
+                EventItem::Event(event) => print_event(context, &event)?,
                 EventItem::Reset(reset) => {
                     if !context.out.json(&reset)? {
                         let text = context.out.paint_message(Tone::Warning, &printable(&reset.message));
@@ -91,13 +95,13 @@ impl LogsArgs {
     }
 
     /// Prints the events that a stopped daemon has stored in its data directory.
-    fn read(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
+    fn print_stored_log(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
         let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
         let events = daemon::stored_events(data).map_err(|error| {
             not_running().because(format!("its log can't be read: {error}")).hint("chinwag up -d")
         })?;
         let mut wanted = events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since);
-        wanted.try_for_each(|event| show(context, event))?;
+        wanted.try_for_each(|event| print_event(context, event))?;
         if self.follow || self.level < Level::Info {
             return Err(not_running()
                 .because("only past events from info up are kept")
@@ -108,7 +112,7 @@ impl LogsArgs {
     }
 }
 
-fn show(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
+fn print_event(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {
     let out = &mut context.out;
     if !out.json(event)? {
         let style = daemon::Style { local_time: out.is_terminal(), color: out.has_color() };

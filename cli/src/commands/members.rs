@@ -103,7 +103,7 @@ impl MembersArgs {
         if context.out.json(&members)? {
             return Ok(exit);
         }
-        warn(context, &members)?;
+        warn_if_list_is_unreliable(context, &members)?;
         // Print a message instead of a table that has only a heading.
         if exit == Exit::No {
             context.out.note("no member matches")?;
@@ -161,7 +161,7 @@ impl MembersArgs {
 }
 
 /// Warns on standard error of problems that make the list unreliable.
-fn warn(context: &mut Context, members: &Members) -> std::io::Result<()> {
+fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::io::Result<()> {
     for problem in &members.problems {
         let sign = context.out.paint_message(Tone::Warning, "!");
         context.out.note(&format!("{sign} {}", printable(&problem.message)))?;
@@ -185,6 +185,6 @@ fn print_first_live_member(context: &mut Context, mut members: Members) -> Resul
     if let Some(first) = first.filter(|_| context.out.is_terminal()) {
         context.out.line(&printable(&first.name))?;
     }
-    warn(context, &members)?;
+    warn_if_list_is_unreliable(context, &members)?;
     Ok(exit)
 }

@@ -7,7 +7,7 @@ use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 
 /// The most down members that the summary names.
-const NAMED_MAX: usize = 8;
+const DOWN_MEMBERS_NAMED_MAX: usize = 8;
 
 /// Check which members can reach each other
 ///
@@ -46,7 +46,7 @@ fn summary(reach: &Reach, exit: Exit) -> String {
     let down = match down.as_slice() {
         [] => String::new(),
         [one] => format!(" {one} is offline and was not asked."),
-        [first, .., last] if down.len() > NAMED_MAX => {
+        [first, .., last] if down.len() > DOWN_MEMBERS_NAMED_MAX => {
             format!(
                 " {} are offline and were not asked: {first} to {last}.",
                 count(down.len() as u64, "member")

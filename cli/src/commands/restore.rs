@@ -22,7 +22,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 /// The most keys that are written concurrently.
-const IN_FLIGHT: usize = 64;
+const KEYS_IN_FLIGHT_MAX: usize = 64;
 
 /// Restore keys from a snapshot
 ///
@@ -140,7 +140,11 @@ impl Restore {
     async fn put(&mut self, repair: KeyRestore) -> Result<(), Failure> {
         self.size = repair.ops.iter().fold(self.size, |sum, op| sum + BatchSize::of(&op.op));
         self.waiting.push(repair);
-        if self.waiting.len() < IN_FLIGHT && self.size.fits_batch() { Ok(()) } else { self.flush().await }
+        if self.waiting.len() < KEYS_IN_FLIGHT_MAX && self.size.fits_batch() {
+            Ok(())
+        } else {
+            self.flush().await
+        }
     }
 
     /// Saves the values that will be overwritten to a file, and then writes the waiting keys.
@@ -185,7 +189,7 @@ impl Restore {
                 _ => return Ok(false),
             },
         }
-        for batch in batches(ops) {
+        for batch in split_into_batches(ops) {
             match self.client.write(&self.wait.request(batch)).await {
                 Ok(reply) => self.wait.check_met(&reply)?,
                 Err(failure) => {
@@ -208,7 +212,7 @@ impl Restore {
 }
 
 /// Splits operations into batches that stay within a daemon's request limits.
-fn batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
+fn split_into_batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
     let (mut batches, mut size) = (Vec::<Vec<Operation>>::new(), BatchSize::default());
     for op in ops {
         size = size + BatchSize::of(&op.op);

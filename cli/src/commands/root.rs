@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hidden_input_supports_editing_and_cancelling() {
+    fn the_root_code_prompt_supports_editing_and_cancelling() {
         let read = |typed: &str| read_raw_line(typed.as_bytes()).unwrap();
         assert_eq!(read("wrong\x15cwrooz\x7ft\rnext").as_deref(), Some("cwroot"));
         assert_eq!([read("cwroot\x03\r"), read("\x04"), read("cwroot")], [None, None, None]);

@@ -123,6 +123,6 @@ fn sync_state(status: &Status) -> String {
         let were = if is_cut_off { "were " } else { "" };
         parts.push(format!("{in_sync} of {of} members {were}in sync"));
     }
-    parts.extend(text::only_here(status.only_here));
+    parts.extend(text::format_unreplicated_writes(status.only_here));
     parts.join(" · ")
 }

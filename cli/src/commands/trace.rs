@@ -36,7 +36,7 @@ impl TraceArgs {
             return Ok(exit);
         }
         let columns = [("MEMBER", Align::Left), ("AFTER", Align::Right), ("HOW", Align::Left)];
-        context.out.table(&columns, &tree(&trace), |_| None)?;
+        context.out.table(&columns, &delivery_tree_rows(&trace), |_| None)?;
         let (at, writer) = (timestamp_ms(trace.written_unix_ms), printable(&trace.writer));
         context.out.note(&format!("Written {at} by {writer}. Each time is by that member's own clock."))?;
         Ok(exit)
@@ -44,7 +44,7 @@ impl TraceArgs {
 }
 
 /// Returns the rows of the write's delivery tree, in which each member is listed below the member that sent it the write.
-fn tree(trace: &Trace) -> Vec<Vec<String>> {
+fn delivery_tree_rows(trace: &Trace) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     let mut shown = BTreeSet::new();
     let is_root = |member: &&TraceMember| {
@@ -52,18 +52,18 @@ fn tree(trace: &Trace) -> Vec<Vec<String>> {
         from.is_none_or(|from| from == member.id || !trace.members.iter().any(|other| other.id == from))
     };
     for root in trace.members.iter().filter(is_root) {
-        draw(trace, root, "", "", &mut shown, &mut rows);
+        append_subtree_rows(trace, root, "", "", &mut shown, &mut rows);
     }
     // Members that name each other as the source form a cycle without a root, and are listed last.
     for rest in &trace.members {
         if !shown.contains(&rest.id) {
-            draw(trace, rest, "", "", &mut shown, &mut rows);
+            append_subtree_rows(trace, rest, "", "", &mut shown, &mut rows);
         }
     }
     rows
 }
 
-fn draw(
+fn append_subtree_rows(
     trace: &Trace,
     member: &TraceMember,
     first: &str,
@@ -84,7 +84,7 @@ fn draw(
     for (n, child) in below.iter().enumerate() {
         let is_last = n + 1 == below.len();
         let (branch, trunk) = if is_last { ("╰ ", "  ") } else { ("├ ", "│ ") };
-        draw(trace, child, &format!("{rest}{branch}"), &format!("{rest}{trunk}"), shown, rows);
+        append_subtree_rows(trace, child, &format!("{rest}{branch}"), &format!("{rest}{trunk}"), shown, rows);
     }
 }
 
@@ -150,7 +150,7 @@ mod tests {
             written_unix_ms: 1_800_000_000_000,
             members,
         };
-        tree(&trace).into_iter().map(|row| row.join(" | ")).collect()
+        delivery_tree_rows(&trace).into_iter().map(|row| row.join(" | ")).collect()
     }
 
     #[test]

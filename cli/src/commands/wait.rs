@@ -25,13 +25,17 @@ impl WaitArgs {
         let reply = context.client()?.convergence(query).await?;
         let out = &mut context.out;
         if !out.json(&reply)? {
-            if reply.met { out.done(&line(&reply))? } else { out.note(&line(&reply))? }
+            if reply.met {
+                out.done(&format_convergence(&reply))?
+            } else {
+                out.note(&format_convergence(&reply))?
+            }
         }
         Ok(if reply.met { Exit::Yes } else { Exit::No })
     }
 }
 
-fn line(reply: &Convergence) -> String {
+fn format_convergence(reply: &Convergence) -> String {
     let after = human::duration(Duration::from_millis(reply.after_ms));
     let members = format!("{} of {}", reply.members, text::count(reply.of, "member"));
     let mut parts = vec![match reply.met {

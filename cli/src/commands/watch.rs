@@ -40,7 +40,7 @@ impl WatchArgs {
         let mut printer = WatchPrinter {
             left: self.count,
             after: self.after.clone().map(Position),
-            widths: Widths::default(),
+            widths: ColumnWidths::default(),
             has_begun: false,
         };
         loop {
@@ -81,7 +81,7 @@ struct WatchPrinter {
     /// The position to continue from.
     after: Option<Position>,
     /// The column widths. They only grow, so that the columns of a long watch stay aligned.
-    widths: Widths,
+    widths: ColumnWidths,
     has_begun: bool,
 }
 
@@ -122,13 +122,13 @@ impl WatchPrinter {
 }
 
 #[derive(Debug, Default)]
-struct Widths {
+struct ColumnWidths {
     key: usize,
     value: usize,
     origin: usize,
 }
 
-impl Widths {
+impl ColumnWidths {
     /// The maximum width of a column. Longer text overflows its column.
     const MAX: usize = 40;
 
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_watched_change_prints_as_one_line_with_aligned_columns() {
-        let mut widths = Widths::default();
+        let mut widths = ColumnWidths::default();
         let change = |what, was: &[&str], concurrent, age_ms| Change {
             age_ms,
             was: was.iter().map(|w| (*w).into()).collect(),

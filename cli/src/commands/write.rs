@@ -172,7 +172,11 @@ pub(crate) async fn run_one(
     let reply = send(&client, &request).await.map_err(|e| with_key_hint(e, "chinwag keys"))?;
     if !context.out.json(&reply)? {
         for result in &reply.results {
-            context.out.line(&format!("{} · {}", outcome(result, &operation), replication(&reply)))?;
+            context.out.line(&format!(
+                "{} · {}",
+                format_outcome(result, &operation),
+                format_replication(&reply)
+            ))?;
         }
     }
     wait.check_met(&reply)?;
@@ -208,13 +212,13 @@ fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
 
 /// Formats the members that lack a write, grouped by state: `bob, cleo stopped; dan did not confirm`.
 fn format_members_by_state(lacking: &[ReachMember]) -> String {
-    const NAMED_MAX: usize = 8;
+    const MEMBERS_NAMED_MAX: usize = 8;
     let mut groups: BTreeMap<MemberState, Vec<String>> = BTreeMap::new();
     for member in lacking {
         groups.entry(member.state).or_default().push(printable(&member.name).into_owned());
     }
     let group = |(state, names): (MemberState, Vec<String>)| {
-        let (named, more) = names.split_at(names.len().min(NAMED_MAX));
+        let (named, more) = names.split_at(names.len().min(MEMBERS_NAMED_MAX));
         let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
         let state = if state == MemberState::Alive { "did not confirm".into() } else { state.to_string() };
         format!("{}{more} {state}", named.join(", "))
@@ -223,13 +227,13 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
 }
 
 /// Formats how many members have a write: `on 3 of 3 members after 94 ms`.
-pub(crate) fn replication(reply: &WriteReply) -> String {
+pub(crate) fn format_replication(reply: &WriteReply) -> String {
     let (members, took) = (text::count(reply.of, "member"), human::duration_ms(reply.after_ms));
     format!("on {} of {members} after {took}", reply.holders)
 }
 
 /// The outcome of an operation, on one line.
-pub(crate) fn outcome(outcome: &Outcome, operation: &Operation) -> String {
+pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String {
     let Operation { op, field, .. } = operation;
     let key = key_path(op.key(), field);
     let elements = |op: &WriteOp| match op {

@@ -20,10 +20,10 @@ use std::time::{Duration, Instant};
 /// The fewest daemons for the check: with two, no second member could confirm a failure.
 pub(crate) const DAEMONS_MIN: u8 = 3;
 
-const AGREE_BUDGET: Duration = Duration::from_millis(1_000);
+const CONVERGENCE_BUDGET: Duration = Duration::from_millis(1_000);
 const SUSPECT_BUDGET: Duration = Duration::from_millis(600);
 const DOWN_BUDGET: Duration = Duration::from_millis(1_500);
-const GOODBYE_BUDGET: Duration = Duration::from_millis(1_000);
+const SEEN_AS_STOPPED_BUDGET: Duration = Duration::from_millis(1_000);
 const STOP_BUDGET: Duration = Duration::from_millis(2_000);
 
 /// The key of the DHT record that the check writes.
@@ -120,7 +120,7 @@ pub(crate) async fn run(lab: &mut Lab, context: &mut Context, keep_going: bool) 
     Ok(Exit::Yes)
 }
 
-fn failed(what: String, because: String) -> Failure {
+fn check_failure(what: String, because: String) -> Failure {
     Failure::new(Kind::CheckFailed, what).because(because)
 }
 
@@ -132,24 +132,29 @@ async fn find_record(through: &Child) -> Result<(), Failure> {
         return Ok(());
     }
     let what = format!("{} finds another record than was put", through.label());
-    Err(failed(what, format!("it reads {:?}", cell.content)))
+    Err(check_failure(what, format!("it reads {:?}", cell.content)))
 }
 
 impl Check<'_> {
     async fn run_step(&mut self, step: Step) -> Result<(), Abort> {
         match step {
-            Step::Agree => self.agree().await,
+            Step::Agree => self.check_convergence().await,
             Step::Write => self.write().await,
-            Step::Record => self.record().await,
+            Step::Record => self.check_dht_record().await,
             Step::Kill => self.kill().await,
             Step::Restart => self.restart().await,
-            Step::Goodbye => self.goodbye().await,
+            Step::Goodbye => self.check_clean_stop().await,
             Step::Stop => self.stop().await,
         }
     }
 
     /// Records a passed step with its duration.
-    fn pass(&mut self, what: String, took: Duration, budget: Option<Duration>) -> Result<(), Abort> {
+    fn record_passed_step(
+        &mut self,
+        what: String,
+        took: Duration,
+        budget: Option<Duration>,
+    ) -> Result<(), Abort> {
         self.record_result(what, took, budget, None)
     }
 
@@ -186,11 +191,11 @@ impl Check<'_> {
         Ok(())
     }
 
-    async fn agree(&mut self) -> Result<(), Abort> {
+    async fn check_convergence(&mut self) -> Result<(), Abort> {
         self.lab.start(self.context, false).await?;
         let members = self.lab.wait_converged(self.context.started + STEP_TIMEOUT).await?.len();
         let took = self.context.started.elapsed();
-        self.pass(format!("{members} members agree"), took, Some(AGREE_BUDGET))
+        self.record_passed_step(format!("{members} members agree"), took, Some(CONVERGENCE_BUDGET))
     }
 
     /// Returns the label and client of the first daemon, which writes, and of the last daemon, which reads.
@@ -227,30 +232,38 @@ impl Check<'_> {
             let got = read_after(&writes, &reads, op).await?;
             if !got.as_ref().is_some_and(is_written) {
                 let what = format!("{to} reads another {kind} than {from} wrote");
-                return Err(failed(what, format!("it reads {got:?}")).into());
+                return Err(check_failure(what, format!("it reads {got:?}")).into());
             }
-            self.pass(format!("a {kind} written through {from}, read through {to}"), begun.elapsed(), None)?;
+            self.record_passed_step(
+                format!("a {kind} written through {from}, read through {to}"),
+                begun.elapsed(),
+                None,
+            )?;
         }
         let begun = Instant::now();
         if let Some(got) =
             read_after(&writes, &reads, WriteOp::Del { key: key("register"), kind: None }).await?
         {
             let what = format!("{to} still reads what {from} deleted");
-            return Err(failed(what, format!("it reads {got:?}")).into());
+            return Err(check_failure(what, format!("it reads {got:?}")).into());
         }
-        self.pass(format!("the register deleted through {from}, gone from {to}"), begun.elapsed(), None)
+        self.record_passed_step(
+            format!("the register deleted through {from}, gone from {to}"),
+            begun.elapsed(),
+            None,
+        )
     }
 
     /// Puts a DHT record through the first daemon, and reads it through the last daemon.
-    async fn record(&mut self) -> Result<(), Abort> {
+    async fn check_dht_record(&mut self) -> Result<(), Abort> {
         let [(from, writes), (to, _)] = self.writer_and_reader()?;
         let begun = Instant::now();
         let op = DhtOp::Set { value: RECORD_VALUE.into() };
         writes.dht_write(&DhtWrite::new(RECORD_KEY, op)).await?;
-        self.pass(format!("a record put through {from}"), begun.elapsed(), None)?;
+        self.record_passed_step(format!("a record put through {from}"), begun.elapsed(), None)?;
         let begun = Instant::now();
         find_record(&self.lab.children[self.lab.count - 1]).await?;
-        self.pass(format!("the record found through {to}"), begun.elapsed(), None)
+        self.record_passed_step(format!("the record found through {to}"), begun.elapsed(), None)
     }
 
     /// Kills the last daemon, and checks that all other daemons suspect it and then declare it down, without accusing a running
@@ -261,9 +274,13 @@ impl Check<'_> {
         self.lab.children[victim].kill().await;
         let name = self.lab.children[victim].name().to_owned();
         self.wait_for_state(&name, |state| state != MemberState::Alive, "suspect").await?;
-        self.pass(format!("{name} killed with -9, suspected by all"), begun.elapsed(), Some(SUSPECT_BUDGET))?;
+        self.record_passed_step(
+            format!("{name} killed with -9, suspected by all"),
+            begun.elapsed(),
+            Some(SUSPECT_BUDGET),
+        )?;
         self.wait_for_state(&name, |state| state == MemberState::Down, "see down").await?;
-        self.pass(
+        self.record_passed_step(
             format!("{name} down for all, no other member accused"),
             begun.elapsed(),
             Some(DOWN_BUDGET),
@@ -272,7 +289,7 @@ impl Check<'_> {
         let reader = &self.lab.children[1];
         find_record(reader).await?;
         let what = format!("the record found through {}, with an owner dead", reader.label());
-        self.pass(what, begun.elapsed(), None)
+        self.record_passed_step(what, begun.elapsed(), None)
     }
 
     async fn restart(&mut self) -> Result<(), Abort> {
@@ -295,13 +312,13 @@ impl Check<'_> {
         let cell = self.lab.children[victim].client()?.cell("check/counter", &CellQuery::default()).await?;
         if cell.content != (Content::Counter { count: *expected }) {
             let why = format!("it reads {:?}", cell.content);
-            return Err(failed(format!("{label} lacks what it missed"), why).into());
+            return Err(check_failure(format!("{label} lacks what it missed"), why).into());
         }
-        self.pass(format!("{label} restarted, {members} members agree again"), took, None)
+        self.record_passed_step(format!("{label} restarted, {members} members agree again"), took, None)
     }
 
     /// Stops the second daemon cleanly, and checks that all other daemons see it as stopped.
-    async fn goodbye(&mut self) -> Result<(), Abort> {
+    async fn check_clean_stop(&mut self) -> Result<(), Abort> {
         let stopping = 1;
         let begun = Instant::now();
         let name = self.lab.children[stopping].name().to_owned();
@@ -316,7 +333,11 @@ impl Check<'_> {
             .into());
         }
         check_clean_exit(&self.lab.children[stopping])?;
-        self.pass(format!("{name} stopped cleanly, seen by all"), took, Some(GOODBYE_BUDGET))
+        self.record_passed_step(
+            format!("{name} stopped cleanly, seen by all"),
+            took,
+            Some(SEEN_AS_STOPPED_BUDGET),
+        )
     }
 
     async fn stop(&mut self) -> Result<(), Abort> {
@@ -324,13 +345,13 @@ impl Check<'_> {
         let running: Vec<usize> =
             (0..self.lab.children.len()).filter(|i| self.lab.children[*i].is_running()).collect();
         if !self.lab.stop().await {
-            let why = format!("it was killed after {} s", child::END_TIMEOUT.as_secs());
-            return Err(failed("a daemon did not end in time".to_owned(), why).into());
+            let why = format!("it was killed after {} s", child::EXIT_TIMEOUT.as_secs());
+            return Err(check_failure("a daemon did not end in time".to_owned(), why).into());
         }
         for number in running {
             check_clean_exit(&self.lab.children[number])?;
         }
-        self.pass("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
+        self.record_passed_step("all stopped".to_owned(), begun.elapsed(), Some(STOP_BUDGET))
     }
 
     /// Waits until every other daemon sees the member `name` in a wanted state. Fails if a daemon accuses a running member.
@@ -351,7 +372,7 @@ impl Check<'_> {
                 let members = client.members().await?.members;
                 if let Some(accused) = members.iter().find(|m| m.state != MemberState::Alive && runs(m)) {
                     let why = format!("it is {}, and it runs", accused.state);
-                    return Err(failed(format!("{observer} accuses {}", accused.name), why));
+                    return Err(check_failure(format!("{observer} accuses {}", accused.name), why));
                 }
                 let state = members.iter().find(|m| m.name == name).map(|m| m.state);
                 if !state.is_some_and(wanted) {
@@ -390,7 +411,7 @@ fn check_clean_exit(child: &Child) -> Result<(), Failure> {
     match child.exit_status() {
         Some(status) if !status.success() => {
             let what = format!("{} (pid {}) ended with an error", child.name(), child.pid());
-            Err(failed(what, status.to_string()))
+            Err(check_failure(what, status.to_string()))
         }
         _ => Ok(()),
     }

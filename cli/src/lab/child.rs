@@ -15,7 +15,7 @@ use tokio::process::{ChildStdin, Command};
 use tokio::sync::mpsc;
 
 /// The timeout for a daemon's exit, after which it is killed.
-pub(super) const END_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most log lines that are queued for printing. Further lines wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
 

@@ -58,9 +58,9 @@ impl LabHandle {
     }
 
     /// Sends the current partition to all daemons, or to the daemon `only`. Each daemon then ignores the other side.
-    async fn apply_cut(&self, only: Option<String>) -> Result<(), Failure> {
-        let requests = self.run_job(move |lab| lab.cut_requests(only.as_deref())).await?;
-        send_cuts(requests).await
+    async fn apply_partition(&self, only: Option<String>) -> Result<(), Failure> {
+        let requests = self.run_job(move |lab| lab.partition_requests(only.as_deref())).await?;
+        send_partition_requests(requests).await
     }
 }
 
@@ -84,24 +84,24 @@ impl LabControl for LabHandle {
         match action {
             LabAction::Cut(side) => {
                 self.run_job(move |lab| lab.cut(side)).await??;
-                self.apply_cut(None).await
+                self.apply_partition(None).await
             }
             LabAction::Heal => {
                 self.run_job(|lab| lab.cut.clear()).await?;
-                self.apply_cut(None).await
+                self.apply_partition(None).await
             }
             LabAction::Write(name) => {
                 // The daemon may have been started a moment ago.
                 self.wait_for(&name, |child| child.has_runtime_entry() || !child.is_running()).await?;
                 let client = self.find(Some(&name)).await?.with_timeout(ANSWER_TIMEOUT);
-                client.write(&greeting(&name)).await.map(drop)
+                client.write(&demo_write_request(&name)).await.map(drop)
             }
             LabAction::Pause(name) => self.run_job(move |lab| lab.member(&name).map(Child::pause)).await?,
             LabAction::Resume(name) => {
                 let member = name.clone();
                 self.run_job(move |lab| lab.member(&member).map(Child::resume)).await??;
                 // The cut may have changed while the daemon was paused.
-                self.apply_cut(Some(name)).await
+                self.apply_partition(Some(name)).await
             }
             LabAction::Kill(name) => {
                 let member = name.clone();
@@ -115,10 +115,10 @@ impl LabControl for LabHandle {
 }
 
 /// A client of a daemon, and the members that the daemon must ignore to simulate a partition.
-pub(super) type DaemonCut = (Client, Vec<NodeId>);
+pub(super) type PartitionRequest = (Client, Vec<NodeId>);
 
 /// Sends each daemon its list of members to ignore, concurrently.
-pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
+pub(super) async fn send_partition_requests(requests: Vec<PartitionRequest>) -> Result<(), Failure> {
     let asked = requests.into_iter().map(|(client, ids)| async move {
         match client.with_timeout(ANSWER_TIMEOUT).lab_cut(ids).await {
             // The daemon was killed meanwhile, and gets the cut when it starts.
@@ -130,7 +130,7 @@ pub(super) async fn send_cuts(requests: Vec<DaemonCut>) -> Result<(), Failure> {
 }
 
 /// Builds the demo write: a counter, whose concurrent increments add up, and a register, which keeps concurrent values.
-fn greeting(name: &str) -> WriteRequest {
+fn demo_write_request(name: &str) -> WriteRequest {
     let ops = [
         WriteOp::Incr { key: "visits".into(), by: 1 },
         WriteOp::Set { key: "greeting".into(), value: format!("hello from {name}").as_str().into() },
@@ -174,7 +174,7 @@ impl Lab {
     }
 
     /// Returns the partition request for each running, unpaused daemon, or just for the daemon `only`.
-    pub(super) fn cut_requests(&self, only: Option<&str>) -> Vec<DaemonCut> {
+    pub(super) fn partition_requests(&self, only: Option<&str>) -> Vec<PartitionRequest> {
         let is_inside = |child: &Child| self.cut.iter().any(|name| name == child.name());
         let listens = |child: &&Child| child.is_running() && !child.is_paused();
         let request = |child: &Child| {

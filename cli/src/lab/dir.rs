@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The most names that are tried for a temporary directory. Only a killed lab with the same process id leaves a name taken.
-const TRIES_MAX: u32 = 1_000;
+const TEMPORARY_NAME_ATTEMPTS_MAX: u32 = 1_000;
 
 /// A lab's directory, and the runtime directory of its daemons.
 pub(crate) struct LabDir {
@@ -24,10 +24,10 @@ impl LabDir {
         let (dir, is_temporary) = match dir {
             Some(dir) => {
                 crate::daemon::check_utf8(dir)?;
-                create_private_dir_all(dir).map_err(|e| failed("make", dir, &e))?;
-                (dir.canonicalize().map_err(|e| failed("open", dir, &e))?, false)
+                create_private_dir_all(dir).map_err(|e| io_failure("make", dir, &e))?;
+                (dir.canonicalize().map_err(|e| io_failure("open", dir, &e))?, false)
             }
-            None => (temporary()?, true),
+            None => (create_temporary_dir()?, true),
         };
         let runtime = if private { Runtime::at(dir.join("run")) } else { runtime.clone() };
         Ok(LabDir { dir, is_temporary, runtime })
@@ -67,7 +67,7 @@ impl LabDir {
                 false => fs::write(&path, format!("name = \"{name}\"\nlisten = [\"127.0.0.1:0\"]\n")),
             }
         };
-        write().map_err(|e| failed("write", &path, &e))
+        write().map_err(|e| io_failure("write", &path, &e))
     }
 
     /// Whether a daemon still locks one of the lab's data directories, for example after `chinwag up --data`.
@@ -87,23 +87,23 @@ impl Drop for LabDir {
     }
 }
 
-fn temporary() -> Result<PathBuf, Failure> {
+fn create_temporary_dir() -> Result<PathBuf, Failure> {
     let base = std::env::temp_dir();
     crate::daemon::check_utf8(&base)?;
     let pid = std::process::id();
-    for number in 0..TRIES_MAX {
+    for number in 0..TEMPORARY_NAME_ATTEMPTS_MAX {
         let dir = base.join(format!("chinwag-lab-{pid}-{number}"));
         // Not recursive, so that a directory of another user is an error.
         match create_private_dir(&dir) {
-            Ok(()) => return dir.canonicalize().map_err(|e| failed("open", &dir, &e)),
+            Ok(()) => return dir.canonicalize().map_err(|e| io_failure("open", &dir, &e)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(failed("make", &dir, &error)),
+            Err(error) => return Err(io_failure("make", &dir, &error)),
         }
     }
     Err(Failure::new(Kind::Taken, format!("no free name for a directory in {}", base.display())))
 }
 
-fn failed(what: &str, path: &Path, error: &io::Error) -> Failure {
+fn io_failure(what: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::new(Kind::Permission, format!("cannot {what} {}", path.display())).because(error.to_string())
 }
 

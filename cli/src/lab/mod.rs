@@ -90,7 +90,7 @@ impl Lab {
             self.print_converged(context, &statuses, None)?;
             drop(handle);
         }
-        self.follow(context, jobs).await
+        self.print_logs_and_run_jobs(context, jobs).await
     }
 
     /// Starts the first daemon, and then all other daemons concurrently, which join with the first daemon's invite.
@@ -137,8 +137,8 @@ impl Lab {
     async fn wait_converged(&self, deadline: Instant) -> Result<Vec<Status>, Failure> {
         loop {
             let last = match self.statuses().await {
-                Ok(statuses) if agree(&statuses) => return Ok(statuses),
-                Ok(statuses) => describe(&statuses),
+                Ok(statuses) if have_converged(&statuses) => return Ok(statuses),
+                Ok(statuses) => describe_statuses(&statuses),
                 Err(failure) => failure.to_string(),
             };
             if Instant::now() > deadline {
@@ -204,7 +204,11 @@ impl Lab {
     }
 
     /// Prints the daemons' log lines and runs the web page's jobs, until all daemons have exited.
-    async fn follow(&mut self, context: &mut Context, mut jobs: mpsc::Receiver<Job>) -> Result<Exit, Abort> {
+    async fn print_logs_and_run_jobs(
+        &mut self,
+        context: &mut Context,
+        mut jobs: mpsc::Receiver<Job>,
+    ) -> Result<Exit, Abort> {
         // With a web page, keep running after all daemons have exited, because the page can restart them.
         let has_page = !jobs.is_closed();
         let mut check = tokio::time::interval(Duration::from_millis(200));
@@ -224,8 +228,8 @@ impl Lab {
                     for number in 0..self.children.len() {
                         let child = &mut self.children[number];
                         if child.poll_started(&self.lab_dir.runtime) && !self.cut.is_empty() {
-                            let requests = self.cut_requests(Some(self.children[number].name()));
-                            tokio::spawn(control::send_cuts(requests));
+                            let requests = self.partition_requests(Some(self.children[number].name()));
+                            tokio::spawn(control::send_partition_requests(requests));
                         }
                     }
                     for child in &mut self.children {
@@ -246,7 +250,7 @@ impl Lab {
         for child in &self.children {
             child.terminate();
         }
-        let deadline = Instant::now() + child::END_TIMEOUT;
+        let deadline = Instant::now() + child::EXIT_TIMEOUT;
         let mut in_time = true;
         for child in &mut self.children {
             in_time &= child.wait_until_ended(deadline).await;
@@ -276,13 +280,13 @@ impl Lab {
 }
 
 /// Whether every daemon sees all members alive, and all daemons have the same digest.
-fn agree(statuses: &[Status]) -> bool {
+fn have_converged(statuses: &[Status]) -> bool {
     let all = statuses.len() as u64;
     let digest = statuses.first().map(|s| s.digest);
     statuses.iter().all(|s| s.members.alive == all && s.members.suspect == 0 && Some(s.digest) == digest)
 }
 
-fn describe(statuses: &[Status]) -> String {
+fn describe_statuses(statuses: &[Status]) -> String {
     let one = |s: &Status| format!("{} sees {} alive, digest {:#}", s.name, s.members.alive, s.digest);
     statuses.iter().map(one).collect::<Vec<_>>().join("; ")
 }
@@ -348,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_export_line_adds_the_directory_to_path() {
+    fn the_printed_shell_command_adds_the_directory_to_the_path_variable() {
         assert_eq!(path_export_command(Path::new("/opt/x/debug")), "export PATH=\"/opt/x/debug:$PATH\"");
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
             format!("This machine seems to be offline, so it is not known whether {name} runs{last}.")
         }
         MemberState::Alive
-            if !has_recovered(evidence) && cause(latest_incident(evidence)) == Cause::NoDaemon =>
+            if !has_recovered(evidence) && cause(latest_incident(evidence)) == SilenceCause::NoDaemon =>
         {
             format!(
                 "{name} does not answer{heard}: its machine answers, but no daemon runs there (stopped or crashed). It is not declared down yet."
@@ -35,17 +35,17 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
         MemberState::Alive => format!("{name} is alive{heard}.{phi}"),
         MemberState::Suspect => suspicion(member).unwrap_or_default() + &phi,
         MemberState::Down => match cause(latest_incident(evidence)) {
-            Cause::NoDaemon => format!(
+            SilenceCause::NoDaemon => format!(
                 "{name} is down{heard}: its machine answers, but no daemon runs there (stopped or crashed)."
             ),
             // Without a third member, the daemon can't determine whether the member or this machine is cut off.
-            Cause::NoAnswer if member.unverified => format!(
+            SilenceCause::NoAnswer if member.unverified => format!(
                 "{name} is down{heard}: nothing answers at its address, and no other member could check. It is switched off, asleep or without network, its daemon hangs, or this machine is offline."
             ),
-            Cause::NoAnswer => format!(
+            SilenceCause::NoAnswer => format!(
                 "{name} is down{heard}: nothing answers at its address (switched off, asleep, without network, or its daemon hangs)."
             ),
-            Cause::Unknown => suspicion(member).unwrap_or_else(|| format!("{name} is down{heard}.")),
+            SilenceCause::Unknown => suspicion(member).unwrap_or_else(|| format!("{name} is down{heard}.")),
         },
     }
 }
@@ -76,7 +76,7 @@ fn has_recovered(evidence: &[EvidenceEntry]) -> bool {
 
 /// The likely cause of a member's silence.
 #[derive(Debug, PartialEq, Eq)]
-enum Cause {
+enum SilenceCause {
     /// The machine refuses connections to the daemon's port.
     NoDaemon,
     /// Nothing answers at the member's address.
@@ -85,7 +85,7 @@ enum Cause {
     Unknown,
 }
 
-fn cause(incident: &[EvidenceEntry]) -> Cause {
+fn cause(incident: &[EvidenceEntry]) -> SilenceCause {
     let is_void =
         |entry: &EvidenceEntry| matches!(entry.what, EvidenceKind::LocalStall | EvidenceKind::Offline);
     let incident = &incident[incident.iter().rposition(is_void).map_or(0, |void| void + 1)..];
@@ -101,10 +101,10 @@ fn cause(incident: &[EvidenceEntry]) -> Cause {
     match (refused, timed_out) {
         // A refused connection proves that the machine runs; only a later dial that timed out overrides that.
         (Some(refused), timed_out) if timed_out.is_none_or(|timed_out| refused <= timed_out) => {
-            Cause::NoDaemon
+            SilenceCause::NoDaemon
         }
-        (_, Some(_)) => Cause::NoAnswer,
-        _ => Cause::Unknown,
+        (_, Some(_)) => SilenceCause::NoAnswer,
+        _ => SilenceCause::Unknown,
     }
 }
 
@@ -188,34 +188,40 @@ mod tests {
         EvidenceEntry { first_ms: last_ms, last_ms, times: 1, what }
     }
 
-    fn not_reached(last_ms: u64, why: &str) -> EvidenceEntry {
+    fn not_reached_entry(last_ms: u64, why: &str) -> EvidenceEntry {
         entry(last_ms, EvidenceKind::NotReached { why: why.into() })
     }
 
-    fn down(last_ms: u64) -> EvidenceEntry {
+    fn down_entry(last_ms: u64) -> EvidenceEntry {
         entry(last_ms, EvidenceKind::Accused { state: MemberState::Down, by: "beta".into(), phi: 8.0 })
     }
 
     #[test]
     fn the_cause_of_an_outage_is_derived_from_the_latest_valid_evidence() {
         assert_eq!(
-            cause(&[entry(9, EvidenceKind::Broken), not_reached(8, "refused"), down(7)]),
-            Cause::NoDaemon
+            cause(&[entry(9, EvidenceKind::Broken), not_reached_entry(8, "refused"), down_entry(7)]),
+            SilenceCause::NoDaemon
         );
         let found =
             |found: &str| entry(8, EvidenceKind::ProbeResult { by: "beta".into(), found: found.into() });
-        assert_eq!(cause(&[found("silent"), found("refused")]), Cause::NoDaemon);
+        assert_eq!(cause(&[found("silent"), found("refused")]), SilenceCause::NoDaemon);
         assert_eq!(
             cause(&[entry(9, EvidenceKind::Unanswered { rto_ms: 50.0 }), found("silent")]),
-            Cause::Unknown
+            SilenceCause::Unknown
         );
-        assert_eq!(cause(&[not_reached(9, "refused"), not_reached(1, "timed_out")]), Cause::NoAnswer);
-        assert_eq!(cause(&[not_reached(9, "timed_out"), not_reached(1, "refused")]), Cause::NoDaemon);
         assert_eq!(
-            cause(&[not_reached(9, "timed_out"), entry(5, EvidenceKind::Offline), down(1)]),
-            Cause::Unknown
+            cause(&[not_reached_entry(9, "refused"), not_reached_entry(1, "timed_out")]),
+            SilenceCause::NoAnswer
         );
-        assert_eq!(cause(&[down(1)]), Cause::Unknown);
+        assert_eq!(
+            cause(&[not_reached_entry(9, "timed_out"), not_reached_entry(1, "refused")]),
+            SilenceCause::NoDaemon
+        );
+        assert_eq!(
+            cause(&[not_reached_entry(9, "timed_out"), entry(5, EvidenceKind::Offline), down_entry(1)]),
+            SilenceCause::Unknown
+        );
+        assert_eq!(cause(&[down_entry(1)]), SilenceCause::Unknown);
     }
 
     #[test]
@@ -225,7 +231,7 @@ mod tests {
         assert_eq!(of(&[]), None);
         assert_eq!(of(&[alive(9)]), Some(9));
         let broken = |last_ms| entry(last_ms, EvidenceKind::Broken);
-        let two = [alive(99), broken(90), down(80), alive(70), broken(60), down(50)];
+        let two = [alive(99), broken(90), down_entry(80), alive(70), broken(60), down_entry(50)];
         assert_eq!(of(&two), Some(60));
         let recovered =
             [&two[..], &[alive(40), entry(30, EvidenceKind::Unanswered { rto_ms: 50.0 }), alive(20)]]

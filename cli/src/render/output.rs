@@ -212,12 +212,12 @@ impl Output {
 
     /// Colours `text` for [`Self::line`], if standard output has colours.
     pub(crate) fn paint(&self, tone: Tone, text: &str) -> String {
-        painted(self.color_data, tone, text)
+        paint_if_enabled(self.color_data, tone, text)
     }
 
     /// Colours `text` for [`Self::note`], if standard error has colours.
     pub(crate) fn paint_message(&self, tone: Tone, text: &str) -> String {
-        painted(self.color_message, tone, text)
+        paint_if_enabled(self.color_message, tone, text)
     }
 
     /// Prints an error to standard error: what failed, why, and what to try.
@@ -233,7 +233,7 @@ impl Output {
     }
 }
 
-fn painted(color: bool, tone: Tone, text: &str) -> String {
+fn paint_if_enabled(color: bool, tone: Tone, text: &str) -> String {
     let style = tone.style();
     if color { format!("{style}{text}{style:#}") } else { text.to_owned() }
 }

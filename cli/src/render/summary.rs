@@ -3,7 +3,7 @@
 //! `chinwag top` and the web page show the same sentences. `web/page/summaries.json` has a view and its expected sentences for
 //! every case, and is the test fixture of both. Names are not escaped or shortened here; the caller must do that.
 
-use super::text::{count, list, only_here, thousands};
+use super::text::{count, format_unreplicated_writes, list, thousands};
 use chinwag_base::{HealthKind, MemberHealth};
 use serde::Deserialize;
 
@@ -112,13 +112,13 @@ impl Summary {
 pub(crate) fn summarize(view: &View) -> Summary {
     let name = &view.name;
     match (view.failure, &view.at) {
-        (Some(failure), at) => fetch_error(name, failure, at.as_deref()),
-        (None, Some(at)) => past(view, at),
-        (None, None) => present(view),
+        (Some(failure), at) => summarize_fetch_error(name, failure, at.as_deref()),
+        (None, Some(at)) => summarize_past_view(view, at),
+        (None, None) => summarize_live_view(view),
     }
 }
 
-fn fetch_error(name: &str, failure: FetchError, at: Option<&str>) -> Summary {
+fn summarize_fetch_error(name: &str, failure: FetchError, at: Option<&str>) -> Summary {
     match failure {
         FetchError::Daemon => {
             let as_of = at.map(|at| format!("This is as of {at}. ")).unwrap_or_default();
@@ -133,7 +133,7 @@ fn fetch_error(name: &str, failure: FetchError, at: Option<&str>) -> Summary {
     }
 }
 
-fn present(view: &View) -> Summary {
+fn summarize_live_view(view: &View) -> Summary {
     let View { name, problems, .. } = view;
     if view.no_overlay {
         return Summary::new(
@@ -150,7 +150,7 @@ fn present(view: &View) -> Summary {
         MembersByHealth::new(view).summary()
     };
     // While all members agree, unreplicated writes are just in flight, and not worth mentioning.
-    if let Some(only_here) = only_here(view.only_here).filter(|_| !members.is_agreed) {
+    if let Some(only_here) = format_unreplicated_writes(view.only_here).filter(|_| !members.is_agreed) {
         members.line = format!("{} {only_here}.", members.line).trim_start().to_owned();
     }
     let (heading, line) = if problems.iter().any(|kind| DISK_PROBLEMS.contains(&kind.as_str())) {
@@ -167,7 +167,7 @@ fn present(view: &View) -> Summary {
     }
 }
 
-fn past(view: &View, at: &str) -> Summary {
+fn summarize_past_view(view: &View, at: &str) -> Summary {
     let observer = view.members.iter().find(|member| member.is_self);
     if observer.is_none_or(|observer| observer.health == MemberHealth::BLANK.byte()) {
         return Summary::new("No record of this moment.", format!("{} was not running.", view.name));
@@ -202,22 +202,24 @@ impl<'a> MembersByHealth<'a> {
 
     fn summary(&self) -> Summary {
         match self {
-            _ if self.all <= 1 => self.alone(),
-            _ if self.down.len() + self.stopped.len() + self.suspect.len() > 0 => self.missing(),
+            _ if self.all <= 1 => self.summarize_sole_member(),
+            _ if self.down.len() + self.stopped.len() + self.suspect.len() > 0 => {
+                self.summarize_absent_members()
+            }
             _ if !self.silent.is_empty() => self.silent_members(),
-            _ if !self.behind.is_empty() => self.differing(),
-            _ => self.agreeing(),
+            _ if !self.behind.is_empty() => self.summarize_lagging_members(),
+            _ => self.summarize_converged_members(),
         }
     }
 
-    fn alone(&self) -> Summary {
+    fn summarize_sole_member(&self) -> Summary {
         let heading = format!("{} {} the only member.", self.view.name, self.tense("is", "was"));
         let line = self.tense("Type `chinwag invite` here, and what it prints on the other machine.", "");
         Summary { is_agreed: true, ..Summary::new(heading, line) }
     }
 
     /// Summarises an overlay in which some members are down, stopped or suspected.
-    fn missing(&self) -> Summary {
+    fn summarize_absent_members(&self) -> Summary {
         let MembersByHealth { down, stopped, suspect, agreed, all, .. } = self;
         let mut parts = Vec::new();
         for (members, state) in [(down, "down"), (stopped, "stopped"), (suspect, "suspected")] {
@@ -227,7 +229,7 @@ impl<'a> MembersByHealth<'a> {
                 n if n > NAMES_MAX && !parts.is_empty() => n.to_string(),
                 _ => self.names(members),
             };
-            parts.push(format!("{names} {} {state}", self.are(members)));
+            parts.push(format!("{names} {} {state}", self.verb_to_be(members)));
         }
         let heading = parts.join(", and ");
         let (mut line, offline) = (Vec::new(), down.len() + stopped.len());
@@ -240,7 +242,7 @@ impl<'a> MembersByHealth<'a> {
             line.push(format!("{} of {all} online.", all - offline));
         }
         if !self.silent.is_empty() {
-            line.push(self.cannot_hear());
+            line.push(self.format_silent_members());
         }
         line.extend(self.details());
         Summary::new(format!("{heading}."), line.join(" "))
@@ -254,14 +256,14 @@ impl<'a> MembersByHealth<'a> {
         if self.agreed + self.behind.len() > 1 {
             let they = if silent.len() == 1 { "it" } else { "they" };
             let can = self.tense("can", "could");
-            line.push(format!("Other members {can}, so {they} {} not down.", self.are(silent)));
+            line.push(format!("Other members {can}, so {they} {} not down.", self.verb_to_be(silent)));
         }
         line.extend(self.details());
-        Summary::new(self.cannot_hear(), line.join(" "))
+        Summary::new(self.format_silent_members(), line.join(" "))
     }
 
     /// Summarises an overlay in which all members respond, but some lack writes.
-    fn differing(&self) -> Summary {
+    fn summarize_lagging_members(&self) -> Summary {
         let details = self.details();
         match (self.agreed, &details[..]) {
             // Avoid the heading "1 of N members agree", and use the first detail instead.
@@ -273,7 +275,7 @@ impl<'a> MembersByHealth<'a> {
         }
     }
 
-    fn agreeing(&self) -> Summary {
+    fn summarize_converged_members(&self) -> Summary {
         let line = match self.view.keys {
             None => String::new(),
             Some(0) => "They hold no keys yet.".into(),
@@ -285,7 +287,7 @@ impl<'a> MembersByHealth<'a> {
         Summary { is_agreed: true, ..Summary::new(heading, line) }
     }
 
-    fn cannot_hear(&self) -> String {
+    fn format_silent_members(&self) -> String {
         let cannot = self.tense("can't", "couldn't");
         format!("{} {cannot} hear {}.", self.view.name, self.names(&self.silent))
     }
@@ -294,8 +296,8 @@ impl<'a> MembersByHealth<'a> {
     fn details(&self) -> Vec<String> {
         let (MembersByHealth { suspect, behind, .. }, is) = (self, self.tense("is", "was"));
         if suspect.len() + behind.len() > NAMES_MAX {
-            let all =
-                (!behind.is_empty()).then(|| format!("{} {} behind.", self.names(behind), self.are(behind)));
+            let all = (!behind.is_empty())
+                .then(|| format!("{} {} behind.", self.names(behind), self.verb_to_be(behind)));
             return all.into_iter().collect();
         }
         let detail = |member: &&MemberView| {
@@ -312,7 +314,7 @@ impl<'a> MembersByHealth<'a> {
         behind.iter().chain(suspect).filter_map(detail).collect()
     }
 
-    fn are(&self, members: &[&MemberView]) -> &'static str {
+    fn verb_to_be(&self, members: &[&MemberView]) -> &'static str {
         if members.len() == 1 { self.tense("is", "was") } else { self.tense("are", "were") }
     }
 
@@ -343,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn each_view_of_the_fixture_gets_its_expected_summary() {
+    fn each_overlay_view_in_summaries_json_gets_its_expected_summary() {
         let cases: Vec<Case> = serde_json::from_str(include_str!("../web/page/summaries.json")).unwrap();
         for Case { case, view, heading, line } in cases {
             let summary = summarize(&view);

@@ -27,7 +27,7 @@ pub(crate) fn list(words: &[String]) -> String {
 }
 
 /// Formats the count of unreplicated writes: `2 writes are only on this machine`. `None` for zero.
-pub(crate) fn only_here(writes: u64) -> Option<String> {
+pub(crate) fn format_unreplicated_writes(writes: u64) -> Option<String> {
     let are = if writes == 1 { "is" } else { "are" };
     (writes > 0).then(|| format!("{} {are} only on this machine", count(writes, "write")))
 }

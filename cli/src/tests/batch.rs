@@ -7,7 +7,7 @@ const OPS: &str = r#"{"op":"set","key":"greeting","value":"hello"}
 {"op":"incr","key":"visits","by":2}
 "#;
 
-fn file(env: &TestEnv, text: &str) -> String {
+fn write_batch_file(env: &TestEnv, text: &str) -> String {
     let path = env.dir.path().join("ops");
     std::fs::write(&path, text).unwrap();
     path.display().to_string()
@@ -21,9 +21,9 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
             Outcome::Incr { key: "visits".into(), by: 2, count: Count(9) },
         ];
         let met = request.body.contains("majority");
-        FakeResponse::ok(&WriteReply { results, ..written(met, Outcome::Del { key: String::new() }) })
+        FakeResponse::ok(&WriteReply { results, ..write_reply(met, Outcome::Del { key: String::new() }) })
     });
-    let file = file(&env, OPS);
+    let file = write_batch_file(&env, OPS);
     let out = "greeting = \"hello\"\nvisits = 9\n2 operations · on 2 of 3 members after 94 ms\n";
     assert_eq!(env.chinwag(&["batch", &file, "--wait", "majority"]).await, output(0, out, ""));
     assert_eq!(
@@ -44,10 +44,10 @@ async fn a_failed_batch_names_the_failing_line() {
         FakeResponse::error(&Failure::new(Kind::WrongKind, "`visits` is a set, not a counter").at(1))
     });
     let refused = "error: line 3: `visits` is a set, not a counter\n  nothing of the batch is written\n";
-    assert_eq!(env.chinwag(&["batch", &file(&env, OPS)]).await, output(4, "", refused));
+    assert_eq!(env.chinwag(&["batch", &write_batch_file(&env, OPS)]).await, output(4, "", refused));
     assert_eq!(env.fakes[0].requests().len(), 1);
 
-    let result = async |text: &str| env.chinwag(&["batch", &file(&env, text)]).await;
+    let result = async |text: &str| env.chinwag(&["batch", &write_batch_file(&env, text)]).await;
     let bad = result(&format!("{OPS}{{\"op\":\"set\",\"key\":\"k\",\"valeu\":\"v\"}}\n")).await;
     let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing of the batch is written\n";
     assert_eq!(bad, output(2, "", why));
@@ -84,7 +84,7 @@ async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let version = "9c1fa07e000000000000000000000000";
     env.chinwag(&["set", "lock", "ada", "--if", &format!("version={version}")]).await;
     let line = r#"{"op":"del","key":"lock","if":{"value":"ada"}}"#;
-    env.chinwag(&["batch", &file(&env, line)]).await;
+    env.chinwag(&["batch", &write_batch_file(&env, line)]).await;
     let asked: Vec<String> = env.fakes[0].requests().into_iter().map(|request| request.body).collect();
     let set = r#""op":"set","key":"lock","value":"ada","if""#;
     assert_eq!(asked[0], format!(r#"{{"ops":[{{{set}:"absent"}}]}}"#));

@@ -3,13 +3,13 @@
 use super::*;
 use std::collections::BTreeMap;
 
-fn written(key: &str) -> DhtWritten {
+fn dht_write_reply(key: &str) -> DhtWritten {
     DhtWritten { key: key.into(), holders: 2, owners: 3, took_ms: 1.2, expires_unix_ms: None, trace: vec![] }
 }
 
 #[tokio::test]
 async fn a_put_prints_the_number_of_owners_that_stored_it() {
-    let env = TestEnv::with_daemon(|_| FakeResponse::ok(&written("k")));
+    let env = TestEnv::with_daemon(|_| FakeResponse::ok(&dht_write_reply("k")));
     let out = |line: &str| output(0, &format!("{line} · on 2 of 3 owners after 1.2 ms\n"), "");
     assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--w", "2"]).await, out("k = \"v\""));
     assert_eq!(
@@ -44,7 +44,10 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
     let env = TestEnv::with_daemon(|request| {
         let holders = u64::from(!request.path.contains("nothing"));
         let response = if holders > 0 { DhtResponse::Holds } else { DhtResponse::Absent };
-        let asked = vec![asked("alpha", 0, response), asked("be\u{1b}[2Jta", 1, DhtResponse::Late)];
+        let asked = vec![
+            dht_trace_entry("alpha", 0, response),
+            dht_trace_entry("be\u{1b}[2Jta", 1, DhtResponse::Late),
+        ];
         let unasked = request.path.contains("yet").then(|| "cleo".to_owned()).into_iter().collect();
         let record = "/chinwag/cell/k".into();
         FakeResponse::ok(&DhtFound { record, owners: 2, holders, took_ms: 1.2, asked, unasked })

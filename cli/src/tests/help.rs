@@ -7,7 +7,7 @@ use clap::CommandFactory as _;
 use std::collections::BTreeSet;
 
 fn invocation(line: &str) -> Invocation {
-    let matches = Cli::grouped().try_get_matches_from(line.split_whitespace()).unwrap();
+    let matches = Cli::command_with_grouped_help().try_get_matches_from(line.split_whitespace()).unwrap();
     Invocation::new(&matches).installed_at("chinwag", "/opt/chinwag")
 }
 

@@ -47,7 +47,7 @@ async fn export_prints_one_line_per_key_across_pages() {
 type StoredKey = (&'static str, fn() -> Content);
 
 /// A fake daemon with these keys. It accepts a write whose conditions hold.
-fn daemon_with(stored: &'static [StoredKey]) -> TestEnv {
+fn daemon_with_keys(stored: &'static [StoredKey]) -> TestEnv {
     TestEnv::with_daemon(move |request| {
         let found =
             |key: &str| stored.iter().find(|(stored, _)| *stored == key).map(|(_, content)| content());
@@ -66,27 +66,27 @@ fn daemon_with(stored: &'static [StoredKey]) -> TestEnv {
             Some(op) => {
                 FakeResponse::error(&Failure::new(Kind::ConditionFailed, "no").because("it is there").at(op))
             }
-            None => FakeResponse::ok(&written(true, Outcome::Del { key: String::new() })),
+            None => FakeResponse::ok(&write_reply(true, Outcome::Del { key: String::new() })),
         }
     })
 }
 
-fn file(env: &TestEnv, lines: &[Cell]) -> String {
+fn write_export_file(env: &TestEnv, lines: &[Cell]) -> String {
     let path = env.dir.path().join("lines");
     std::fs::write(&path, lines.iter().map(|line| to_json(line) + "\n").collect::<String>()).unwrap();
     path.display().to_string()
 }
 
-fn writes(env: &TestEnv) -> Vec<String> {
+fn received_write_bodies(env: &TestEnv) -> Vec<String> {
     let asked = env.fakes[0].requests();
     asked.into_iter().filter(|request| request.method == "POST").map(|request| request.body).collect()
 }
 
 /// Imports lines into a daemon that holds `stored`. Returns the output and the write requests.
 async fn import(stored: &'static [StoredKey], lines: &[Cell], existing: &str) -> (CmdOutput, Vec<String>) {
-    let env = daemon_with(stored);
-    let result = env.chinwag(&["import", &file(&env, lines), "--existing", existing]).await;
-    (result, writes(&env))
+    let env = daemon_with_keys(stored);
+    let result = env.chinwag(&["import", &write_export_file(&env, lines), "--existing", existing]).await;
+    (result, received_write_bodies(&env))
 }
 
 fn lines() -> Vec<Cell> {
@@ -104,10 +104,11 @@ const NEW_KEYS_REQUEST: &str = r#"{"ops":[{"op":"set","key":"a","value":"1","if"
 #[tokio::test]
 async fn new_keys_are_imported_in_one_batch() {
     for existing in ["fail", "skip", "overwrite"] {
-        let env = daemon_with(&[]);
-        let result = env.chinwag(&["import", &file(&env, &lines()), "--existing", existing]).await;
+        let env = daemon_with_keys(&[]);
+        let result =
+            env.chinwag(&["import", &write_export_file(&env, &lines()), "--existing", existing]).await;
         assert_eq!(result, output(0, "4 keys imported · on 2 of 3 members after 94 ms\n", ""));
-        assert_eq!(writes(&env), [NEW_KEYS_REQUEST], "{existing}");
+        assert_eq!(received_write_bodies(&env), [NEW_KEYS_REQUEST], "{existing}");
         assert_eq!(env.fakes[0].requests().len(), 1, "no key is read first");
     }
 }
@@ -143,14 +144,15 @@ async fn the_existing_flag_makes_import_fail_skip_or_overwrite_an_existing_key()
 
 #[tokio::test]
 async fn import_skips_all_batches_of_a_large_set_whose_key_exists() {
-    let env = daemon_with(&[("s", || Content::Set { elements: vec!["x".into()] })]);
+    let env = daemon_with_keys(&[("s", || Content::Set { elements: vec!["x".into()] })]);
     let elements = (0..600).map(|n| Bytes::from(format!("{n}").as_str())).collect();
     let lines = [cell("a", value("1")), cell("s", Content::Set { elements }), cell("t", value("2"))];
-    let result = env.chinwag(&["import", &file(&env, &lines), "--existing", "skip", "--json"]).await;
+    let result =
+        env.chinwag(&["import", &write_export_file(&env, &lines), "--existing", "skip", "--json"]).await;
     let done =
         r#"{"schema":"chinwag.import/1","imported":2,"overwritten":0,"kept":1,"expired":0,"skipped":{}}"#;
     assert_eq!(result, output(0, &format!("{done}\n"), ""));
-    let last = writes(&env).pop().unwrap();
+    let last = received_write_bodies(&env).pop().unwrap();
     assert_eq!(last, r#"{"ops":[{"op":"set","key":"t","value":"2","if":"absent"}]}"#);
 }
 
@@ -158,15 +160,15 @@ async fn import_skips_all_batches_of_a_large_set_whose_key_exists() {
 async fn an_import_whose_wait_times_out_reports_the_keys_already_written() {
     let env = TestEnv::with_daemon(|request| {
         let met = request.body.contains("\"k0\"");
-        FakeResponse::ok(&written(met, Outcome::Del { key: String::new() }))
+        FakeResponse::ok(&write_reply(met, Outcome::Del { key: String::new() }))
     });
     let lines: Vec<Cell> = (0..300).map(|n| cell(&format!("k{n}"), value("v"))).collect();
-    let result = env.chinwag(&["import", &file(&env, &lines), "--wait", "all"]).await;
+    let result = env.chinwag(&["import", &write_export_file(&env, &lines), "--wait", "all"]).await;
     assert!(result.exit == "1" && result.err.contains("saved here, but on 2 of 3 members"), "{result:?}");
     assert!(result.err.contains("300 keys before this line are written"), "{result:?}");
 }
 
-fn user() -> Content {
+fn user_map_content() -> Content {
     let city = Content::Map { fields: [("city".to_owned(), value("rome"))].into() };
     let fields = [("address".to_owned(), city), ("on".to_owned(), Content::Flag { on: true })];
     Content::Map { fields: fields.into() }
@@ -175,14 +177,14 @@ fn user() -> Content {
 #[tokio::test]
 async fn a_map_is_imported_field_by_field_unless_it_exists() {
     let rome = r#"{"op":"set","key":"user","value":"rome","field":["address","city"],"if":"absent"}"#;
-    let lines = [cell("user", user())];
+    let lines = [cell("user", user_map_content())];
     let fields = format!(r#"{rome},{{"op":"enable","key":"user","field":["on"]}}"#);
     for existing in ["fail", "skip", "overwrite"] {
         let (result, asked) = import(&[], &lines, existing).await;
         assert_eq!(result, output(0, "1 key imported · on 2 of 3 members after 94 ms\n", ""));
         assert_eq!(asked, [format!(r#"{{"ops":[{fields}]}}"#)]);
     }
-    let stored: &[StoredKey] = &[("user", user)];
+    let stored: &[StoredKey] = &[("user", user_map_content)];
     let (result, asked) = import(stored, &lines, "fail").await;
     assert!(
         result.exit == "6" && result.err.starts_with("error: line 1: user exists already\n"),
@@ -200,32 +202,32 @@ async fn a_map_is_imported_field_by_field_unless_it_exists() {
 
 #[tokio::test]
 async fn expired_values_are_not_imported() {
-    let env = daemon_with(&[]);
+    let env = daemon_with_keys(&[]);
     let expiring = |key, unix_ms| Cell { expires_unix_ms: unix_ms, ..cell(key, value("v")) };
     let here = Cell { ephemeral: true, ..cell("here", Content::Flag { on: true }) };
     let year_10000 = 253_402_300_800_000;
     let lines =
         [expiring("gone", Some(1_000)), here, expiring("stays", None), expiring("lent", Some(year_10000))];
-    let result = env.chinwag(&["import", &file(&env, &lines)]).await;
+    let result = env.chinwag(&["import", &write_export_file(&env, &lines)]).await;
     let summary = "2 keys imported · 1 value expired · 1 key incomplete · on 2 of 3 members after 94 ms\n";
     assert_eq!(result, output(1, summary, "skipped values that were bound to a running daemon: here\n"));
-    let request = WriteRequest::from_json(writes(&env)[0].as_bytes()).unwrap();
+    let request = WriteRequest::from_json(received_write_bodies(&env)[0].as_bytes()).unwrap();
     let terms: Vec<(&str, bool)> = request.ops.iter().map(|op| (op.op.key(), op.ttl_ms.is_some())).collect();
     assert_eq!(terms, [("stays", false), ("lent", true)]);
 }
 
 #[tokio::test]
 async fn a_truncated_or_empty_export_is_refused_before_any_write() {
-    let env = daemon_with(&[]);
+    let env = daemon_with_keys(&[]);
     let cells: Vec<Cell> = (0..600).map(|n| cell(&format!("k{n}"), value("v"))).collect();
-    let path = file(&env, &[]);
+    let path = write_export_file(&env, &[]);
     assert_eq!(env.chinwag(&["import", &path]).await, output(1, "", "error: the input has no keys\n"));
 
     std::fs::write(&path, export::encode(&cells).split_inclusive('\n').take(599).collect::<String>())
         .unwrap();
     let result = env.chinwag(&["import", &path]).await;
     assert!(result.exit == "1" && result.err.starts_with("error: the file is incomplete\n"), "{result:?}");
-    assert_eq!(writes(&env), [""; 0]);
+    assert_eq!(received_write_bodies(&env), [""; 0]);
     let result = env.chinwag(&["import", &path, "--partial"]).await;
     assert!(result.exit == "0" && result.out.starts_with("599 keys imported"), "{result:?}");
 

@@ -111,7 +111,7 @@ gamma  down   –    1    –      –       –  9c1fa07e  127.0.0.1:7171  role
 }
 
 #[tokio::test]
-async fn members_first_exits_with_0_only_on_the_live_member_whose_name_sorts_first() {
+async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_name_sorts_first() {
     let gone = Arc::new(Mutex::new(false));
     let is_gone = gone.clone();
     let offline = Problem { kind: "offline".into(), message: "this machine seems to be offline".into() };

@@ -3,7 +3,7 @@
 use crate::args::Cli;
 use crate::context::{Context, Global};
 use crate::exit::Abort;
-use crate::fixtures::{asked, change, id};
+use crate::fixtures::{change, dht_trace_entry, id};
 use crate::render::output::Output;
 use crate::run::{dispatch, finish};
 use chinwag_api::runtime::{Entry, Runtime};
@@ -66,7 +66,7 @@ fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: 
 
 fn parse(line: &[&str]) -> Cli {
     let words = std::iter::once("chinwag").chain(line.iter().copied());
-    Cli::from_arg_matches(&Cli::grouped().get_matches_from(words)).unwrap()
+    Cli::from_arg_matches(&Cli::command_with_grouped_help().get_matches_from(words)).unwrap()
 }
 
 async fn chinwag(runtime: &Path, line: &[&str]) -> CmdOutput {
@@ -144,7 +144,7 @@ fn keys(names: &[&str]) -> Keys {
     Keys { keys, next: None }
 }
 
-fn written(met: bool, result: Outcome) -> WriteReply {
+fn write_reply(met: bool, result: Outcome) -> WriteReply {
     let down = ReachMember { name: "cy".into(), id: id(), state: MemberState::Down };
     let lacking = if met { Vec::new() } else { vec![down] };
     WriteReply {

@@ -107,7 +107,7 @@ VALUE    ORIGIN         WRITTEN  DOT
 }
 
 #[tokio::test]
-async fn keys_follows_pagination() {
+async fn the_keys_command_fetches_all_pages() {
     let env = TestEnv::with_daemon(|request| match request.path.contains("after=b") {
         true => FakeResponse::ok(&keys(&["c"])),
         false => FakeResponse::ok(&Keys { next: Some("b".into()), ..keys(&["a", "b"]) }),
@@ -129,7 +129,7 @@ async fn keys_follows_pagination() {
 }
 
 #[tokio::test]
-async fn keys_stops_at_an_empty_page() {
+async fn the_keys_command_stops_at_an_empty_page() {
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&Keys { next: Some("z".into()), ..keys(&[]) }));
     assert_eq!(env.chinwag(&["keys"]).await, output(0, "", ""));
 }

@@ -6,7 +6,7 @@ use super::*;
 async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_confirm() {
     let env = TestEnv::with_daemon(|request| {
         let met = !request.body.contains(r#""wait":"all""#);
-        FakeResponse::ok(&written(met, Outcome::Set { key: "greeting".into(), value: "hello".into() }))
+        FakeResponse::ok(&write_reply(met, Outcome::Set { key: "greeting".into(), value: "hello".into() }))
     });
     let line = "greeting = \"hello\" · on 2 of 3 members after 94 ms\n";
     assert_eq!(env.chinwag(&["set", "greeting", "hello", "--wait", "majority"]).await, output(0, line, ""));
@@ -23,7 +23,7 @@ async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_co
 async fn set_and_counter_writes_print_their_outcome() {
     let env = TestEnv::with_daemon(|request| {
         let key = || "k".to_owned();
-        FakeResponse::ok(&written(
+        FakeResponse::ok(&write_reply(
             true,
             match request.body.as_str() {
                 body if body.contains("incr") => Outcome::Incr { key: key(), by: -3, count: Count(4) },

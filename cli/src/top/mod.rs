@@ -166,7 +166,7 @@ fn print(out: &mut Output, buffer: &Buffer) -> std::io::Result<()> {
                 continue;
             }
             covered = Span::raw(cell.symbol()).width().saturating_sub(1);
-            let next = if out.has_color() { ansi(cell.style()) } else { anstyle::Style::new() };
+            let next = if out.has_color() { to_ansi_style(cell.style()) } else { anstyle::Style::new() };
             if next != style {
                 line += &format!("{style:#}{next}");
                 style = next;
@@ -179,7 +179,7 @@ fn print(out: &mut Output, buffer: &Buffer) -> std::io::Result<()> {
 }
 
 /// The escape codes of a style.
-fn ansi(style: Style) -> anstyle::Style {
+fn to_ansi_style(style: Style) -> anstyle::Style {
     let color: Option<anstyle::Color> = match style.fg {
         Some(Color::Rgb(r, g, b)) => Some(anstyle::RgbColor(r, g, b).into()),
         Some(Color::Red) => Some(AnsiColor::Red.into()),

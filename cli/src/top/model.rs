@@ -307,10 +307,10 @@ impl Model {
             KeyCode::Char('/') => self.is_typing = true,
             KeyCode::Left if self.screen == Screen::Overview => self.seek(step, false),
             KeyCode::Right if self.screen == Screen::Overview => self.seek(step, true),
-            KeyCode::Up => self.choose(false),
-            KeyCode::Down => self.choose(true),
-            KeyCode::Enter => return self.enter(),
-            KeyCode::Esc => self.back(),
+            KeyCode::Up => self.move_selection(false),
+            KeyCode::Down => self.move_selection(true),
+            KeyCode::Enter => return self.handle_enter_key(),
+            KeyCode::Esc => self.handle_escape_key(),
             _ => {}
         }
         Action::Draw
@@ -321,7 +321,7 @@ impl Model {
         Action::Fetch
     }
 
-    fn enter(&mut self) -> Action {
+    fn handle_enter_key(&mut self) -> Action {
         match &mut self.screen {
             Screen::Overview => {
                 let (rows, _) = self.rows();
@@ -342,7 +342,7 @@ impl Model {
     }
 
     /// Handles Esc: closes the open key or the detail screen, returns to the present, or clears the selection and the filter.
-    fn back(&mut self) {
+    fn handle_escape_key(&mut self) {
         match &mut self.screen {
             Screen::Keys { is_open, .. } if *is_open => *is_open = false,
             Screen::Overview if self.at.is_some() => self.at = None,
@@ -351,7 +351,7 @@ impl Model {
         }
     }
 
-    fn choose(&mut self, is_down: bool) {
+    fn move_selection(&mut self, is_down: bool) {
         let moved = |at: usize, len: usize| match is_down {
             true => (at + 1).min(len.saturating_sub(1)),
             false => at.saturating_sub(1),

@@ -84,7 +84,7 @@ fn replies(members: &[(&str, Value, Vec<u8>)]) -> Replies {
 }
 
 /// Six members: one is down, one is suspected, and there were incidents before.
-fn with_faults() -> Replies {
+fn replies_with_faults() -> Replies {
     let down = |ago| (MemberHealth::DOWN, ago);
     let suspect = |ago| (MemberHealth::suspect(4.9), ago);
     replies(&[
@@ -105,7 +105,7 @@ fn with_faults() -> Replies {
     ])
 }
 
-fn healthy() -> Replies {
+fn healthy_overlay_replies() -> Replies {
     replies(&[
         ("ada", json!({}), samples(&[])),
         ("bob", json!({}), samples(&[])),
@@ -138,15 +138,15 @@ fn press(model: &mut Model, code: KeyCode) -> Action {
 
 #[test]
 fn frames_match_their_golden_files() {
-    let mut past = model(with_faults());
+    let mut past = model(replies_with_faults());
     past.at = Some(NOW - 500);
-    let mut lost = model(with_faults());
+    let mut lost = model(replies_with_faults());
     lost.update(Err(Failure::new(Kind::Unreachable, "gone")), NOW + 60);
     for (name, model, width, height) in [
-        ("now-120x40", model(with_faults()), 120, 40),
-        ("now-80x24", model(with_faults()), 80, 24),
-        ("now-60x20", model(with_faults()), 60, 20),
-        ("well-80x24", model(healthy()), 80, 24),
+        ("now-120x40", model(replies_with_faults()), 120, 40),
+        ("now-80x24", model(replies_with_faults()), 80, 24),
+        ("now-60x20", model(replies_with_faults()), 60, 20),
+        ("well-80x24", model(healthy_overlay_replies()), 80, 24),
         ("past-80x24", past, 80, 24),
         ("lost-80x24", lost, 80, 24),
     ] {
@@ -163,11 +163,11 @@ fn frames_match_their_golden_files() {
 fn the_summary_is_drawn_at_every_terminal_size() {
     for width in [1, 7, 20, 33, 60, 79, 110, 400] {
         for height in [1, 2, 3, 5, 8, 9, 12, 24, 90] {
-            let frame = frame(&model(with_faults()), width, height);
+            let frame = frame(&model(replies_with_faults()), width, height);
             assert!(frame.contains(['a', '…']), "{width}x{height}: {frame}");
         }
     }
-    assert_eq!(frame(&model(with_faults()), 40, 1), "attic is down, and nas is suspected.\n");
+    assert_eq!(frame(&model(replies_with_faults()), 40, 1), "attic is down, and nas is suspected.\n");
 }
 
 /// Each name would corrupt the layout if it were drawn without escaping or truncation.
@@ -206,7 +206,7 @@ fn hostile_names_do_not_break_the_layout() {
 
 #[test]
 fn key_presses_open_and_close_screens() {
-    let mut model = model(with_faults());
+    let mut model = model(replies_with_faults());
     assert_eq!(press(&mut model, KeyCode::Enter), Action::Fetch);
     assert_eq!(model.screen, Screen::Evidence(id(1)), "the worst member, unless one is chosen");
     press(&mut model, KeyCode::Esc);
@@ -227,8 +227,8 @@ fn key_presses_open_and_close_screens() {
 }
 
 #[test]
-fn arrow_keys_seek_to_the_worst_second_of_a_column() {
-    let mut model = model(with_faults());
+fn arrow_keys_seek_to_the_least_healthy_second_of_a_history_column() {
+    let mut model = model(replies_with_faults());
     frame(&model, 80, 24);
     model.column_s = 45;
     for _ in 0..11 {
@@ -248,12 +248,12 @@ fn arrow_keys_seek_to_the_worst_second_of_a_column() {
 
 #[test]
 fn history_updates_extend_the_timeline_and_leave_gaps_blank() {
-    let mut model = model(healthy());
+    let mut model = model(healthy_overlay_replies());
     let since = json!({
         "rows_rev": 7,
         "seconds": {"from_unix_s": NOW + 3, "columns": [base64(&[0x30, 0x60, 0x30])], "writes": base64(&[0]), "others": base64(&[0])},
     });
-    let next = Replies { history: serde_json::from_value(since).unwrap(), ..healthy() };
+    let next = Replies { history: serde_json::from_value(since).unwrap(), ..healthy_overlay_replies() };
     model.update(Ok(next.clone()), NOW + 4);
     model.update(Ok(next), NOW + 4);
     let of = |second| model.timeline.health(Some(1), second);
@@ -276,8 +276,8 @@ fn many_healthy_members_share_one_row() {
 }
 
 #[test]
-fn the_matrix_shows_pairs_that_cannot_reach_each_other() {
-    let mut model = model(with_faults());
+fn the_connectivity_matrix_shows_members_that_cannot_reach_each_other() {
+    let mut model = model(replies_with_faults());
     press(&mut model, KeyCode::Char('r'));
     let unreachable = |to: usize, name: &str| json!([{"name": name, "id": id(to), "why": "silent"}]);
     let answer = |n: usize, name: &str, unreachable: Value| json!({"name": name, "id": id(n), "after_ms": 1.0, "reachable": 2, "unreachable": unreachable, "more": 0});

@@ -4,7 +4,7 @@
 //! websites, `Host` must name this machine, which defeats DNS rebinding, and a `POST` needs the page's own `Origin`. To stop both
 //! websites and other users, every request except for the page's files needs the token.
 
-use super::Refused;
+use super::ErrorResponse;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::middleware::Next;
@@ -40,12 +40,12 @@ pub(super) async fn origin(request: Request, next: Next) -> Response {
     let host = single_header(request.headers(), header::HOST).filter(|host| is_loopback_host(host));
     let Some(host) = host else {
         let failure = Failure::new(Kind::Refused, "this server is only for 127.0.0.1 and localhost");
-        return Refused { status: StatusCode::MISDIRECTED_REQUEST, failure }.into_response();
+        return ErrorResponse { status: StatusCode::MISDIRECTED_REQUEST, failure }.into_response();
     };
     let is_safe = matches!(*request.method(), Method::GET | Method::HEAD);
     if !is_safe && single_header(request.headers(), header::ORIGIN) != Some(&format!("http://{host}")) {
         let failure = Failure::new(Kind::Permission, "another website must not change anything here");
-        return Refused::from(failure).into_response();
+        return ErrorResponse::from(failure).into_response();
     }
     next.run(request).await
 }
@@ -57,7 +57,7 @@ pub(super) async fn token(State(token): State<Arc<Token>>, request: Request, nex
     if !bearer.is_some_and(|guess| token.matches(guess)) {
         let failure = Failure::new(Kind::Permission, "this request has no valid token")
             .hint("open the whole address that chinwag printed, including the part after #");
-        return Refused { status: StatusCode::UNAUTHORIZED, failure }.into_response();
+        return ErrorResponse { status: StatusCode::UNAUTHORIZED, failure }.into_response();
     }
     next.run(request).await
 }

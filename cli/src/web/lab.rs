@@ -1,6 +1,6 @@
 //! The routes of a lab's page: those of `chinwag web`, and `/lab` for the buttons that inject faults.
 
-use super::{Daemons, Refused, Reply, proxy};
+use super::{Daemons, ErrorResponse, Reply, proxy};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -58,7 +58,7 @@ struct CutRequest {
     side: Vec<String>,
 }
 
-type LabResult = Result<Reply<LabState>, Refused>;
+type LabResult = Result<Reply<LabState>, ErrorResponse>;
 
 /// The proxy, with writes allowed, and the routes below `/lab`.
 pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
@@ -66,7 +66,7 @@ pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
         .route("/lab", get(state::<L>))
         .route("/lab/cut", post(cut::<L>))
         .route("/lab/heal", post(heal::<L>))
-        .route("/lab/{action}/{name}", post(act::<L>))
+        .route("/lab/{action}/{name}", post(perform_member_action::<L>))
         .with_state(lab.clone());
     proxy(lab, true).merge(own)
 }
@@ -84,7 +84,10 @@ async fn heal<L: LabControl>(State(lab): State<L>) -> LabResult {
     perform(lab, LabAction::Heal).await
 }
 
-async fn act<L: LabControl>(State(lab): State<L>, Path((action, name)): Path<(String, String)>) -> LabResult {
+async fn perform_member_action<L: LabControl>(
+    State(lab): State<L>,
+    Path((action, name)): Path<(String, String)>,
+) -> LabResult {
     let action = match action.as_str() {
         "write" => LabAction::Write(name),
         "pause" => LabAction::Pause(name),

@@ -85,15 +85,17 @@ impl Server {
 
     /// Serves the page and `routes` until the returned future is dropped.
     pub(crate) async fn serve(self, routes: Router) {
-        connections::serve(self.listener, guarded(self.token, routes)).await;
+        connections::serve(self.listener, guarded_router(self.token, routes)).await;
     }
 }
 
-fn guarded(token: Arc<Token>, routes: Router) -> Router {
+fn guarded_router(token: Arc<Token>, routes: Router) -> Router {
     let routes = routes
-        .fallback(async || Refused::from(Failure::new(Kind::NotFound, "the page's server has no such path")))
+        .fallback(async || {
+            ErrorResponse::from(Failure::new(Kind::NotFound, "the page's server has no such path"))
+        })
         .method_not_allowed_fallback(async || {
-            Refused::from(Failure::new(Kind::WrongMethod, "this path takes another method"))
+            ErrorResponse::from(Failure::new(Kind::WrongMethod, "this path takes another method"))
         })
         .layer(middleware::from_fn_with_state(token, guard::token));
     // Browsers ask for an icon without the page's token, and log each refusal.
@@ -105,7 +107,7 @@ fn guarded(token: Arc<Token>, routes: Router) -> Router {
     files
         .fallback_service(routes)
         .layer(middleware::from_fn(guard::origin))
-        .layer(middleware::map_response(with_headers))
+        .layer(middleware::map_response(with_security_headers))
 }
 
 fn content_type(name: &str) -> &'static str {
@@ -116,7 +118,7 @@ fn content_type(name: &str) -> &'static str {
     }
 }
 
-async fn with_headers(mut response: Response) -> Response {
+async fn with_security_headers(mut response: Response) -> Response {
     for (name, value) in [
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -138,19 +140,19 @@ impl<T: Schema> IntoResponse for Reply<T> {
 }
 
 /// An error response (`chinwag.error/1`). The HTTP status follows from the error's kind, unless the guard sets it.
-pub(crate) struct Refused {
+pub(crate) struct ErrorResponse {
     status: StatusCode,
     failure: Failure,
 }
 
-impl From<Failure> for Refused {
+impl From<Failure> for ErrorResponse {
     fn from(failure: Failure) -> Self {
         let status = StatusCode::from_u16(failure.kind.http_status());
-        Refused { status: status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), failure }
+        ErrorResponse { status: status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), failure }
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
         (self.status, Reply(self.failure)).into_response()
     }

@@ -1,6 +1,6 @@
 //! Forwards the web page's requests to a daemon: a fixed list of reads, and writes if the command line allows them.
 
-use super::{Refused, Reply};
+use super::{ErrorResponse, Reply};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, RawQuery, State};
@@ -21,10 +21,10 @@ const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 const WRITE_BYTES_MAX: usize = 512 * 1024;
 
 /// The reads that the page needs.
-const READS: [&str; 6] =
+const FORWARDED_READ_PATHS: [&str; 6] =
     [paths::STATUS, paths::MEMBERS, paths::HISTORY, paths::WRITES, paths::CELLS, paths::REACH];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
-const READS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
+const FORWARDED_READ_PATHS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
 
 /// The daemons that the page can ask.
 pub(crate) trait Daemons: Clone + Send + Sync + 'static {
@@ -35,13 +35,13 @@ pub(crate) trait Daemons: Clone + Send + Sync + 'static {
 /// Builds the forwarded routes below `/v1/`. Other API paths, such as `leave`, `invite` or `compact`, are not forwarded.
 pub(crate) fn proxy<D: Daemons>(daemons: D, may_write: bool) -> Router {
     let mut router = Router::new();
-    for path in READS {
+    for path in FORWARDED_READ_PATHS {
         router = router.route(path, get(read::<D>));
     }
-    for path in READS_WITH_NAME {
+    for path in FORWARDED_READ_PATHS_WITH_NAME {
         router = router.route(&format!("{path}/{{*name}}"), get(read::<D>));
     }
-    let write = if may_write { post(write::<D>) } else { post(read_only) };
+    let write = if may_write { post(write::<D>) } else { post(refuse_write) };
     router.route(paths::WRITE, write.layer(DefaultBodyLimit::max(WRITE_BYTES_MAX))).with_state(daemons)
 }
 
@@ -49,7 +49,7 @@ async fn read<D: Daemons>(
     State(daemons): State<D>,
     RawQuery(query): RawQuery,
     uri: Uri,
-) -> Result<impl IntoResponse, Refused> {
+) -> Result<impl IntoResponse, ErrorResponse> {
     let (name, query) = split_daemon_name(query.as_deref().unwrap_or_default())?;
     let waits = [paths::REACH, paths::TRACE].iter().any(|path| uri.path().starts_with(path));
     let timeout = if waits { MEMBERS_TIMEOUT } else { ANSWER_TIMEOUT };
@@ -62,14 +62,14 @@ async fn write<D: Daemons>(
     State(daemons): State<D>,
     RawQuery(query): RawQuery,
     body: Bytes,
-) -> Result<Reply<WriteReply>, Refused> {
+) -> Result<Reply<WriteReply>, ErrorResponse> {
     let (name, _) = split_daemon_name(query.as_deref().unwrap_or_default())?;
     let request = json::parse(&body)?;
     let client = daemons.find(name.as_deref()).await?.with_timeout(ANSWER_TIMEOUT);
     Ok(Reply(client.write(&request).await?))
 }
 
-async fn read_only() -> Refused {
+async fn refuse_write() -> ErrorResponse {
     Failure::new(Kind::Permission, "this page may only read").hint("chinwag web --write").into()
 }
 

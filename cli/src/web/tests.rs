@@ -25,7 +25,7 @@ struct TestServer {
 }
 
 /// An answer: its status, its header and its body.
-struct Answer {
+struct HttpResponse {
     status: u16,
     head: String,
     body: String,
@@ -46,7 +46,7 @@ impl TestServer {
     }
 
     /// Sends a request with `headers`, without adding a host, an origin or a token.
-    async fn send(&self, line: &str, headers: &[&str], body: &str) -> Answer {
+    async fn send(&self, line: &str, headers: &[&str], body: &str) -> HttpResponse {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
         let length = body.len();
@@ -58,11 +58,11 @@ impl TestServer {
         stream.read_to_string(&mut answer).await.unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-        Answer { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
+        HttpResponse { status, head: head.to_ascii_lowercase(), body: body.to_owned() }
     }
 
     /// Sends a request with the host, origin and token that the page would send.
-    async fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
+    async fn send_as_page(&self, method: &str, path: &str, body: &str) -> HttpResponse {
         let host = format!("host: {}", self.address);
         let origin = format!("origin: http://{}", self.address);
         let token = format!("authorization: Bearer {}", self.token);
@@ -179,41 +179,41 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         if path == paths::ROOT {
             continue;
         }
-        let answer = server.ask(&endpoint.method, path, "").await;
+        let answer = server.send_as_page(&endpoint.method, path, "").await;
         let is_passed = endpoint.method == "GET" && stale.contains(&path);
         assert_eq!(answer.status == 200, is_passed, "{} {path}: {}", endpoint.method, answer.body);
     }
     for path in stale {
         let path = format!("{path}?limit=3&siblings");
-        let answer = server.ask("GET", &path, "").await;
+        let answer = server.send_as_page("GET", &path, "").await;
         assert!(answer.body.contains(&format!(r#""path":"{path}""#)), "{path}: {}", answer.body);
     }
     for path in
         ["/v1/", "/v1/statu", "/v1/status/", "/v1/explain", "/V1/status", "//v1/status", "/v1/../v1/status"]
     {
-        assert_eq!(server.ask("GET", path, "").await.status, 404, "{path}");
+        assert_eq!(server.send_as_page("GET", path, "").await.status, 404, "{path}");
     }
     assert!(server.daemon.requests().iter().all(|asked| asked.method == "GET"));
 }
 
 #[tokio::test]
-async fn writes_need_the_write_flag() {
+async fn the_proxy_forwards_writes_only_if_they_are_enabled() {
     let reply = r#"{"schema":"chinwag.write/1","token":"t","holders":1,"of":1,"met":true,"after_ms":1.5,"results":[]}"#;
     let server = TestServer::open(false, |_| FakeResponse::Reply(200, reply.into())).await;
-    let answer = server.ask("POST", paths::WRITE, WRITE).await;
+    let answer = server.send_as_page("POST", paths::WRITE, WRITE).await;
     assert_eq!(answer.status, 403);
     assert!(answer.body.contains("chinwag web --write"), "{}", answer.body);
     assert!(server.daemon.requests().is_empty());
 
     let server = TestServer::open(true, |_| FakeResponse::Reply(200, reply.into())).await;
-    let answer = server.ask("POST", paths::WRITE, WRITE).await;
+    let answer = server.send_as_page("POST", paths::WRITE, WRITE).await;
     assert_eq!((answer.status, answer.body.as_str()), (200, reply));
-    assert_eq!(server.ask("POST", paths::WRITE, "{").await.status, 400);
-    assert_eq!(server.ask("POST", paths::WRITE, &" ".repeat(600 * 1024)).await.status, 413);
+    assert_eq!(server.send_as_page("POST", paths::WRITE, "{").await.status, 400);
+    assert_eq!(server.send_as_page("POST", paths::WRITE, &" ".repeat(600 * 1024)).await.status, 413);
     for path in
         [paths::LEAVE, paths::STOP, paths::EVICT, paths::INVITE, paths::JOIN, paths::COMPACT, paths::INIT]
     {
-        assert_eq!(server.ask("POST", path, "{}").await.status, 404, "{path}");
+        assert_eq!(server.send_as_page("POST", path, "{}").await.status, 404, "{path}");
     }
     let asked: Vec<_> = server.daemon.requests().into_iter().map(|asked| asked.path).collect();
     assert_eq!(asked, [paths::WRITE]);
@@ -224,12 +224,12 @@ async fn writes_need_the_write_flag() {
 async fn the_proxy_returns_504_for_a_hanging_daemon_and_503_for_a_missing_daemon() {
     let server = TestServer::open(true, |_| FakeResponse::Hang).await;
     for (method, path) in [("GET", paths::STATUS), ("POST", paths::WRITE)] {
-        let answer = server.ask(method, path, WRITE).await;
+        let answer = server.send_as_page(method, path, WRITE).await;
         assert_eq!(answer.status, 504, "{}", answer.body);
         assert!(answer.body.contains(r#""schema":"chinwag.error/1","kind":"timeout""#), "{}", answer.body);
     }
     std::fs::remove_file(server.daemon.socket()).unwrap();
-    let answer = server.ask("GET", paths::STATUS, "").await;
+    let answer = server.send_as_page("GET", paths::STATUS, "").await;
     assert_eq!(answer.status, 503);
     assert!(answer.body.contains(r#""kind":"unreachable""#), "{}", answer.body);
 }

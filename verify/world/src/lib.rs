@@ -14,7 +14,7 @@ use chinwag_base::{Core, Moment};
 use std::time::Duration;
 
 /// Maximum number of consecutive ticks after which a core's deadline may still be expired. More indicate a busy loop.
-const TICKS_AT_ONCE_MAX: usize = 10;
+const CONSECUTIVE_TICKS_MAX: usize = 10;
 
 /// A simulation of hosts, and of the network and disks between them, in virtual time.
 pub trait World {
@@ -65,7 +65,7 @@ pub trait World {
     fn step(&mut self, end: Moment) -> bool {
         let Some((host, due)) = self.hosts().next(end) else { return false };
         self.execute(host, due);
-        for _ in 0..TICKS_AT_ONCE_MAX {
+        for _ in 0..CONSECUTIVE_TICKS_MAX {
             if !self.hosts().is_due(host) {
                 return true;
             }

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_times_keep_the_insertion_order_and_slots_are_reused() {
+    fn simultaneous_events_pop_in_insertion_order_and_their_slots_are_reused() {
         let mut queue = Queue::default();
         let at = Moment::from_millis;
         for round in 0..3 {

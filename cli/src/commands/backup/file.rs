@@ -27,16 +27,16 @@ pub(crate) fn read(
     out: &mut Output,
 ) -> Result<Vec<(u64, Cell)>, Failure> {
     let judge = |damage: Damage, line| match damage {
-        Damage::Checksum => Err(at_line(line, refused("the file is damaged", damage))),
+        Damage::Checksum => Err(at_line(line, damaged_export_failure("the file is damaged", damage))),
         _ if completeness == Completeness::Partial => Ok(()),
-        _ => Err(refused("the file is incomplete", damage)),
+        _ => Err(damaged_export_failure("the file is incomplete", damage)),
     };
     let mut lines = Lines::open(file, CELL_JSON_BYTES_MAX, out)?;
     let (mut verifier, mut cells) = (Verifier::default(), Vec::new());
     while let Some(line) = lines.next()? {
         verifier.line(&line.bytes).map(drop).or_else(|damage| judge(damage, line.number))?;
-        let cell =
-            from_json(&line.bytes).map_err(|why| line.unparsed("this is not a line of an export", why))?;
+        let cell = from_json(&line.bytes)
+            .map_err(|why| line.parse_failure("this is not a line of an export", why))?;
         if is_wanted(&cell) {
             cells.push((line.number, cell));
         }
@@ -45,6 +45,6 @@ pub(crate) fn read(
     Ok(cells)
 }
 
-fn refused(message: &str, damage: Damage) -> Failure {
+fn damaged_export_failure(message: &str, damage: Damage) -> Failure {
     Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing is written")
 }

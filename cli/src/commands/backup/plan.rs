@@ -44,7 +44,7 @@ impl Plan {
     /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at `now_unix_ms` are omitted.
     pub(crate) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
-        let (wanted, present) = (values(wanted), present.map(values).unwrap_or_default());
+        let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
         let mut omitted = Omitted::default();
         let (outcome, written) = select_values_to_write(key, &wanted, &present, now_unix_ms, &mut omitted);
         // A key whose values have all expired or are skipped stays as it is.
@@ -59,7 +59,7 @@ impl Plan {
                     Lifetime::Until { unix_ms } => Some((unix_ms - now_unix_ms).min(TTL_MS_MAX)),
                     Lifetime::Permanent | Lifetime::Ephemeral => None,
                 };
-                writes(key, value).into_iter().for_each(|op| plan.push(op, &field, ttl_ms));
+                ops_for_value(key, value).into_iter().for_each(|op| plan.push(op, &field, ttl_ms));
             }
         }
         plan
@@ -80,7 +80,7 @@ impl Plan {
                 None => false,
                 // An increment adds to the present sum, so a counter is deleted before it is written.
                 Some(_) if *kind == CellKind::Counter && written.contains_key(place) => false,
-                Some(_) => outcome.contains_key(place) || !conflicts(place, outcome),
+                Some(_) => outcome.contains_key(place) || !has_type_conflict(place, outcome),
             };
             if !stays {
                 self.push(WriteOp::Del { key: key(), kind: Some(*kind) }, field, None);
@@ -140,7 +140,7 @@ fn select_values_to_write(
         match lifetime {
             Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
             Lifetime::Ephemeral => omitted.skip(key, Reason::Ephemeral),
-            _ if conflicts(place, &outcome) => omitted.skip(key, Reason::Concurrent),
+            _ if has_type_conflict(place, &outcome) => omitted.skip(key, Reason::Concurrent),
             _ if is_too_large => omitted.skip(key, Reason::TooLarge),
             _ => {
                 if matches!(value, Value::Register(_, concurrent) if !concurrent.is_empty()) {
@@ -155,7 +155,7 @@ fn select_values_to_write(
 }
 
 /// Whether `others` has another type at this field, at a parent or at a subfield. A daemon refuses to write such a field.
-fn conflicts(place @ (field, _): &TypedField, others: &ValueCounts) -> bool {
+fn has_type_conflict(place @ (field, _): &TypedField, others: &ValueCounts) -> bool {
     let from =
         |field: &[String]| others.range((field.to_vec(), CellKind::Register)..).map(|(other, _)| other);
     let is_taken = |field: &[String]| from(field).next().is_some_and(|(other, _)| other == field);
@@ -163,7 +163,7 @@ fn conflicts(place @ (field, _): &TypedField, others: &ValueCounts) -> bool {
         || from(field).take_while(|(other, _)| other.starts_with(field)).any(|other| other != place)
 }
 
-fn writes(key: &str, value: Value) -> Vec<WriteOp> {
+fn ops_for_value(key: &str, value: Value) -> Vec<WriteOp> {
     let key = key.to_owned();
     match value {
         Value::Register(value, _) => vec![WriteOp::Set { key, value }],
@@ -182,7 +182,7 @@ fn writes(key: &str, value: Value) -> Vec<WriteOp> {
 }
 
 /// Flattens a cell into its values. An empty set and a disabled flag have no values.
-fn values(cell: &Cell) -> Values {
+fn flatten_cell(cell: &Cell) -> Values {
     let lifetime = |expires_unix_ms, is_ephemeral| match expires_unix_ms {
         _ if is_ephemeral => Lifetime::Ephemeral,
         Some(unix_ms) => Lifetime::Until { unix_ms },
@@ -286,7 +286,7 @@ mod tests {
         (json!(plan.ops), json!(plan.omitted))
     }
 
-    fn hosts(elements: &[&str]) -> Json {
+    fn set_cell_json(elements: &[&str]) -> Json {
         json!({"kind": "set", "elements": elements, "ephemeral": true, "expires_unix_ms": NOW, "expiries": [
             {"kind": "set", "element": "expired", "expires_unix_ms": NOW},
             {"kind": "set", "element": "timed", "expires_unix_ms": NOW + 7},
@@ -295,8 +295,8 @@ mod tests {
     }
 
     #[test]
-    fn each_element_keeps_its_own_expiry() {
-        let (ops, omitted) = plan(hosts(&["ephemeral", "expired", "lasting", "timed"]), None);
+    fn each_restored_set_element_keeps_its_own_expiry() {
+        let (ops, omitted) = plan(set_cell_json(&["ephemeral", "expired", "lasting", "timed"]), None);
         let lasting = json!({"op": "add", "key": "k", "elements": ["lasting"]});
         assert_eq!(ops, json!([lasting, {"op": "add", "key": "k", "elements": ["timed"], "ttl_ms": 7}]));
         assert_eq!(omitted, json!({"expired": 1, "skipped": {"ephemeral": ["k"]}}));
@@ -304,7 +304,8 @@ mod tests {
 
     #[test]
     fn a_value_that_is_already_present_is_not_rewritten_or_reported_as_skipped() {
-        let (ops, omitted) = plan(hosts(&["ephemeral", "lasting"]), Some(hosts(&["ephemeral", "new"])));
+        let (ops, omitted) =
+            plan(set_cell_json(&["ephemeral", "lasting"]), Some(set_cell_json(&["ephemeral", "new"])));
         let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
         assert_eq!(ops, json!([of("rm", "new"), of("add", "lasting")]));
         assert_eq!(omitted, json!(Omitted::default()));
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_content_is_written_up_to_the_limit() {
+    fn oversized_content_is_restored_up_to_the_limit_of_its_type() {
         let elements: Vec<String> = (0..=SET_ELEMENTS_MAX).map(|n| n.to_string()).collect();
         let flag = |n: usize| (n.to_string(), json!({"kind": "flag", "on": true}));
         let fields: serde_json::Map<_, _> = (0..=MAP_FIELDS_MAX).map(flag).collect();

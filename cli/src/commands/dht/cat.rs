@@ -55,10 +55,10 @@ impl CatArgs {
                 );
                 return Err(failure.hint(format!("chinwag dht cat {} --json -O FILE", self.hash)).into());
             }
-            return self.to_output(&client, &mut context.out).await;
+            return self.download_to_output(&client, &mut context.out).await;
         };
         let bar = progress::bytes_bar(context, None);
-        let written = self.to_file(&client, path, &bar).await;
+        let written = self.download_to_file(&client, path, &bar).await;
         drop(bar);
         let Some(got) = written? else {
             context.out.note(&format!("interrupted; {} is unchanged", printable(&path.to_string_lossy())))?;
@@ -70,7 +70,7 @@ impl CatArgs {
         Ok(Exit::Yes)
     }
 
-    async fn to_output(&self, client: &Client, out: &mut Output) -> Result<Exit, Abort> {
+    async fn download_to_output(&self, client: &Client, out: &mut Output) -> Result<Exit, Abort> {
         let escaper = (out.is_terminal() && !self.raw).then(Escaper::default);
         let mut data = OutputWriter { out, escaper, error: None };
         let fetched = self.fetch(client, &mut data, |_, _| {}).await;
@@ -88,7 +88,7 @@ impl CatArgs {
     }
 
     /// Downloads the bytes to `path`. Returns `None` if the download was interrupted.
-    async fn to_file(
+    async fn download_to_file(
         &self,
         client: &Client,
         path: &Path,

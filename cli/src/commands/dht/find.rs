@@ -31,7 +31,7 @@ enum Target<'a> {
 
 /// Parses `/chinwag/cell/KEY`, `/chinwag/blob/HASH` or their short forms: 64 hexadecimal digits are a hash, other text
 /// is a key.
-fn target(text: &str) -> Result<Target<'_>, Failure> {
+fn parse_target(text: &str) -> Result<Target<'_>, Failure> {
     if let Some(key) = text.strip_prefix("/chinwag/cell/") {
         return Ok(Target::Cell(key));
     }
@@ -47,7 +47,7 @@ fn target(text: &str) -> Result<Target<'_>, Failure> {
 
 impl FindArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let target = target(&self.target)?;
+        let target = parse_target(&self.target)?;
         let timeout_ms = self.timeout.map(to_ms);
         let client = context.client()?;
         let found = match target {
@@ -96,14 +96,14 @@ mod tests {
     fn a_find_target_parses_as_a_hash_if_it_has_64_hex_digits_and_else_as_a_key() {
         let digits = "ab".repeat(32);
         let hash = BlobHash::from_bytes([0xab; 32]);
-        assert_eq!(target(&digits), Ok(Target::Blob(hash)));
-        assert_eq!(target(&format!("/chinwag/blob/{digits}")), Ok(Target::Blob(hash)));
-        assert_eq!(target("greeting"), Ok(Target::Cell("greeting")));
+        assert_eq!(parse_target(&digits), Ok(Target::Blob(hash)));
+        assert_eq!(parse_target(&format!("/chinwag/blob/{digits}")), Ok(Target::Blob(hash)));
+        assert_eq!(parse_target("greeting"), Ok(Target::Cell("greeting")));
         assert_eq!(
-            target(&format!("/chinwag/cell/{digits}")),
+            parse_target(&format!("/chinwag/cell/{digits}")),
             Ok(Target::Cell(&digits)),
             "a key of 64 digits"
         );
-        assert_eq!(target("/chinwag/blob/x").unwrap_err().kind, Kind::BadRequest);
+        assert_eq!(parse_target("/chinwag/blob/x").unwrap_err().kind, Kind::BadRequest);
     }
 }

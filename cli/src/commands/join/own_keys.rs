@@ -60,7 +60,7 @@ impl OwnKeys {
     ) -> Result<Self, Abort> {
         let is_merged = match is_merged {
             Some(is_merged) => is_merged,
-            None => confirm_merge(context, &names(&read_all_cells(client).await?), overlay)?,
+            None => confirm_merge(context, &key_names(&read_all_cells(client).await?), overlay)?,
         };
         // Read the cells after the user has answered, because other clients may write during the prompt.
         let cells = read_all_cells(client).await?;
@@ -83,7 +83,7 @@ impl OwnKeys {
     ) -> Result<MergeOutcome, Failure> {
         if !self.is_merged || !is_in_sync {
             let why = if self.is_merged { LeftReason::NotInSync } else { LeftReason::Requested };
-            let left_behind = names(&self.cells);
+            let left_behind = key_names(&self.cells);
             return Ok(MergeOutcome { brought: 0, left_behind, saved_to: Some(self.file), why });
         }
         let saved = |failure: Failure| self.add_file_to_error(failure);
@@ -118,7 +118,7 @@ impl OwnKeys {
         write(&self.file, &differ)?;
         Ok(MergeOutcome {
             brought,
-            left_behind: names(&differ),
+            left_behind: key_names(&differ),
             saved_to: Some(self.file),
             why: LeftReason::OtherValues,
         })
@@ -178,7 +178,7 @@ async fn read_all_cells(client: &Client) -> Result<Vec<Cell>, Abort> {
     Ok(all)
 }
 
-fn names(cells: &[Cell]) -> Vec<String> {
+fn key_names(cells: &[Cell]) -> Vec<String> {
     cells.iter().map(|cell| cell.key.clone()).collect()
 }
 

@@ -52,7 +52,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
         .strip_prefix(heading.trim_end_matches('.'))
         .unwrap_or(&rest)
         .trim_start_matches([',', '.', ';', ' ']);
-    let y = sentence(canvas, first, &heading, &cut(&capitalised(rest), 400)) + 1;
+    let y = sentence(canvas, first, &heading, &cut(&capitalise_first_letter(rest), 400)) + 1;
     if y >= last {
         return;
     }
@@ -72,11 +72,11 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
             _ => Style::new(),
         };
         let text = vec![Span::styled(describe_evidence(&entry.what), style)];
-        overview::item(canvas, (0, width), y, &at, text, times);
+        overview::draw_list_row(canvas, (0, width), y, &at, text, times);
     }
 }
 
-fn capitalised(text: &str) -> String {
+fn capitalise_first_letter(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
 }
@@ -149,7 +149,7 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
         for sibling in siblings.iter().take(last.saturating_sub(y)) {
             let at = model.clock(sibling.at_unix_ms / 1_000, "%H:%M:%S");
             let value = cut(&sibling.value.to_string(), width);
-            overview::item(
+            overview::draw_list_row(
                 canvas,
                 (0, width),
                 y,

@@ -18,8 +18,8 @@ const COMPACT_HEIGHT: usize = 8;
 pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect, buffer: &mut Buffer) -> u64 {
     let mut canvas = Canvas::new(buffer, area, palette);
     let is_compact = canvas.height() < COMPACT_HEIGHT;
-    let first = if is_compact { 0 } else { bar(&mut canvas, model) };
-    let last = if is_compact || !with_keys { canvas.height() } else { keys(&mut canvas, model) };
+    let first = if is_compact { 0 } else { draw_title_bar(&mut canvas, model) };
+    let last = if is_compact || !with_keys { canvas.height() } else { draw_key_bindings(&mut canvas, model) };
     match &model.screen {
         Screen::Overview => return overview::draw(&mut canvas, model, first, last),
         Screen::Evidence(_) => details::evidence(&mut canvas, model, first, last),
@@ -33,7 +33,7 @@ pub(crate) fn draw(model: &Model, with_keys: bool, palette: Palette, area: Rect,
 }
 
 /// Draws the title bar: the overlay, the daemon's name, the traffic and the time. Returns the first free line.
-fn bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
+fn draw_title_bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
     let width = canvas.width();
     let name = short(&model.status.name);
     let overlay =
@@ -56,7 +56,7 @@ fn bar(canvas: &mut Canvas<'_>, model: &Model) -> usize {
 }
 
 /// Draws the key bindings of the current screen in the last line. Returns the index of that line.
-fn keys(canvas: &mut Canvas<'_>, model: &Model) -> usize {
+fn draw_key_bindings(canvas: &mut Canvas<'_>, model: &Model) -> usize {
     let last = canvas.height() - 1;
     let text = match &model.screen {
         _ if model.is_typing => format!("filter: {}_   ⏎ keep  esc clear", model.filter),

@@ -19,7 +19,7 @@ const HEARD_SHOWN_FROM_COLUMNS: usize = 56;
 const STATE_SHOWN_FROM_COLUMNS: usize = 44;
 /// The width of the state column, which fits `suspected, down in 12 s`.
 const STATE_WIDTH: usize = 23;
-const GAP: usize = 2;
+const COLUMN_GAP: usize = 2;
 const NAME_WIDTH_MIN: usize = 8;
 const NAME_WIDTH_MAX: usize = 20;
 
@@ -39,35 +39,39 @@ struct Columns {
 impl Columns {
     fn new(width: usize, name: usize) -> Self {
         let name = name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX).min(width / 3);
-        let state = if width >= STATE_SHOWN_FROM_COLUMNS { STATE_WIDTH + GAP } else { 0 };
+        let state = if width >= STATE_SHOWN_FROM_COLUMNS { STATE_WIDTH + COLUMN_GAP } else { 0 };
         let heard = if width >= HEARD_SHOWN_FROM_COLUMNS { 8 } else { 0 };
         let more = if width >= WIDE_LAYOUT_COLUMNS { 14 } else { 0 };
-        let rest = width.saturating_sub(name + GAP + state + heard + more);
+        let rest = width.saturating_sub(name + COLUMN_GAP + state + heard + more);
         let short = match width {
-            WIDE_LAYOUT_COLUMNS.. => (rest - GAP) / 2,
-            MEDIUM_LAYOUT_COLUMNS.. => (rest - GAP) * 3 / 7,
+            WIDE_LAYOUT_COLUMNS.. => (rest - COLUMN_GAP) / 2,
+            MEDIUM_LAYOUT_COLUMNS.. => (rest - COLUMN_GAP) * 3 / 7,
             _ => 0,
         };
         // A column covers at least one second.
         let short = short.min(60);
-        let long = rest.saturating_sub(if short > 0 { short + GAP } else { 0 }).min(SPAN_S as usize);
+        let long = rest.saturating_sub(if short > 0 { short + COLUMN_GAP } else { 0 }).min(SPAN_S as usize);
         Columns { name, long, short, state, heard, more }
     }
 
-    fn long_x(&self) -> usize {
-        self.name + GAP
+    fn long_strip_x(&self) -> usize {
+        self.name + COLUMN_GAP
     }
 
-    fn short_x(&self) -> usize {
-        self.long_x() + self.long + GAP
+    fn short_strip_x(&self) -> usize {
+        self.long_strip_x() + self.long + COLUMN_GAP
     }
 
     fn state_x(&self) -> usize {
-        if self.short > 0 { self.short_x() + self.short + GAP } else { self.long_x() + self.long + GAP }
+        if self.short > 0 {
+            self.short_strip_x() + self.short + COLUMN_GAP
+        } else {
+            self.long_strip_x() + self.long + COLUMN_GAP
+        }
     }
 
-    fn heard_x(&self) -> usize {
-        self.state_x() + self.state.saturating_sub(GAP)
+    fn last_heard_x(&self) -> usize {
+        self.state_x() + self.state.saturating_sub(COLUMN_GAP)
     }
 }
 
@@ -126,15 +130,17 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     let selected = rows.iter().position(|row| Some(row.member.id) == model.selected).unwrap_or_default();
     let shown = all.min(available);
     let from = (selected + 1).saturating_sub(shown);
-    let mut y = if has_heading { heading(canvas, y, model, &columns, (from, shown, all)) } else { y };
+    let mut y =
+        if has_heading { draw_table_heading(canvas, y, model, &columns, (from, shown, all)) } else { y };
     for row in rows.iter().skip(from).take(shown) {
-        member(canvas, y, model, &columns, row, [long, minute]);
+        draw_member_row(canvas, y, model, &columns, row, [long, minute]);
         y += 1;
     }
     if !healthy.is_empty() && from + shown >= all && shown > 0 {
         let recorded: Vec<Option<usize>> = healthy.iter().map(|row| row.recorded).collect();
         canvas.put(0, y, columns.name, count(healthy.len() as u64, "other"));
-        let strips = [(columns.long_x(), long, columns.long), (columns.short_x(), minute, columns.short)];
+        let strips =
+            [(columns.long_strip_x(), long, columns.long), (columns.short_strip_x(), minute, columns.short)];
         for (x, scale, width) in strips.into_iter().filter(|(_, _, width)| *width > 0) {
             let strip = canvas.palette.strip(scale.samples(model, &recorded));
             canvas.put(x, y, width, strip);
@@ -143,13 +149,13 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
         y += 1;
     }
     if has_heading {
-        axis(canvas, y, model, &columns, long);
-        lists(canvas, model, y + 2, last);
+        draw_time_axis(canvas, y, model, &columns, long);
+        draw_incidents_and_writes(canvas, model, y + 2, last);
     }
     long.step
 }
 
-fn heading(
+fn draw_table_heading(
     canvas: &mut Canvas<'_>,
     y: usize,
     model: &Model,
@@ -163,25 +169,25 @@ fn heading(
     };
     let members = if shown < all { format!("{}-{}/{all}", from + 1, from + shown) } else { "MEMBER".into() };
     put(0, columns.name, &members);
-    put(columns.long_x(), columns.long, "15 MINUTES");
-    put(columns.short_x(), columns.short, "LAST MINUTE");
+    put(columns.long_strip_x(), columns.long, "15 MINUTES");
+    put(columns.short_strip_x(), columns.short, "LAST MINUTE");
     let then = model.past().map(|at| format!("AT {}", model.clock(at, "%H:%M:%S")));
     put(columns.state_x(), columns.state, then.as_deref().unwrap_or("NOW"));
     if then.is_some() {
         return y + 1;
     }
     if columns.heard > 0 {
-        canvas.put_right(columns.heard_x(), y, columns.heard, Span::styled("HEARD", FAINT));
+        canvas.put_right(columns.last_heard_x(), y, columns.heard, Span::styled("HEARD", FAINT));
     }
     if columns.more > 0 {
-        let x = columns.heard_x() + columns.heard;
+        let x = columns.last_heard_x() + columns.heard;
         canvas.put_right(x, y, 8, Span::styled("RTT", FAINT));
         canvas.put_right(x + 8, y, 6, Span::styled("φ", FAINT));
     }
     y + 1
 }
 
-fn member(
+fn draw_member_row(
     canvas: &mut Canvas<'_>,
     y: usize,
     model: &Model,
@@ -194,7 +200,7 @@ fn member(
     let star = if row.member.is_self { " *" } else { "" };
     let name = cut(&row.name, columns.name.saturating_sub(star.len()));
     canvas.put(0, y, columns.name, vec![Span::styled(name, style), Span::raw(star)]);
-    let strips = [(columns.long_x(), columns.long), (columns.short_x(), columns.short)];
+    let strips = [(columns.long_strip_x(), columns.long), (columns.short_strip_x(), columns.short)];
     for ((x, width), scale) in strips.into_iter().zip(scales) {
         if width > 0 {
             let strip = canvas.palette.strip(scale.samples(model, &[row.recorded]));
@@ -202,7 +208,7 @@ fn member(
         }
     }
     if columns.state > 0 {
-        let text = Span::styled(state(model, row), canvas.palette.word(row.health.kind()));
+        let text = Span::styled(format_member_state(model, row), canvas.palette.word(row.health.kind()));
         canvas.put(columns.state_x(), y, STATE_WIDTH, text);
     }
     // The remaining columns are live measurements, so they are not shown for a past moment.
@@ -211,10 +217,15 @@ fn member(
     }
     let time = |ms: Option<f64>| ms.map_or(UNKNOWN.into(), human::duration_ms);
     if columns.heard > 0 {
-        canvas.put_right(columns.heard_x(), y, columns.heard, time(row.member.heard_ms.map(|ms| ms as f64)));
+        canvas.put_right(
+            columns.last_heard_x(),
+            y,
+            columns.heard,
+            time(row.member.heard_ms.map(|ms| ms as f64)),
+        );
     }
     if columns.more > 0 {
-        let x = columns.heard_x() + columns.heard;
+        let x = columns.last_heard_x() + columns.heard;
         let answers =
             !matches!(row.health.kind(), HealthKind::Down | HealthKind::Suspect | HealthKind::Stopped);
         canvas.put_right(x, y, 8, time(row.member.rtt_ms.filter(|_| answers)));
@@ -224,7 +235,7 @@ fn member(
 }
 
 /// The state in words.
-fn state(model: &Model, row: &Row<'_>) -> String {
+fn format_member_state(model: &Model, row: &Row<'_>) -> String {
     let is_live = model.past().is_none();
     match row.health.kind() {
         HealthKind::Behind => match row.member.behind.filter(|n| is_live && *n > 0) {
@@ -240,7 +251,7 @@ fn state(model: &Model, row: &Row<'_>) -> String {
 }
 
 /// Draws the time labels below the strips, and a cursor at the displayed second.
-fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: TimeScale) {
+fn draw_time_axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, long: TimeScale) {
     let now = if model.is_daemon_unresponsive() { model.clock(model.end(), "%H:%M") } else { "now".into() };
     let begin = model.clock(long.first() * long.step, "%H:%M");
     let cursor = model.at.and_then(|at| Some((long.column(at)?, at)));
@@ -254,22 +265,22 @@ fn axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Columns, lon
             } else {
                 (column.saturating_sub(time.len()), format!("{time}▲"))
             };
-            canvas.put(columns.long_x() + x, y, columns.long, Span::styled(text, BOLD));
+            canvas.put(columns.long_strip_x() + x, y, columns.long, Span::styled(text, BOLD));
         }
         None => {
-            canvas.put(columns.long_x(), y, columns.long, Span::styled(begin, FAINT));
+            canvas.put(columns.long_strip_x(), y, columns.long, Span::styled(begin, FAINT));
             if columns.long > 9 {
-                canvas.put_right(columns.long_x(), y, columns.long, Span::styled(now.clone(), FAINT));
+                canvas.put_right(columns.long_strip_x(), y, columns.long, Span::styled(now.clone(), FAINT));
             }
         }
     }
     if columns.short > 0 {
-        canvas.put(columns.short_x(), y, columns.short, Span::styled("-60 s", FAINT));
-        canvas.put_right(columns.short_x(), y, columns.short, Span::styled(now, FAINT));
+        canvas.put(columns.short_strip_x(), y, columns.short, Span::styled("-60 s", FAINT));
+        canvas.put_right(columns.short_strip_x(), y, columns.short, Span::styled(now, FAINT));
     }
 }
 
-fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
+fn draw_incidents_and_writes(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     // Don't draw a heading without rows.
     if last < first + 2 {
         return;
@@ -291,7 +302,14 @@ fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
         };
         let style = if incident.until.is_none() { canvas.palette.word(incident.kind) } else { Style::new() };
         let text = Span::styled(describe_incident(model, incident), style);
-        item(canvas, (0, half), first + 1 + n, &model.clock(incident.from, "%H:%M:%S"), vec![text], lasted);
+        draw_list_row(
+            canvas,
+            (0, half),
+            first + 1 + n,
+            &model.clock(incident.from, "%H:%M:%S"),
+            vec![text],
+            lasted,
+        );
     }
     if !is_wide {
         return;
@@ -302,12 +320,19 @@ fn lists(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let writes = model.writes.iter().filter(|write| model.at.is_none_or(|at| write.at_unix_ms / 1_000 <= at));
     for (n, write) in writes.take(rows).enumerate() {
         let at = model.clock(write.at_unix_ms / 1_000, "%H:%M:%S");
-        item(canvas, (x, width - x), first + 1 + n, &at, change(write), replication(write));
+        draw_list_row(
+            canvas,
+            (x, width - x),
+            first + 1 + n,
+            &at,
+            format_write(write),
+            format_replication(write),
+        );
     }
 }
 
 /// Draws a list row: a time, a text, and a right-aligned value. The text is truncated before it reaches the value.
-pub(super) fn item(
+pub(super) fn draw_list_row(
     canvas: &mut Canvas<'_>,
     (x, width): (usize, usize),
     y: usize,
@@ -316,9 +341,9 @@ pub(super) fn item(
     value: String,
 ) {
     let value = Span::styled(value, FAINT);
-    let end = value.width() + GAP;
+    let end = value.width() + COLUMN_GAP;
     canvas.put(x, y, width, Span::styled(at.to_owned(), FAINT));
-    let x_text = at.len() + GAP;
+    let x_text = at.len() + COLUMN_GAP;
     let available = width.saturating_sub(x_text + end);
     let line = Line::from(text);
     let is_cut = line.width() > available;
@@ -351,7 +376,7 @@ fn describe_incident(model: &Model, incident: &Incident) -> String {
 }
 
 /// Formats a write and its writer: `visits + 4 by pi`.
-fn change(write: &LatestWrite) -> Vec<Span<'static>> {
+fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
     let key = short(&key_path(&write.key, &write.field));
     let value = match &write.what {
         AppliedOp::Set { .. } | AppliedOp::Merge { .. } => format!(" = {}", change_value(&write.what)),
@@ -368,7 +393,7 @@ fn change(write: &LatestWrite) -> Vec<Span<'static>> {
 }
 
 /// Formats how many members have a write, or which members lack it.
-fn replication(write: &LatestWrite) -> String {
+fn format_replication(write: &LatestWrite) -> String {
     match (&write.lacked_by[..], write.after_ms) {
         (_, Some(ms)) => format!("on {} after {}", thousands(write.on), human::duration_ms(ms as f64)),
         ([], None) => format!("on {} of {}", thousands(write.on), thousands(write.of)),
