@@ -3,7 +3,7 @@
 //! Shows what an acknowledgement means, and what a counter is. Ada accepts increments while bob is away, and bob accepts
 //! others while ada is away. Each increment is acknowledged once it is durable on the member that accepted it. When the
 //! two reconnect, every acknowledged increment counts once. In a register, one value would have overwritten the other; a
-//! *counter* keeps one sum per writer and generation and adds them up.
+//! *counter* keeps one sum per run of each writer and adds them up.
 //!
 //! ```console
 //! $ cargo run --example counter

@@ -45,7 +45,7 @@ pub(crate) struct Global {
         hide_possible_values = true
     )]
     pub(crate) color: Color,
-    /// The invocation, for the commands in hints.
+    /// The program path and flags with which this process was invoked. Commands that hints suggest repeat them.
     #[arg(skip)]
     pub(crate) invocation: Invocation,
 }

@@ -27,7 +27,7 @@ pub(crate) fn init_overlay(
     Ok(InitReply { overlay, name: name.to_string(), id, root: root.to_string() })
 }
 
-/// The root key of the overlay in a data directory.
+/// Reads the overlay's root key from a data directory. Returns the overlay's name, and the key as a printable code.
 pub(crate) fn root(data: &Path) -> Result<(OverlayName, RootCode), Failure> {
     chinwag_daemon::data_dir::root_of(data)
 }
@@ -65,7 +65,7 @@ pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result
     let status = command.status().map_err(failed)?;
     match status.code() {
         Some(0) => Ok(()),
-        // The child has printed the error.
+        // The daemon's process has already printed the error.
         Some(code) => {
             Err(Abort::Reported(u8::try_from(code).ok().and_then(Exit::from_code).unwrap_or(Exit::Bug)))
         }

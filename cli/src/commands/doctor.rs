@@ -39,7 +39,7 @@ impl DoctorArgs {
         let mut findings = vec![check_runtime_dir(&context.runtime)];
         let listing = context.runtime.list().unwrap_or_default();
         findings.extend(check_running_daemons(&listing).await);
-        // `runtime` above has already reported a runtime directory that cannot be used.
+        // `check_runtime_dir` above has already reported a runtime directory that cannot be used.
         let usable = context.runtime.check().is_ok();
         let client = match &self.data {
             Some(data) if usable && context.global.name.is_none() && context.global.socket.is_none() => {
@@ -65,7 +65,7 @@ impl DoctorArgs {
             Err(failure) if matches!(failure.kind, Kind::Timeout | Kind::Unreachable | Kind::Gone) => {
                 let entry = listing.live.into_iter().find(|entry| entry.socket == client.socket());
                 let Some(entry) = entry else { return Err(failure) };
-                // `running` has already reported that this daemon does not answer.
+                // `check_running_daemons` has already reported that this daemon does not answer.
                 Ok(offline_report(Some(entry.name.to_string()), entry.data, findings))
             }
             Err(failure) => Err(failure),

@@ -47,7 +47,7 @@ pub(crate) struct ImportArgs {
     wait: WaitArgs,
 }
 
-/// The treatment of a key that exists.
+/// The value of `--existing`: what an import does with a key that the daemon already has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub(super) enum Existing {
     /// End with an error
@@ -59,7 +59,7 @@ pub(super) enum Existing {
     Overwrite,
 }
 
-/// The counts of an import.
+/// The numbers of keys that an import wrote or skipped.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 struct Imported {
     /// Number of written keys, including overwritten keys.
@@ -417,7 +417,7 @@ impl Import {
         }
         summary += &omitted.summary();
         match &self.last {
-            // With --wait, every batch has met the wait, so the last reply is representative of all batches.
+            // With --wait, every batch has reached the required members, so the last reply is representative of all batches.
             Some(reply) => format!("{summary} · {}", format_replication(reply)),
             None => summary,
         }

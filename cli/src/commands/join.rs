@@ -45,7 +45,7 @@ pub(crate) struct JoinArgs {
     data: Option<PathBuf>,
 }
 
-/// The result of a join, with what became of the daemon's own keys.
+/// The result of a join, and whether the keys that the daemon stored before the join were merged.
 #[derive(Debug, Serialize)]
 struct Joined {
     #[serde(flatten)]
@@ -145,7 +145,7 @@ impl JoinArgs {
         // The join has succeeded, so a failure of this status request is ignored.
         if let Ok(after) = client.status().await {
             (reply.members, reply.keys) = (after.in_sync.of, after.keys);
-            // An evicted node has joined anew, with another key.
+            // An evicted node has joined anew, with another identity key.
             was_member &= after.id == status.id;
         }
         Ok(Joined { reply, own_keys, was_member })

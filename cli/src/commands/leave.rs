@@ -8,7 +8,7 @@ use indicatif::ProgressBar;
 use std::convert::Infallible;
 use std::time::Duration;
 
-/// The interval at which the hand-over's progress is polled.
+/// The polling interval for the progress of handing this daemon's writes and DHT records over to other members.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Leave the overlay permanently, and stop the daemon

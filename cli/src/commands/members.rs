@@ -34,7 +34,7 @@ pub(crate) struct MembersArgs {
     first: bool,
 }
 
-/// A state, as it is typed.
+/// A member's state, as a value of `--state`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum StateName {
     /// The member answers pings.

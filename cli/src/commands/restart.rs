@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 /// The timeout for a daemon's start. It is long because a daemon may have to load a million keys first.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The interval at which the start is polled.
+/// The interval between two checks of whether the daemon has restarted.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Restart the daemon with the same settings
@@ -38,7 +38,7 @@ impl RestartArgs {
     }
 }
 
-/// Waits until the daemon answers with a new generation.
+/// Waits until the daemon answers with a new generation number, which shows that it has restarted.
 async fn wait_until_restarted(
     context: &Context,
     client: &Client,

@@ -63,7 +63,7 @@ impl WatchArgs {
         }
     }
 
-    /// Watches until the count is reached or the daemon stops.
+    /// Prints changes until `--count` changes are printed or the daemon stops.
     async fn watch(&self, context: &mut Context, printer: &mut WatchPrinter) -> Result<(), Abort> {
         let client = context.client()?;
         let mut watch = client.watch_after(self.pattern.as_deref(), printer.after.as_ref()).await?;
@@ -74,11 +74,11 @@ impl WatchArgs {
     }
 }
 
-/// Prints the items of a watch, and tracks the position from which to resume.
+/// Prints the items of a watch, and tracks the position in the daemon's stream of changes from which to resume.
 struct WatchPrinter {
     /// The number of changes left to print; `None` without `--count`.
     left: Option<u64>,
-    /// The position to continue from.
+    /// The position in the daemon's stream of changes from which a reconnected watch continues.
     after: Option<Position>,
     /// The column widths. They only grow, so that the columns of a long watch stay aligned.
     widths: ColumnWidths,
@@ -99,7 +99,7 @@ impl WatchPrinter {
                     let line = self.widths.line(change, &timestamp_ms(change.at_unix_ms));
                     out.line(&line)?;
                 }
-                // Changes that arrive between the cells of a reset have no position, so the previous position is kept.
+                // While the daemon resends all current cells (a reset), changes have no stream position; keep the last.
                 self.after = change.position.clone().or(self.after.take());
                 self.left = self.left.map(|n| n - 1);
             }

@@ -15,7 +15,7 @@ use chinwag_base::key::printable;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The timeout for looking up an interrupted write.
+/// The timeout for asking the daemon how far a write has replicated, after Ctrl-C interrupted its `--wait`.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags `--wait` and `--timeout`.
@@ -31,7 +31,7 @@ pub(crate) struct WaitArgs {
     pub(crate) timeout: Option<Duration>,
 }
 
-/// The condition of a write.
+/// The flag `--if`, which makes a write conditional.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct IfArgs {
     /// Write only if the condition holds, else exit with code 6: absent (the key holds nothing), value=TEXT (the key is
@@ -49,7 +49,7 @@ impl IfArgs {
     }
 }
 
-/// The field of a map.
+/// The flag `--field`, which selects a field of a map.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct FieldArgs {
     /// A field of the key, which makes the key a map; repeat it for nested fields: --field address --field city

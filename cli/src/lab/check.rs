@@ -1,4 +1,4 @@
-//! The smoke test: seven steps in the life cycle of an overlay, each with its duration and its budget.
+//! The smoke test: seven steps in the life cycle of an overlay, each with its measured duration and its time budget.
 //!
 //! The exit code depends only on behaviour, with [`STEP_TIMEOUT`] for each step: a slow machine is not a broken overlay.
 //! Steps over their budget are marked.
@@ -57,7 +57,7 @@ impl Schema for CheckReply {
     const SCHEMA: &'static str = "chinwag.check/1";
 }
 
-/// The steps, in their order.
+/// The steps of the smoke test, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Step {
@@ -124,7 +124,7 @@ fn check_failure(what: String, because: String) -> Failure {
     Failure::new(Kind::CheckFailed, what).because(because)
 }
 
-/// Reads the record through a daemon.
+/// Reads the smoke test's DHT record through a daemon.
 async fn find_record(through: &Child) -> Result<(), Failure> {
     let cell = through.client()?.dht_cell(RECORD_KEY, &DhtCellQuery::default()).await?;
     let expected = Content::Register { value: RECORD_VALUE.into(), siblings: Vec::new() };

@@ -1,4 +1,4 @@
-//! One daemon of a lab, as a process.
+//! The child process of one daemon in a lab (the local test overlay of `chinwag lab`).
 
 use super::POLL_INTERVAL;
 use super::dir::LabDir;
@@ -46,7 +46,7 @@ impl Child {
         };
         lab_dir.write_default_config(name)?;
         let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-        // The variables configure the user's own daemon. Only the log filter applies to a lab too.
+        // The `CHINWAG_*` variables configure the user's own daemon. Only the log filter applies to a lab's daemons too.
         for (variable, _) in std::env::vars_os() {
             if variable.as_encoded_bytes().starts_with(b"CHINWAG_") && variable != "CHINWAG_LOG" {
                 command.env_remove(variable);
@@ -127,7 +127,7 @@ impl Child {
         format!("  {:<6} {address:<16} {id}  pid {}  {note}", self.name(), self.pid).trim_end().to_owned()
     }
 
-    /// Waits until the daemon has published its runtime entry, which it does once its API socket listens.
+    /// Waits until the daemon has published its entry in the runtime directory, which it does once its API socket listens.
     pub(super) async fn wait_until_up(
         &mut self,
         runtime: &Runtime,
@@ -173,7 +173,7 @@ impl Child {
         loop {
             let status = client.status().await?;
             if status.overlay.is_some() && status.members.alive > 1 {
-                // The entry has addresses only once the daemon listens.
+                // The daemon's runtime entry has addresses only once the daemon listens for peers.
                 if let Some(entry) = &mut self.entry {
                     entry.addresses = status.addresses;
                 }

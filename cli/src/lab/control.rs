@@ -1,4 +1,4 @@
-//! Carries out the actions of the lab's web page: writes, pauses, kills, restarts and cuts.
+//! Carries out the actions of the lab's web page: writes, pauses, kills, restarts and simulated partitions.
 //!
 //! One task owns the lab's daemons. The web server's handlers send closures to that task, which runs them between log lines.
 
@@ -100,7 +100,7 @@ impl LabControl for LabHandle {
             LabAction::Resume(name) => {
                 let member = name.clone();
                 self.run_job(move |lab| lab.member(&member).map(Child::resume)).await??;
-                // The cut may have changed while the daemon was paused.
+                // The simulated partition may have changed while the daemon was paused.
                 self.apply_partition(Some(name)).await
             }
             LabAction::Kill(name) => {
@@ -121,7 +121,7 @@ pub(super) type PartitionRequest = (Client, Vec<NodeId>);
 pub(super) async fn send_partition_requests(requests: Vec<PartitionRequest>) -> Result<(), Failure> {
     let asked = requests.into_iter().map(|(client, ids)| async move {
         match client.with_timeout(ANSWER_TIMEOUT).lab_cut(ids).await {
-            // The daemon was killed meanwhile, and gets the cut when it starts.
+            // The daemon was killed meanwhile, and is told about the partition when it restarts.
             Err(failure) if matches!(failure.kind, Kind::Unreachable | Kind::Gone) => Ok(()),
             answer => answer.map(drop),
         }

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 
 /// The most daemons in one lab. Each is a process with a few threads and up to 30 MB.
 pub(crate) const DAEMONS_MAX: u8 = 64;
-/// The timeout of one step.
+/// The timeout of one step of a lab, such as a daemon's start or the daemons' convergence.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which daemons are polled. A request costs well below a millisecond.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -42,7 +42,7 @@ struct LabReply {
     digest: Digest,
     after_ms: u64,
     dir: PathBuf,
-    /// The page's address, with --web.
+    /// The address of the lab's web page; `None` without `--web`.
     #[serde(skip_serializing_if = "Option::is_none")]
     url: Option<String>,
 }
@@ -60,7 +60,7 @@ impl Schema for LabReply {
     const SCHEMA: &'static str = "chinwag.lab/1";
 }
 
-/// The daemons and their directories.
+/// A local test overlay: its daemon processes and their directories.
 pub(crate) struct Lab {
     lab_dir: LabDir,
     children: Vec<Child>,

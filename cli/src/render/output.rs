@@ -32,7 +32,7 @@ pub(crate) enum Tone {
     Heading,
     /// Secondary text.
     Faint,
-    /// One of several sources, told apart by colour.
+    /// The name of one of several sources of output, such as a lab's daemons. The index selects the colour.
     Source(usize),
     /// Black on white, for QR codes.
     Ink,

@@ -71,7 +71,7 @@ pub(crate) struct MemberView {
     /// Whether this member is the queried daemon.
     #[serde(rename = "self", default)]
     pub(crate) is_self: bool,
-    /// The member's health, as a byte.
+    /// The member's health, in the one-byte encoding of the history's samples.
     pub(crate) health: u8,
     /// The number of writes that the member lacks.
     #[serde(default)]
@@ -96,7 +96,7 @@ impl MemberView {
 pub(crate) struct Summary {
     /// The most important fact.
     pub(crate) heading: String,
-    /// The details.
+    /// The details below the heading; may be empty.
     pub(crate) line: String,
     /// Whether all members are up and have the same state.
     pub(crate) is_agreed: bool,
@@ -108,7 +108,7 @@ impl Summary {
     }
 }
 
-/// Summarises a view. The first case that applies becomes the heading.
+/// Summarises the overlay's state in `view`. The most important fact becomes the heading.
 pub(crate) fn summarize(view: &View) -> Summary {
     let name = &view.name;
     match (view.failure, &view.at) {

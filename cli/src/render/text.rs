@@ -4,7 +4,7 @@ use chinwag_api::Bytes;
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
-/// An unknown value in a table.
+/// The placeholder for an unknown value in a table.
 pub(crate) const UNKNOWN: &str = "–";
 
 /// Formats a number with thousands separators: `1,204`.

@@ -4,7 +4,7 @@ use super::text::UNKNOWN;
 use chinwag_api::human;
 use jiff::{Timestamp, Zoned};
 
-/// The wall clock.
+/// Returns the wall-clock time in milliseconds since the Unix epoch.
 pub(crate) fn now_unix_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default()
 }

@@ -35,7 +35,7 @@ pub(crate) fn summary(content: &Content) -> String {
     }
 }
 
-/// The value after a change.
+/// Formats the value of a key after a change.
 pub(crate) fn change_value(what: &AppliedOp) -> String {
     let value = |value: &Bytes| quoted_value(value);
     match what {

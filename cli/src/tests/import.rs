@@ -38,7 +38,7 @@ async fn export_prints_one_line_per_key_across_pages() {
     assert_eq!(env.chinwag(&["export", "a"]).await, output(0, &out, "2 keys exported\n"));
     assert_eq!(env.chinwag(&["export", "a", "--json"]).await, output(0, &out, ""));
 
-    // An empty page ends the export, even if it has a `next`.
+    // An empty page ends the export, even if it has a `next` cursor.
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&Cells { cells: vec![], next: Some("z".into()) }));
     assert_eq!(env.chinwag(&["export"]).await, output(0, "", "0 keys exported\n"));
 }

@@ -40,7 +40,7 @@ pub(crate) enum Detail {
     Reach(Reach),
 }
 
-/// Fetches the overview's data, with the history since `after`.
+/// Fetches the overview's data, with the members' health history since the cursor `after`.
 pub(crate) async fn replies(client: &Client, after: Option<(u64, u64)>) -> Result<Replies, Failure> {
     let client = client.clone().with_timeout(REPLY_TIMEOUT);
     let (status, members, history, writes) = tokio::try_join!(

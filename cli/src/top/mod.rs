@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// The refresh interval.
+/// The interval at which the daemon's data is fetched again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of a frame that goes to a file or a pipe.
 const DEFAULT_FRAME_SIZE: (u16, u16) = (120, 40);

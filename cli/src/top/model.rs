@@ -33,7 +33,7 @@ pub(crate) enum Screen {
 /// The order of the members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Sort {
-    /// This daemon, then by name.
+    /// The queried daemon first, then the other members by name.
     #[default]
     Name,
     Worst,
@@ -65,13 +65,13 @@ pub(crate) enum Action {
 #[derive(Debug, Clone)]
 pub(crate) struct Row<'a> {
     pub(crate) name: String,
-    /// The member's row in the history.
+    /// The index of the member's row of samples in the health history.
     pub(crate) recorded: Option<usize>,
     pub(crate) health: MemberHealth,
     pub(crate) member: &'a Member,
 }
 
-/// The state of the program.
+/// The state of `chinwag top`: the daemon's latest replies, and the user's screen and selection.
 #[derive(Debug)]
 pub(crate) struct Model {
     pub(crate) status: Status,
@@ -80,7 +80,7 @@ pub(crate) struct Model {
     pub(crate) timeline: Timeline,
     pub(crate) detail: Option<Result<Detail, Failure>>,
     pub(crate) screen: Screen,
-    /// The second that is shown, if not the present.
+    /// The past second that the user has selected, in Unix time; `None` in the live view.
     pub(crate) at: Option<u64>,
     pub(crate) selected: Option<NodeId>,
     pub(crate) sort: Sort,
@@ -89,7 +89,7 @@ pub(crate) struct Model {
     pub(crate) is_paused: bool,
     /// The number of seconds that one column of the health strip covered in the last frame.
     pub(crate) column_s: u64,
-    /// The digest of the state at the time of `detail`.
+    /// The digest of the daemon's replicated state when `detail` was fetched.
     detail_of: Option<Digest>,
     /// The second of the last reply, while the daemon is unresponsive.
     lost: Option<u64>,
@@ -122,7 +122,7 @@ impl Model {
         }
     }
 
-    /// Applies the replies of the second `now`, or records that the daemon is unresponsive.
+    /// Applies the daemon's replies, fetched at the Unix time `now`, or records that the daemon is unresponsive.
     pub(crate) fn update(&mut self, replies: Result<Replies, Failure>, now: u64) {
         match replies {
             Ok(replies) => {
@@ -140,7 +140,7 @@ impl Model {
         self.lost.is_some()
     }
 
-    /// The displayed second unless it is the present: the selected one, or that of the last reply.
+    /// Returns the displayed past second: the user's selection, or an unresponsive daemon's last reply. `None` if live.
     pub(crate) fn past(&self) -> Option<u64> {
         self.at.or(self.lost)
     }

@@ -12,7 +12,7 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// 02:52:50 UTC.
+/// The current time of the tests, in Unix seconds: 02:52:50 UTC.
 const NOW: u64 = 1_797_562_370;
 
 fn id(n: usize) -> NodeId {

@@ -33,7 +33,7 @@ pub(super) struct Incident {
 }
 
 impl Timeline {
-    /// Applies a reply, and drops samples older than [`SPAN_S`].
+    /// Applies a reply of `GET /v1/history`, and drops samples older than [`SPAN_S`].
     pub(super) fn update(&mut self, history: History) {
         match history {
             History::Whole(whole) => {
@@ -73,7 +73,7 @@ impl Timeline {
         }
     }
 
-    /// Returns the cursor for the next history request: the last recorded second, and the revision of the rows.
+    /// Returns the cursor for the next history request: the last recorded second, and the revision of the member list.
     pub(super) fn history_cursor(&self) -> Option<(u64, u64)> {
         Some((self.last()?, self.rows_rev))
     }
@@ -87,7 +87,7 @@ impl Timeline {
         self.seconds.from_unix_s + self.seconds.others.0.len() as u64
     }
 
-    /// The row of a member.
+    /// Returns the index of a member's row of health samples.
     pub(super) fn row(&self, id: &NodeId) -> Option<usize> {
         self.row_of.get(id).copied()
     }
@@ -168,7 +168,7 @@ impl Timeline {
             HealthKind::Blank | HealthKind::Indirect | HealthKind::InSync => None,
         };
         let mut found: Vec<Incident> = Vec::new();
-        // The class of the last sample, and the second after it.
+        // The kind of outage in the last non-blank sample (`None` if healthy), and the second after that sample.
         let (mut last, mut until) = (None, 0);
         for second in now.saturating_sub(SPAN_S - 1)..=now {
             let kind = self.health(Some(row), second).kind();

@@ -30,7 +30,7 @@ pub(crate) enum LabAction {
     Start(String),
 }
 
-/// `GET /lab`, and the reply to each `POST`.
+/// The state of a lab's processes and partition: the reply to `GET /lab`, and to each `POST` below `/lab`.
 #[derive(Debug, Serialize)]
 pub(crate) struct LabState {
     /// The daemon that the page shows unless a request names another one.
@@ -40,7 +40,7 @@ pub(crate) struct LabState {
     pub(crate) members: Vec<LabProcess>,
 }
 
-/// The actual state of a process, regardless of the membership's view.
+/// The actual state of a lab daemon's process, regardless of what the other members' failure detectors report.
 #[derive(Debug, Serialize)]
 pub(crate) struct LabProcess {
     pub(crate) name: String,
@@ -60,7 +60,7 @@ struct CutRequest {
 
 type LabResult = Result<Reply<LabState>, ErrorResponse>;
 
-/// The proxy, with writes allowed, and the routes below `/lab`.
+/// Builds the routes of a lab's page: the proxy to the daemons' API, with writes allowed, and the routes below `/lab`.
 pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
     let own = Router::new()
         .route("/lab", get(state::<L>))

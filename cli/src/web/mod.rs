@@ -139,7 +139,7 @@ impl<T: Schema> IntoResponse for Reply<T> {
     }
 }
 
-/// An error response (`chinwag.error/1`). The HTTP status follows from the error's kind, unless the guard sets it.
+/// An error response (`chinwag.error/1`). The HTTP status follows from the error's kind, unless an access check sets it.
 pub(crate) struct ErrorResponse {
     status: StatusCode,
     failure: Failure,

@@ -20,7 +20,7 @@ const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The size limit of a write request, which fits a JSON-escaped value of 64 KiB.
 const WRITE_BYTES_MAX: usize = 512 * 1024;
 
-/// The reads that the page needs.
+/// The API paths whose `GET` requests are forwarded, because the web page needs them.
 const FORWARDED_READ_PATHS: [&str; 6] =
     [paths::STATUS, paths::MEMBERS, paths::HISTORY, paths::WRITES, paths::CELLS, paths::REACH];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.

@@ -24,7 +24,7 @@ struct TestServer {
     _dir: tempfile::TempDir,
 }
 
-/// An answer: its status, its header and its body.
+/// An HTTP response: its status, its header and its body.
 struct HttpResponse {
     status: u16,
     head: String,

@@ -17,13 +17,13 @@ pub enum Due<I, E> {
     Event(E),
 }
 
-/// Hosts in virtual time, numbered from 0. Each runs at most one process, which has one core.
+/// Hosts in virtual time, numbered from 0. Each runs at most one process, which has one protocol core (state machine).
 pub struct Hosts<C: Core, E> {
     now: Moment,
     rng: ChaCha8Rng,
     hosts: Vec<Host<C, E>>,
     index: BTreeMap<NodeId, usize>,
-    /// Scheduled events, each with its host and the epoch of the process for which it was scheduled.
+    /// Scheduled events, each with its host and a number (the epoch) that identifies the process it is meant for.
     events: Queue<(usize, u64, E)>,
     ticks: BTreeSet<(Moment, usize)>,
     timers_late_us: Range<u64>,

@@ -1,4 +1,4 @@
-//! Protocol cores in virtual time, for tests and measurements.
+//! Runs protocol cores (state machines without I/O) in virtual time, for tests and measurements.
 //!
 //! A simulated world implements [`World`]: the effect of each output of a core on the network and the disks, and of
 //! each event on a host. Its [`Hosts`] have everything that all worlds share: the clock, the processes, and the queue of events

@@ -1,4 +1,4 @@
-//! The values of a file that were not written, and how a command reports them.
+//! The values of an export that `import` or `restore` did not write, and how the command reports them.
 
 use crate::render::output::Output;
 use crate::render::text;
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reason {
-    /// The value was ephemeral.
+    /// The value was ephemeral: it was bound to the lifetime of the daemon that wrote it.
     Ephemeral,
     /// The value is one of several concurrent values or types, and one daemon can write only one.
     Concurrent,
@@ -31,7 +31,7 @@ impl Reason {
     }
 }
 
-/// The values that were not written.
+/// The values of an export that an import or a restore did not write.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Omitted {
     /// Number of values whose ttl has passed. Expired values don't count as skipped.

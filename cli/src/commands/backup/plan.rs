@@ -47,7 +47,7 @@ impl Plan {
         let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
         let mut omitted = Omitted::default();
         let (outcome, written) = select_values_to_write(key, &wanted, &present, now_unix_ms, &mut omitted);
-        // A key whose values have all expired or are skipped stays as it is.
+        // If all wanted values have expired or are skipped, the key keeps its present content.
         if outcome.is_empty() {
             return Plan { ops: Vec::new(), omitted };
         }
@@ -244,7 +244,7 @@ impl BatchSize {
     /// Writes in one batch. A request takes four times as many, which leaves capacity for the deletions of existing
     /// values.
     pub(crate) const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
-    /// Bytes of keys and values in one batch: JSON can make them six times as long, which still fits a request.
+    /// The most bytes of keys and values in one batch. JSON escapes can make them six times as long, which fits a request.
     const BATCH_BYTES: usize = 1024 * 1024;
 
     pub(crate) fn of(op: &WriteOp) -> Self {

@@ -145,7 +145,7 @@ impl Escaper {
 /// Standard output as an [`AsyncWrite`].
 struct OutputWriter<'a> {
     out: &'a mut Output,
-    /// `None` if the exact bytes are written.
+    /// Escapes the output for a terminal; `None` if the exact bytes are written.
     escaper: Option<Escaper>,
     /// The error of the last write.
     error: Option<io::ErrorKind>,

@@ -9,7 +9,7 @@ use crate::render::{text, time};
 use chinwag_api::{DhtWritten, Exit, Failure, human};
 use std::time::Duration;
 
-/// Prints the outcome of a write.
+/// Prints the outcome of a DHT write.
 pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritten) -> Result<Exit, Abort> {
     if context.out.json(reply)? {
         return Ok(Exit::Yes);

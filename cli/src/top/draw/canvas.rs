@@ -52,7 +52,7 @@ impl Palette {
         if kind == HealthKind::Indirect { style.add_modifier(Modifier::DIM) } else { style }
     }
 
-    /// Renders health samples as a strip.
+    /// Renders health samples as a strip: a row of bar characters, one for each sample.
     pub(crate) fn strip(self, samples: impl IntoIterator<Item = HealthKind>) -> Vec<Span<'static>> {
         let mut spans: Vec<(HealthKind, String)> = Vec::new();
         for kind in samples {
@@ -65,7 +65,7 @@ impl Palette {
     }
 }
 
-/// The bar of a state as one character. The height shows how healthy a member is.
+/// Returns the bar character for a member's health. A higher bar means a healthier member.
 const fn glyph(kind: HealthKind) -> char {
     match kind {
         HealthKind::Blank => ' ',
@@ -90,12 +90,12 @@ const fn true_color(kind: HealthKind) -> Color {
     }
 }
 
-/// Secondary text.
+/// The style of secondary text.
 pub(crate) const FAINT: Style = Style::new().add_modifier(Modifier::DIM);
-/// Names and headings.
+/// The style of names and headings.
 pub(crate) const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
 
-/// A frame under construction.
+/// The area of the terminal buffer into which a frame is drawn.
 pub(crate) struct Canvas<'a> {
     buffer: &'a mut Buffer,
     area: Rect,

@@ -31,7 +31,7 @@ fn detail_or_placeholder<'m>(
     None
 }
 
-/// Draws a member's state, its health strip, and the failure detector's evidence, latest first.
+/// Draws a member's state, its health strip (a bar chart over time), and the failure detector's evidence, latest first.
 pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
     let Some(Detail::Evidence(explained)) =
         detail_or_placeholder(canvas, model, first, "Asking for the evidence…")
@@ -126,7 +126,7 @@ pub(super) fn keys(
     }
 }
 
-/// Whether there are concurrent values, or types.
+/// Whether a key's content has concurrent values or concurrent types.
 fn has_conflict(content: &Content) -> bool {
     match content {
         Content::Register { siblings, .. } => siblings.len() > 1,
@@ -228,7 +228,7 @@ pub(super) fn reach(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: 
     }
 }
 
-/// The key bindings, and the legend of the strip.
+/// Draws the key bindings, and the legend of the health bars.
 pub(super) fn help(canvas: &mut Canvas<'_>, first: usize, last: usize) {
     const KEYS: [(&str, &str); 11] = [
         ("↑ ↓", "choose a member or a key"),

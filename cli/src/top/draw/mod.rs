@@ -1,4 +1,4 @@
-//! Draws a frame: the summary, then the members, then the lists that fit.
+//! Draws a frame: the summary, then the members, then the lists of incidents and writes if they fit.
 
 mod canvas;
 mod details;

@@ -10,9 +10,9 @@ use chinwag_base::{HealthKind, MemberHealth};
 use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 
-/// The width from which φ, the round trip and the latest writes are shown.
+/// The smallest terminal width at which the phi-accrual value, the round-trip time and the latest writes are shown.
 const WIDE_LAYOUT_COLUMNS: usize = 110;
-/// The width from which the last minute has a strip of its own.
+/// The smallest terminal width at which the last minute has its own health strip (a bar chart over time).
 const MEDIUM_LAYOUT_COLUMNS: usize = 80;
 /// The terminal widths from which the time since a member's last response, and its state in words, are shown.
 const HEARD_SHOWN_FROM_COLUMNS: usize = 56;
@@ -26,9 +26,9 @@ const NAME_WIDTH_MAX: usize = 20;
 /// The column widths of the member table.
 struct Columns {
     name: usize,
-    /// The width of the strip for the last 15 minutes.
+    /// The width of the health strip for the last 15 minutes.
     long: usize,
-    /// The width of the strip for the last minute; zero if that strip is hidden.
+    /// The width of the health strip for the last minute; zero if that strip is hidden.
     short: usize,
     state: usize,
     heard: usize,
@@ -234,7 +234,7 @@ fn draw_member_row(
     }
 }
 
-/// The state in words.
+/// Formats a member's state in words, for the state column.
 fn format_member_state(model: &Model, row: &Row<'_>) -> String {
     let is_live = model.past().is_none();
     match row.health.kind() {
@@ -257,7 +257,7 @@ fn draw_time_axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Co
     let cursor = model.at.and_then(|at| Some((long.column(at)?, at)));
     match cursor {
         Some((column, at)) => {
-            // The time stands beside the arrow if it fits.
+            // Draw the displayed time beside the cursor's arrow if it fits.
             let time = model.clock(at, "%H:%M:%S");
             let is_left = column + 1 + time.len() <= columns.long;
             let (x, text) = if is_left {
@@ -402,7 +402,7 @@ fn format_replication(write: &LatestWrite) -> String {
     }
 }
 
-/// Draws one member's strip at the full width.
+/// Draws one member's health strip across the full width of the terminal.
 pub(super) fn strip(canvas: &mut Canvas<'_>, y: usize, model: &Model, recorded: Option<usize>) {
     let scale = TimeScale::new(SPAN_S, canvas.width().min(SPAN_S as usize), model.end());
     let samples =
