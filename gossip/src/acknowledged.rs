@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 /// Each member's clock at the end of its last connection.
 #[derive(Debug)]
-pub(crate) struct Acknowledged {
+pub(crate) struct AcknowledgedClocks {
     clocks: BTreeMap<NodeId, Clock>,
 }
 
-impl Acknowledged {
+impl AcknowledgedClocks {
     pub(crate) fn new(recovered: BTreeMap<NodeId, Clock>) -> Self {
-        Acknowledged { clocks: recovered }
+        AcknowledgedClocks { clocks: recovered }
     }
 
     /// Whether no member has ever acknowledged a write.
@@ -28,10 +28,10 @@ impl Acknowledged {
     /// Returns the clock of the writes that `member` has acknowledged. `peer` is the member's current connection, and `ours`
     /// is the local clock.
     pub(crate) fn clock(&self, member: NodeId, peer: Option<&Peer>, ours: &Clock) -> Clock {
-        let mut clock = self.earlier(member, peer).cloned().unwrap_or_default();
+        let mut clock = self.clock_unless_superseded(member, peer).cloned().unwrap_or_default();
         if let Some(peer) = peer {
-            clock.merge(peer.in_sync_at());
-            clock.merge(peer.known());
+            clock.merge(peer.clock_at_last_sync());
+            clock.merge(peer.known_clock());
         }
         // A peer can invent replica ids. Drop unknown ids, so that they aren't kept after the peer disconnects.
         if ours.contains_all(&clock) { clock } else { clock.only(ours.replicas()) }
@@ -39,12 +39,12 @@ impl Acknowledged {
 
     /// Whether `member` has acknowledged the write `dot`. `peer` is the member's current connection.
     pub(crate) fn covers(&self, member: NodeId, peer: Option<&Peer>, dot: Dot) -> bool {
-        peer.is_some_and(|peer| peer.covers(dot) || peer.in_sync_at().covers(dot))
-            || self.earlier(member, peer).is_some_and(|clock| clock.covers(dot))
+        peer.is_some_and(|peer| peer.covers(dot) || peer.clock_at_last_sync().covers(dot))
+            || self.clock_unless_superseded(member, peer).is_some_and(|clock| clock.covers(dot))
     }
 
     /// A member's clock at the end of its last connection.
-    pub(crate) fn last(&self, member: NodeId) -> Option<&Clock> {
+    pub(crate) fn clock_at_disconnect(&self, member: NodeId) -> Option<&Clock> {
         self.clocks.get(&member)
     }
 
@@ -64,7 +64,7 @@ impl Acknowledged {
     }
 
     /// The member's clock from its last connection, or `None` once the current connection has reported a newer clock.
-    fn earlier(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
+    fn clock_unless_superseded(&self, member: NodeId, peer: Option<&Peer>) -> Option<&Clock> {
         self.clocks.get(&member).filter(|_| !peer.is_some_and(Peer::is_clock_known))
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Minimum time between two [`Event::Partial`]. With no other member online, every commit would otherwise emit the event.
-const PARTIAL_SPACING: Duration = Duration::from_secs(1);
+const PARTIAL_EVENT_SPACING: Duration = Duration::from_secs(1);
 
 /// Which members are currently known to have the same state as this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(crate) struct Agreement {
     in_sync: BTreeSet<NodeId>,
     status: Status,
     /// The age of the oldest write that some member may lack.
-    oldest_write: Option<Age>,
+    oldest_write: Option<WriteAge>,
     /// The last time at which all members agreed, which caps the age of later writes. `None` after a restart, because a
     /// write may then have been missing for days.
     converged_at: Option<Moment>,
@@ -65,12 +65,12 @@ enum Status {
 /// A write's age, which was `was` at the moment `at`. A single [`Moment`] won't do, because it can't lie before the
 /// machine's start.
 #[derive(Debug, Clone, Copy)]
-struct Age {
+struct WriteAge {
     was: Duration,
     at: Moment,
 }
 
-impl Age {
+impl WriteAge {
     fn at(self, now: Moment) -> Duration {
         self.was + now.since(self.at)
     }
@@ -125,13 +125,13 @@ impl Agreement {
     pub(crate) fn record_missing_write(&mut self, age: Duration, now: Moment) {
         let age = self.converged_at.map_or(age, |at| age.min(now.since(at)));
         if self.oldest_write.is_none_or(|oldest| oldest.at(now) < age) {
-            self.oldest_write = Some(Age { was: age, at: now });
+            self.oldest_write = Some(WriteAge { was: age, at: now });
         }
     }
 
     /// Updates the convergence status and emits `Converged`, `Partial` or `Diverged`. `has_changed` means that the local
     /// state has changed since the last check.
-    pub(crate) fn check(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
+    pub(crate) fn update_status(&mut self, cx: &mut Context, state: &State, has_changed: bool) {
         let (now, members) = (cx.now(), state.members());
         let (before, agreeing) = (self.status, self.in_sync.len() + 1);
         let since = if let Status::Differing { since } = before { since } else { now };
@@ -162,7 +162,7 @@ impl Agreement {
             {
                 let (digest, missing) = (state.replica().digest(), members.offline().collect());
                 cx.event(Event::Partial { digest, members: agreeing, missing });
-                self.partial_from = now + PARTIAL_SPACING;
+                self.partial_from = now + PARTIAL_EVENT_SPACING;
                 (self.has_unreported_change, self.fewest_agreeing) = (false, agreeing);
             }
             // Before the first member list arrives, this node can't know that it is the only member.

@@ -7,10 +7,10 @@
 use crate::context::Context;
 use crate::exchange::Exchanges;
 use crate::peer::Comparison;
-use crate::pull::{ChunkOutcome, Fetched, Pull, on_want};
+use crate::pull::{ChunkOutcome, FetchedBundles, Pull, on_want};
 use crate::state::State;
 use crate::summaries::Summaries;
-use crate::transfer::{CellServer, Rows, Transfer, TransferProgress};
+use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
 use crate::{AbandonReason, Event, Message, Report, Spans, Summary};
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
@@ -43,9 +43,9 @@ impl AntiEntropy {
 
     /// Handles timeouts, and starts the exchanges that are due. Returns whether a new anti-entropy round has begun.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) -> bool {
-        self.pull.wake();
+        self.pull.mark_planning_due();
         let late: BTreeSet<NodeId> =
-            self.exchanges.timed_out(cx).into_iter().chain(self.pull.expire(cx)).collect();
+            self.exchanges.timed_out_peers(cx).into_iter().chain(self.pull.expire(cx)).collect();
         for peer in late {
             self.abandon(cx, state, peer, AbandonReason::Timeout);
         }
@@ -55,19 +55,25 @@ impl AntiEntropy {
         self.summaries.send_due(cx, state);
         let is_round = self.exchanges.is_round_due(cx);
         if is_round {
-            self.pull.reconsider();
+            self.pull.reconsider_all_peers();
             let differing = state.peers().iter().filter(|(_, peer)| !state.is_in_sync(peer));
             self.summaries.send(cx, state, differing.map(|(id, _)| *id), true);
         }
         let picked = if is_round { self.exchanges.pick_peer(cx) } else { None };
-        picked.into_iter().for_each(|peer| self.begin(cx, state, peer));
-        self.exchanges.next_planned(cx).into_iter().for_each(|peer| self.begin(cx, state, peer));
+        picked.into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
+        self.exchanges.next_planned(cx).into_iter().for_each(|peer| self.begin_exchange(cx, state, peer));
         is_round
     }
 
     /// Requests missing entries, or a state transfer if no log has them, and completes exchanges. `pending` has the received
     /// dots that aren't durable yet, and `queued` counts the entries and writes in the disk queue.
-    pub(crate) fn settle(&mut self, cx: &mut Context, state: &State, pending: &Spans, queued: usize) {
+    pub(crate) fn request_missing_and_finish_exchanges(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        pending: &Spans,
+        queued: usize,
+    ) {
         let AntiEntropy { exchanges, pull, transfer, .. } = self;
         pull.close_durable(pending);
         if !pull.is_paused(cx.now()) {
@@ -78,18 +84,19 @@ impl AntiEntropy {
             // While this node catches up, every peer's clock differs, and further exchanges would find the same missing entries.
             exchanges.postpone(cx);
         }
-        exchanges
-            .finish_completed(cx, |peer| pull.awaits(peer) || pull.peer_has_missing_entries(peer, state));
+        exchanges.finish_completed(cx, |peer| {
+            pull.has_open_request_to(peer) || pull.peer_has_missing_entries(peer, state)
+        });
     }
 }
 
 /// Notifications and queries from the other components of `Gossip`.
 impl AntiEntropy {
-    pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
-        self.transfer.connected(peer);
-        self.pull.disconnected(peer);
-        if self.exchanges.connected(peer) && !self.pull.is_busy() {
-            return self.begin(cx, state, peer);
+    pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
+        self.transfer.on_peer_connected(peer);
+        self.pull.on_peer_disconnected(peer);
+        if self.exchanges.on_peer_connected(peer) && !self.pull.has_open_requests() {
+            return self.begin_exchange(cx, state, peer);
         }
         // Delay the exchange, because data from other peers may make it unnecessary. After a partition, half of the overlay
         // reconnects at once, mostly with equal state.
@@ -97,12 +104,12 @@ impl AntiEntropy {
         self.summaries.send(cx, state, [peer], true);
     }
 
-    pub(crate) fn disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
-        self.server.disconnected(peer);
+    pub(crate) fn on_peer_disconnected(&mut self, cx: &mut Context, state: &mut State, peer: NodeId) {
+        self.server.on_peer_disconnected(peer);
         if self.transfer.peer() == Some(peer) {
             self.abandon_transfer(cx, state, AbandonReason::PeerDown);
         }
-        if self.exchanges.disconnected(peer) | self.pull.disconnected(peer) {
+        if self.exchanges.on_peer_disconnected(peer) | self.pull.on_peer_disconnected(peer) {
             cx.event(Event::ExchangeAbandoned { peer, why: AbandonReason::PeerDown });
         }
     }
@@ -121,27 +128,27 @@ impl AntiEntropy {
     }
 
     pub(crate) fn members_changed(&mut self) {
-        self.pull.reconsider();
+        self.pull.reconsider_all_peers();
     }
 
     /// Called when the known clock of `peer` has advanced, so that the peer may be asked for entries again.
-    pub(crate) fn learned(&mut self, peer: NodeId) {
-        self.pull.learned(peer);
+    pub(crate) fn on_known_clock_advanced(&mut self, peer: NodeId) {
+        self.pull.on_known_clock_advanced(peer);
     }
 
     /// Reports that entries from the peer `from` were dropped because the disk queue was full, and schedules an exchange to
     /// fetch them again.
-    pub(crate) fn overflowed(&mut self, cx: &mut Context, from: NodeId, entries: usize) {
+    pub(crate) fn on_queue_overflow(&mut self, cx: &mut Context, from: NodeId, entries: usize) {
         if entries > 0 {
             cx.event(Event::Overflow { from, entries });
-            self.pull.reconsider();
+            self.pull.reconsider_all_peers();
             self.exchanges.plan(from, cx.now() + cx.config().difference_timeout);
         }
     }
 
     /// Schedules an exchange with each peer whose pushed entries, now durable, left a gap in `clock`. The missing push may
     /// be lost or only delayed.
-    pub(crate) fn pushed(
+    pub(crate) fn plan_exchanges_for_gaps(
         &mut self,
         cx: &Context,
         clock: &Clock,
@@ -152,8 +159,8 @@ impl AntiEntropy {
         gaps.into_iter().for_each(|peer| self.exchanges.plan(peer, cx.now() + cx.config().gap_timeout));
     }
 
-    pub(crate) fn refused(&mut self, cx: &Context, dot: Dot, why: &Refusal) {
-        self.pull.refused(dot, why, cx.now());
+    pub(crate) fn on_entry_refused(&mut self, cx: &Context, dot: Dot, why: &Refusal) {
+        self.pull.back_off_refused_dot(dot, why, cx.now());
     }
 
     /// Whether the replica recently refused the entry `dot`.
@@ -165,7 +172,7 @@ impl AntiEntropy {
     pub(crate) fn disk_failed(&mut self, cx: &mut Context, state: &mut State, transferred: bool) {
         if transferred {
             // The transfer session resumes later from its last durable position.
-            self.transfer.failed();
+            self.transfer.on_write_failed();
             self.abandon_transfer(cx, state, AbandonReason::Disk);
         }
         self.pull.pause(cx.now());
@@ -173,14 +180,26 @@ impl AntiEntropy {
 
     /// Whether `announced` covers entries that are neither applied nor queued for the disk. Always false during a state
     /// transfer, when many entries are missing anyway.
-    pub(crate) fn lacks(&self, state: &State, from: NodeId, announced: &Clock, pending: &Spans) -> bool {
-        state.replica().session().is_none() && self.pull.lacks(from, announced, state, pending)
+    pub(crate) fn lacks_announced_entries(
+        &self,
+        state: &State,
+        from: NodeId,
+        announced: &Clock,
+        pending: &Spans,
+    ) -> bool {
+        state.replica().session().is_none() && self.pull.lacks_entries_of(from, announced, state, pending)
     }
 
     /// Fetches the entries that a peer has announced.
-    pub(crate) fn graft(&mut self, cx: &mut Context, state: &State, from: NodeId, pending: &Spans) {
+    pub(crate) fn request_announced_entries(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        pending: &Spans,
+    ) {
         if state.is_alive(from) && !state.is_backed_off(from) && state.replica().session().is_none() {
-            self.pull.graft(cx, state, from, pending);
+            self.pull.request_announced_entries(cx, state, from, pending);
         }
     }
 
@@ -203,7 +222,7 @@ impl AntiEntropy {
         self.exchanges.last_exchange(peer)
     }
 
-    pub(crate) fn requests(&self) -> u64 {
+    pub(crate) fn received_request_count(&self) -> u64 {
         self.requests
     }
 
@@ -214,12 +233,12 @@ impl AntiEntropy {
 
     #[cfg(test)]
     pub(crate) fn last_request_numbers(&self) -> (u32, u32) {
-        (self.pull.last_number(), self.transfer.last_number())
+        (self.pull.last_request_number(), self.transfer.last_request_number())
     }
 
     #[cfg(test)]
     pub(crate) fn is_pulling(&self) -> bool {
-        self.pull.is_busy()
+        self.pull.has_open_requests()
     }
 }
 
@@ -232,7 +251,7 @@ impl AntiEntropy {
         state: &mut State,
         from: NodeId,
         message: Message,
-    ) -> Fetched {
+    ) -> FetchedBundles {
         let replica = state.replica();
         match message {
             Message::Summary { summary, ask } => {
@@ -247,7 +266,7 @@ impl AntiEntropy {
             Message::Same { exchange, unsettled } => {
                 // The peer has the state that this node had when it sent `Compare`. The local state may have advanced since.
                 if let Some((clock, version)) = self.exchanges.finish_as_equal(from, exchange, cx)
-                    && state.equals(from, &clock, version)
+                    && state.record_equal_clock(from, &clock, version)
                 {
                     state.mark_peer_state_equal(from, unsettled);
                     self.exchanges.cancel_planned(from);
@@ -256,12 +275,12 @@ impl AntiEntropy {
             Message::Report(report) => self.on_report(cx, state, from, &report),
             Message::WantClock => {
                 if state.peer_mut(from).is_some_and(|peer| peer.requests_full_report(cx.now())) {
-                    self.report(cx, state, from, false);
+                    self.send_clock_report(cx, state, from, false);
                 }
             }
             Message::Want { chunk, spans } => {
                 self.requests += 1;
-                self.exchanges.sent(from, on_want(cx, state, from, chunk, &spans));
+                self.exchanges.count_sent_entries(from, on_want(cx, state, from, chunk, &spans));
             }
             Message::Chunk { chunk, bundles, cut } => {
                 let received = bundles.iter().map(|bundle| bundle.entries().len()).sum();
@@ -272,7 +291,7 @@ impl AntiEntropy {
                         state.peer_mut(from).into_iter().for_each(|peer| peer.forget_clock());
                     }
                     ChunkOutcome::Entries(fetched) => {
-                        self.exchanges.received(from, received, cx.now());
+                        self.exchanges.count_received_entries(from, received, cx.now());
                         return fetched;
                     }
                 }
@@ -283,7 +302,7 @@ impl AntiEntropy {
                     self.on_context_failed(cx, state, from, why);
                 }
                 // Entries that the transfer context covers aren't requested from logs any more.
-                self.pull.reconsider();
+                self.pull.reconsider_all_peers();
             }
             Message::Piece { number, piece } => {
                 if let Err(why) = self.transfer.on_piece(cx, state, from, number, piece) {
@@ -295,7 +314,10 @@ impl AntiEntropy {
             }
             Message::Slice { number, slice, left, stale } => {
                 if let Err(why) = self.transfer.on_slice(cx, replica, from, number, (slice, left, stale)) {
-                    self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
+                    self.transfer
+                        .take_claimed_counter()
+                        .into_iter()
+                        .for_each(|counter| state.record_claimed_counter(counter));
                     self.abandon_transfer(cx, state, why);
                 }
             }
@@ -307,14 +329,17 @@ impl AntiEntropy {
                 }
             }
         }
-        Fetched::default()
+        FetchedBundles::default()
     }
 
     /// Abandons the transfer because the peer can't send cells now, or its context was refused. Entries from the peer's log
     /// are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.retry_log_of(from);
-        self.transfer.take_claim().into_iter().for_each(|counter| state.claim(counter));
+        self.transfer
+            .take_claimed_counter()
+            .into_iter()
+            .for_each(|counter| state.record_claimed_counter(counter));
         self.abandon_transfer(cx, state, why);
     }
 
@@ -329,27 +354,27 @@ impl AntiEntropy {
     ) {
         let ours = Summary { number, unsettled, ..state.summary() };
         if both != ours.both() {
-            return self.report(cx, state, from, true);
+            return self.send_clock_report(cx, state, from, true);
         }
         self.on_summary(cx, state, from, ours);
         let (clock, version) = (state.replica().clock().clone(), state.versions().now());
-        state.equals(from, &clock, version);
+        state.record_equal_clock(from, &clock, version);
         cx.send(from, Message::Same { exchange: number, unsettled: state.is_unsettled() });
     }
 
     fn on_report(&mut self, cx: &mut Context, state: &mut State, from: NodeId, report: &Report) {
-        let fits = match state.reported(from, report) {
+        let fits = match state.record_clock_report(from, report) {
             Ok(fits) => fits,
             Err(why) => return cx.refuse(from, why),
         };
-        self.exchanges.reported(from, fits && !report.more, cx.now());
+        self.exchanges.on_clock_report(from, fits && !report.more, cx.now());
         if report.more {
             return;
         }
-        self.pull.reported(from);
+        self.pull.on_clock_report(from);
         self.on_summary(cx, state, from, report.summary);
         if report.ask {
-            self.report(cx, state, from, false);
+            self.send_clock_report(cx, state, from, false);
         }
         if !fits {
             cx.send(from, Message::WantClock);
@@ -364,7 +389,7 @@ impl AntiEntropy {
             Comparison::Outdated => return,
             Comparison::OtherClock => {
                 // The peer may have entries that this node lacks, unless the peer's clock equals a recent local clock.
-                if !state.versions().had(theirs.clock) {
+                if !state.versions().had_recent_digest(theirs.clock) {
                     self.exchanges.plan_for_difference(from, cx);
                 }
                 return;
@@ -373,19 +398,19 @@ impl AntiEntropy {
                 // The local state is settled if it equals the state of a settled peer with the same clock.
                 state.replica_mut().settle_cells();
             }
-            Comparison::Unsettled { is_lasting: true } => self.transfer.differs(from),
+            Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),
             Comparison::Corrupt { is_new: true } => {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
                 self.pull.request_latest_to_detect_fork(cx, state, from);
-                self.transfer.corrupt(from);
+                self.transfer.schedule_marker_fetch_from(from);
             }
             _ => {}
         }
         self.exchanges.cancel_planned(from);
     }
 
-    fn begin(&mut self, cx: &mut Context, state: &State, with: NodeId) {
+    fn begin_exchange(&mut self, cx: &mut Context, state: &State, with: NodeId) {
         let summary = self.summaries.next(state);
         let (clock, version) = (state.replica().clock().clone(), state.versions().now());
         self.exchanges.begin(with, summary.number, clock, version, cx.now());
@@ -394,7 +419,7 @@ impl AntiEntropy {
     }
 
     /// Sends the local clock to the peer `to`: the whole clock, or the changes since the last report.
-    fn report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
+    fn send_clock_report(&mut self, cx: &mut Context, state: &mut State, to: NodeId, ask: bool) {
         let summary = self.summaries.next(state);
         let Some((since, parts)) = state.next_report(to) else { return };
         let last = parts.len() - 1;
@@ -428,17 +453,17 @@ impl AntiEntropy {
 
 /// Writing the received cells of a state transfer to disk.
 impl AntiEntropy {
-    pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<Rows> {
+    pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<TransferRows> {
         self.transfer.next_rows(replica)
     }
 
     /// Applies durable transfer rows. Returns each change with its sender, and whether the session has ended, in which case
     /// the caller must call [`AntiEntropy::end_transfer`].
-    pub(crate) fn apply(
+    pub(crate) fn apply_transfer_rows(
         &mut self,
         cx: &mut Context,
         state: &mut State,
-        rows: Rows,
+        rows: TransferRows,
     ) -> (Vec<(NodeId, Change)>, bool) {
         self.transfer.apply(cx, state, rows)
     }
@@ -449,7 +474,7 @@ impl AntiEntropy {
         if let Some(peer) = self.transfer.finish(cx) {
             // Request the peer's clock, to learn which writes the peer had when it sent its cells.
             self.exchanges.plan(peer, cx.now());
-            self.report(cx, state, peer, false);
+            self.send_clock_report(cx, state, peer, false);
         }
     }
 }

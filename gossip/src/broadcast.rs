@@ -49,14 +49,14 @@ pub(crate) struct Broadcast {
     /// Number of received `Push` and `Relay` messages that contained no new entry.
     unproductive: u64,
     /// The copies received of each recent bundle, keyed by the bundle's first dot.
-    copies: BTreeMap<Dot, Copies>,
+    copies: BTreeMap<Dot, ReceivedCopies>,
     /// The dots in `copies`, oldest first.
     order: VecDeque<Dot>,
 }
 
 /// The copies of a bundle that have arrived along the tree.
 #[derive(Debug)]
-struct Copies {
+struct ReceivedCopies {
     /// The peer that delivered the first copy; `None` for this node's own bundle.
     first: Option<NodeId>,
     count: u32,
@@ -64,7 +64,7 @@ struct Copies {
 
 /// Sending entries and acknowledgements.
 impl Broadcast {
-    pub(crate) fn unproductive(&self) -> u64 {
+    pub(crate) fn unproductive_message_count(&self) -> u64 {
         self.unproductive
     }
 
@@ -77,7 +77,7 @@ impl Broadcast {
         if own.is_empty() {
             return;
         }
-        if !reaches_all(cx, state) {
+        if !can_push_to_all_members(cx, state) {
             return self.forward(cx, state, own, None);
         }
         let all: Vec<NodeId> = state.live_peers().map(|(id, _)| id).collect();
@@ -94,7 +94,7 @@ impl Broadcast {
         bundles: Vec<Arc<Bundle>>,
         from: Option<NodeId>,
     ) {
-        bundles.iter().for_each(|bundle| self.record(bundle.first(), from));
+        bundles.iter().for_each(|bundle| self.record_first_copy(bundle.first(), from));
         let next: Vec<NodeId> =
             self.eager.iter().copied().filter(|id| Some(*id) != from && state.is_alive(*id)).collect();
         for bundles in frames(bundles, Lane::Gossip) {
@@ -102,13 +102,13 @@ impl Broadcast {
         }
     }
 
-    fn record(&mut self, dot: Dot, from: Option<NodeId>) {
+    fn record_first_copy(&mut self, dot: Dot, from: Option<NodeId>) {
         if self.order.len() >= RELAYED_MAX
             && let Some(oldest) = self.order.pop_front()
         {
             self.copies.remove(&oldest);
         }
-        if self.copies.insert(dot, Copies { first: from, count: 1 }).is_none() {
+        if self.copies.insert(dot, ReceivedCopies { first: from, count: 1 }).is_none() {
             self.order.push_back(dot);
         }
     }
@@ -156,7 +156,7 @@ impl Broadcast {
 }
 
 /// Whether this node is connected to all live members, and they are few enough for direct pushes.
-fn reaches_all(cx: &Context, state: &State) -> bool {
+fn can_push_to_all_members(cx: &Context, state: &State) -> bool {
     let others = state.members().alive_others();
     others <= cx.config().push_peers_max && state.live_peers().count() == others
 }
@@ -173,8 +173,8 @@ pub(crate) fn acknowledge(cx: &mut Context, state: &State, to: NodeId, replicas:
 impl Broadcast {
     /// Makes a new connection eager or lazy. Beyond the first [`INITIAL_EAGER_PEERS`], eager peers are chosen by reservoir
     /// sampling, so that in a full mesh the tree doesn't become a star around the node that all members joined through.
-    pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
-        self.disconnected(peer);
+    pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
+        self.on_peer_disconnected(peer);
         let connected = state.peers().len();
         if connected > INITIAL_EAGER_PEERS {
             if cx.random(connected) >= INITIAL_EAGER_PEERS {
@@ -192,7 +192,7 @@ impl Broadcast {
         }
     }
 
-    pub(crate) fn disconnected(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
         self.eager.remove(&peer);
         self.useful.remove(&peer);
         self.grafts.remove(&peer);
@@ -231,7 +231,7 @@ impl Broadcast {
     }
 
     /// Makes the connection to `from` eager, because that peer was the first to deliver an entry along the tree.
-    pub(crate) fn delivered(&mut self, cx: &mut Context, state: &State, from: NodeId) {
+    pub(crate) fn on_first_delivery(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.useful.insert(from, cx.now());
         if !self.eager.contains(&from) {
             self.make_eager(cx, state, from);
@@ -239,7 +239,7 @@ impl Broadcast {
     }
 
     /// Handles a relay from `from` that had only duplicates. Prunes the connection if other connections delivered enough copies.
-    pub(crate) fn duplicated(&mut self, cx: &mut Context, from: NodeId, dots: &[Dot]) {
+    pub(crate) fn on_duplicate_relay(&mut self, cx: &mut Context, from: NodeId, dots: &[Dot]) {
         let wanted = if self.dual_path_until.is_some_and(|until| until > cx.now()) { 2 } else { 1 };
         let mut is_superfluous = false;
         for dot in dots {
@@ -257,7 +257,7 @@ impl Broadcast {
 
     /// Schedules a fetch of the missing entries that `from` has announced. The fetch is delayed, because the path along the
     /// tree is usually slower than the announcement.
-    pub(crate) fn announced(&mut self, cx: &Context, from: NodeId) {
+    pub(crate) fn on_announcement(&mut self, cx: &Context, from: NodeId) {
         self.grafts.entry(from).or_insert(cx.now() + cx.config().graft_timeout);
     }
 
@@ -266,14 +266,14 @@ impl Broadcast {
     }
 
     /// Removes and returns the peers whose announced entries are overdue.
-    pub(crate) fn overdue(&mut self, now: Moment) -> Vec<NodeId> {
+    pub(crate) fn take_overdue_announcers(&mut self, now: Moment) -> Vec<NodeId> {
         let overdue = self.grafts.iter().filter(|(_, at)| **at <= now).map(|(id, _)| *id).collect();
         self.grafts.retain(|_, at| *at > now);
         overdue
     }
 
     /// Grafts the peer `from` after an entry that it announced had to be fetched, so that the peer forwards future entries.
-    pub(crate) fn fetched(&mut self, cx: &mut Context, state: &State, from: NodeId) {
+    pub(crate) fn graft_after_fetch(&mut self, cx: &mut Context, state: &State, from: NodeId) {
         self.dual_path_until = Some(cx.now() + cx.config().dual_path_duration);
         if self.eager.contains(&from) {
             return;
@@ -283,7 +283,7 @@ impl Broadcast {
     }
 
     #[cfg(test)]
-    pub(crate) fn eager(&self) -> usize {
+    pub(crate) fn eager_peer_count(&self) -> usize {
         self.eager.len()
     }
 }

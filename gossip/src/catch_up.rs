@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Time for which a catch-up waits for further returning members. After a partition, members reconnect when they learn of
 /// the first new connection, which takes a few membership periods.
-const JOIN_WINDOW: Duration = Duration::from_secs(4);
+const RETURNING_PEERS_WINDOW: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
@@ -60,12 +60,12 @@ struct ReturningPeer {
 }
 
 /// Counts the writes in `ours` that `theirs`, an earlier clock of `peer`, lacks. The peer's own writes don't count.
-fn lacked(ours: &Clock, theirs: &Clock, peer: NodeId) -> u64 {
+fn count_lacked_writes(ours: &Clock, theirs: &Clock, peer: NodeId) -> u64 {
     ours.only(ours.replicas().filter(|replica| replica.node != peer)).count_minus(theirs)
 }
 
 impl CatchUp {
-    pub(crate) fn disconnected(&mut self, id: NodeId) {
+    pub(crate) fn on_peer_disconnected(&mut self, id: NodeId) {
         if let Some(open) = &mut self.open {
             open.waiting.remove(&id);
         }
@@ -79,11 +79,11 @@ impl CatchUp {
         }
     }
 
-    pub(crate) fn connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
+    pub(crate) fn on_peer_connected(&mut self, cx: &mut Context, state: &State, id: NodeId) {
         let was_indirect = self.indirect.remove(&id);
         let last = state.last_clock(id).filter(|_| !was_indirect);
         let open = self.begin(cx, state);
-        let lacked = last.map_or(0, |theirs| lacked(&open.baseline, theirs, id));
+        let lacked = last.map_or(0, |theirs| count_lacked_writes(&open.baseline, theirs, id));
         open.waiting.insert(id, ReturningPeer { ours: open.baseline.clone(), lacked, has_reported: false });
     }
 
@@ -106,7 +106,7 @@ impl CatchUp {
             }
         });
         // Cap the deadline, so that flapping connections can't keep the catch-up open.
-        open.open_until = (now + JOIN_WINDOW).min(open.began + 3 * JOIN_WINDOW);
+        open.open_until = (now + RETURNING_PEERS_WINDOW).min(open.began + 3 * RETURNING_PEERS_WINDOW);
         open
     }
 
@@ -117,17 +117,17 @@ impl CatchUp {
 
     /// Counts the writes that a returning peer lacks, once its first complete clock arrives. The peer may lack more than its
     /// stored clock suggests, because it may be new or have lost its disk.
-    pub(crate) fn learned(&mut self, state: &State, id: NodeId) {
+    pub(crate) fn on_known_clock_advanced(&mut self, state: &State, id: NodeId) {
         let returning = self.open.as_mut().and_then(|open| open.waiting.get_mut(&id));
         let Some((returning, peer)) = returning.zip(state.peers().get(&id)) else { return };
         if !returning.has_reported && (peer.has_reported_all() || state.is_in_sync(peer)) {
             returning.has_reported = true;
-            returning.lacked = returning.lacked.max(returning.ours.count_minus(peer.known()));
+            returning.lacked = returning.lacked.max(returning.ours.count_minus(peer.known_clock()));
         }
     }
 
     /// Records an applied write: either its source peer, or, if anti-entropy didn't fetch it, its dot in the baseline.
-    pub(crate) fn applied(&mut self, dot: Option<Dot>, path: Path) {
+    pub(crate) fn on_write_applied(&mut self, dot: Option<Dot>, path: Path) {
         let Some(open) = &mut self.open else { return };
         match path {
             Path::Synced { from } | Path::Transferred { from } => {
@@ -141,7 +141,7 @@ impl CatchUp {
     }
 
     /// Ends the catch-up if it is complete or makes no progress. No timer is needed, because every round calls this method.
-    pub(crate) fn settle(&mut self, cx: &mut Context, state: &State) {
+    pub(crate) fn finish_if_over(&mut self, cx: &mut Context, state: &State) {
         let Some(mut open) = self.open.take_if(|open| open.is_over(cx, state)) else { return };
         self.indirect = state.members().online().filter(|id| !open.has_synced(state, *id)).collect();
         if open.done.is_empty() {
@@ -164,7 +164,7 @@ impl ActiveCatchUp {
             && first.get().has_caught_up(state, *first.key())
         {
             let (id, returning) = first.remove_entry();
-            self.finish(id, &returning, cx.now());
+            self.mark_caught_up(id, &returning, cx.now());
         }
         if self.waiting.is_empty() {
             let mut expected = state.members().others().filter(|member| !member.stopped);
@@ -175,7 +175,7 @@ impl ActiveCatchUp {
         }
         for (id, returning) in std::mem::take(&mut self.waiting) {
             if returning.has_caught_up(state, id) {
-                self.finish(id, &returning, cx.now());
+                self.mark_caught_up(id, &returning, cx.now());
             }
         }
         true
@@ -185,7 +185,7 @@ impl ActiveCatchUp {
         self.done.contains(&id) || state.agrees(id)
     }
 
-    fn finish(&mut self, id: NodeId, returning: &ReturningPeer, now: Moment) {
+    fn mark_caught_up(&mut self, id: NodeId, returning: &ReturningPeer, now: Moment) {
         self.done.insert(id);
         self.done_at = now;
         self.sent = self.sent.max(returning.lacked);
@@ -198,7 +198,7 @@ impl ActiveCatchUp {
         }
         self.check_at = cx.now() + cx.config().exchange_timeout;
         let lacks = |(id, returning): (&NodeId, &ReturningPeer)| {
-            state.peers().get(id).map_or(0, |peer| returning.ours.count_minus(peer.known()))
+            state.peers().get(id).map_or(0, |peer| returning.ours.count_minus(peer.known_clock()))
         };
         let lacking = self.waiting.iter().map(lacks).fold(0, u64::saturating_add);
         let progress = Some((state.replica().clock().count_minus(&self.baseline), lacking));
@@ -211,6 +211,7 @@ impl ReturningPeer {
     fn has_caught_up(&self, state: &State, id: NodeId) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.has_reported) else { return false };
         state.is_in_sync(peer)
-            || peer.known().contains_all(&self.ours) && state.replica().clock().contains_all(peer.known())
+            || peer.known_clock().contains_all(&self.ours)
+                && state.replica().clock().contains_all(peer.known_clock())
     }
 }

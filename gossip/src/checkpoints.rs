@@ -56,11 +56,11 @@ impl Checkpoints {
         }
     }
 
-    pub(crate) fn written(&mut self) {
+    pub(crate) fn on_written(&mut self) {
         self.writing = None;
     }
 
-    pub(crate) fn failed(&mut self, cx: &mut Context, replica: &mut Replica, why: String) {
+    pub(crate) fn on_write_failed(&mut self, cx: &mut Context, replica: &mut Replica, why: String) {
         let keys = self.writing.take().unwrap_or_default();
         cx.event(Event::CheckpointFailed { cells: keys.len(), why });
         replica.checkpoint_failed(keys);

@@ -2,9 +2,9 @@
 //! does `gossip` make them visible, acknowledge them and send them to peers.
 
 use crate::context::Context;
-use crate::queue::{Batch, CommitDelay, Queue, Received, Write};
+use crate::queue::{Batch, CommitDelay, Queue, ReceivedBundle, Write};
 use crate::state::State;
-use crate::transfer::Rows;
+use crate::transfer::TransferRows;
 use crate::waits::Waits;
 use crate::{BatchId, Event, Output, Path, RequestId, Spans, Wait, WriteError};
 use chinwag_base::limits::{
@@ -59,7 +59,7 @@ impl Commits {
     }
 
     /// Received dots that are queued for the disk or being written.
-    pub(crate) fn pending(&self) -> &Spans {
+    pub(crate) fn pending_dots(&self) -> &Spans {
         &self.pending
     }
 
@@ -121,7 +121,7 @@ impl Commits {
 
     /// Answers the clients of a durable batch, or opens their waits for other members. Then decides whether to delay the
     /// next batch for the answered clients' next writes.
-    pub(crate) fn answer(&mut self, cx: &mut Context, state: &State, batch: Batch) {
+    pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
         let mut answered = 0;
         for (write, staged) in batch.writes {
             if batch.cancelled.contains(&write.request) {
@@ -135,12 +135,12 @@ impl Commits {
     }
 
     /// Answers the waiting clients whose write `peer` has now acknowledged, if that ends their wait.
-    pub(crate) fn learned(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
+    pub(crate) fn on_known_clock_advanced(&mut self, cx: &mut Context, state: &State, peer: NodeId) {
         if state.members().get(peer).is_none() {
             return;
         }
         let Some(holder) = state.peers().get(&peer) else { return };
-        self.waits.learn(cx, state.members(), peer, holder.known());
+        self.waits.count_confirmations(cx, state.members(), peer, holder.known_clock());
     }
 
     /// Answers the clients whose wait is satisfied, or has become impossible, after a membership change.
@@ -158,7 +158,7 @@ impl Commits {
 impl Commits {
     /// Queues a received bundle that isn't already pending. Returns false if the queue is full.
     pub(crate) fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
-        let is_taken = self.queue.push_received(Received { bundle: bundle.clone(), path });
+        let is_taken = self.queue.push_received(ReceivedBundle { bundle: bundle.clone(), path });
         if is_taken {
             self.pending.extend(bundle.dots());
         }
@@ -170,7 +170,7 @@ impl Commits {
     }
 
     /// Writes rows of a state transfer.
-    pub(crate) fn write_rows(&mut self, cx: &mut Context, replica: &Replica, transferred: Rows) {
+    pub(crate) fn write_rows(&mut self, cx: &mut Context, replica: &Replica, transferred: TransferRows) {
         let rows = transferred.rows.iter().map(|(_, row)| row.clone()).collect();
         let mut batch = self.new_batch(cx);
         let (id, first, replaced) = (batch.id, replica.position() + 1, transferred.replaced.clone());
@@ -231,7 +231,7 @@ impl Commits {
         {
             match replica.stage_local(&write.ops, cx.wall()) {
                 Ok(staged) => batch.writes.push((write, staged)),
-                Err(error) => cx.written(write.request, Err(error.into())),
+                Err(error) => cx.reply_to_write(write.request, Err(error.into())),
             }
         }
     }
@@ -240,12 +240,13 @@ impl Commits {
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
         let wall = cx.wall();
         while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {
-            let Some(Received { bundle, path }) = self.queue.pop_received(bytes_left(state.replica())) else {
+            let Some(ReceivedBundle { bundle, path }) = self.queue.pop_received(bytes_left(state.replica()))
+            else {
                 return;
             };
             let staged = state.replica_mut().stage_remote(bundle.clone(), wall);
             if staged != Staged::New {
-                self.settled(bundle.dots());
+                self.remove_pending(bundle.dots());
             }
             match staged {
                 Staged::New => {
@@ -265,7 +266,7 @@ impl Commits {
                         cx.event(Event::EntryRefused { from, dot, why: why.to_string() });
                     }
                     if let Refusal::FromOurFuture { counter } = why {
-                        state.claim(counter);
+                        state.record_claimed_counter(counter);
                     }
                     self.refused.extend(bundle.dots().map(|dot| (dot, why.clone())));
                 }
@@ -278,12 +279,12 @@ impl Commits {
     }
 
     /// Takes the in-flight batch `id`, after the disk has reported its success or failure.
-    pub(crate) fn written(&mut self, id: BatchId) -> Option<Batch> {
+    pub(crate) fn take_in_flight_batch(&mut self, id: BatchId) -> Option<Batch> {
         self.in_flight.take_if(|batch| batch.id == id)
     }
 
     /// Removes these dots from the pending set, because their entries were applied or dropped.
-    pub(crate) fn settled(&mut self, entries: impl Iterator<Item = Dot>) {
+    pub(crate) fn remove_pending(&mut self, entries: impl Iterator<Item = Dot>) {
         for dot in entries {
             self.pending.remove(dot);
         }

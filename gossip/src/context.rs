@@ -41,7 +41,7 @@ impl Context {
         self.now = self.now.max(now);
     }
 
-    pub(crate) fn read_wall(&mut self, wall: WallTime) {
+    pub(crate) fn set_wall_time(&mut self, wall: WallTime) {
         self.wall = Some((wall, self.now));
     }
 
@@ -120,7 +120,7 @@ impl Context {
     }
 
     /// Answers a write request.
-    pub(crate) fn written(&mut self, request: RequestId, result: Result<Written, WriteError>) {
+    pub(crate) fn reply_to_write(&mut self, request: RequestId, result: Result<Written, WriteError>) {
         self.reply(request, Reply::Written(result));
     }
 
@@ -134,13 +134,13 @@ impl Context {
 
     /// Emits `Forked` if the local log has a different version of a write in `bundle`.
     pub(crate) fn report_fork(&mut self, state: &State, bundle: &Bundle) {
-        if let Some(dot) = state.forked(bundle) {
+        if let Some(dot) = state.forked_dot(bundle) {
             self.event(Event::Forked { dot });
         }
     }
 
     /// Emits `EntryRefused` for a bundle whose author is a reader. Call it once per message, for the first such bundle.
-    pub(crate) fn refuse_forbidden(&mut self, from: NodeId, dot: Dot) {
+    pub(crate) fn refuse_readers_entry(&mut self, from: NodeId, dot: Dot) {
         let why = "its author is a reader".to_owned();
         self.event(Event::EntryRefused { from, dot, why });
     }

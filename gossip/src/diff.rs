@@ -36,13 +36,13 @@ pub(crate) fn diff(state: &State, peer: NodeId) -> Option<Diff> {
         is_truncated: peer.is_truncated(),
         ..Diff::default()
     };
-    for (replica, span) in peer.known().minus(ours) {
+    for (replica, span) in peer.known_clock().minus(ours) {
         *diff.we_lack.entry(replica.node).or_default() += span.end() - span.start() + 1;
     }
     if diff.in_sync {
         return Some(diff);
     }
-    diff.they_lack = ours.count_minus(peer.known());
+    diff.they_lack = ours.count_minus(peer.known_clock());
     let mut logged = 0;
     for (_, dot) in
         replica.logged_after(0).filter(|(_, dot)| !peer.covers(*dot) && replica.bundle(*dot).is_some())

@@ -31,7 +31,7 @@ struct Exchange {
 
 /// Earlier exchanges with a peer.
 #[derive(Debug, Default)]
-struct History {
+struct ExchangeHistory {
     /// When the last exchange was completed.
     last_exchange: Option<Moment>,
     /// When the last completed exchange began.
@@ -46,7 +46,7 @@ pub(crate) struct Exchanges {
     open: BTreeMap<NodeId, Exchange>,
     /// When to start additional exchanges.
     planned: BTreeMap<NodeId, Moment>,
-    history: BTreeMap<NodeId, History>,
+    history: BTreeMap<NodeId, ExchangeHistory>,
     next_round: Moment,
     /// Earliest start of the next additional exchange.
     spaced_until: Moment,
@@ -64,7 +64,7 @@ impl Exchanges {
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
         let ends = self.open.values().map(|exchange| exchange.answered + cx.config().exchange_timeout);
         let free = self.planned.iter().filter(|(id, _)| !self.open.contains_key(id));
-        let starts = free.map(|(_, at)| self.start_of(*at, cx));
+        let starts = free.map(|(_, at)| self.earliest_start(*at, cx));
         ends.chain(starts).fold(self.next_round, Moment::min)
     }
 
@@ -93,14 +93,14 @@ impl Exchanges {
         let due = self
             .planned
             .iter()
-            .filter(|(id, at)| self.start_of(**at, cx) <= cx.now() && !self.open.contains_key(id));
+            .filter(|(id, at)| self.earliest_start(**at, cx) <= cx.now() && !self.open.contains_key(id));
         let (_, peer) = due.map(|(id, at)| (*at, *id)).min()?;
         self.spaced_until = cx.now() + cx.config().exchange_spacing;
         Some(peer)
     }
 
     /// When an exchange that is planned for `at` may start.
-    fn start_of(&self, at: Moment, cx: &Context) -> Moment {
+    fn earliest_start(&self, at: Moment, cx: &Context) -> Moment {
         self.postponed_until.clamp(at, at + cx.config().round).max(self.spaced_until)
     }
 
@@ -132,15 +132,15 @@ impl Exchanges {
 
     /// Registers a newly connected peer, and returns whether an exchange may start at once. Of several new peers only the
     /// first is asked at once, because it may deliver the entries of the rest too.
-    pub(crate) fn connected(&mut self, peer: NodeId) -> bool {
-        self.disconnected(peer);
+    pub(crate) fn on_peer_connected(&mut self, peer: NodeId) -> bool {
+        self.on_peer_disconnected(peer);
         let is_busy = self.open.keys().any(|id| self.last_exchange(*id).is_none());
-        self.history.insert(peer, History::default());
+        self.history.insert(peer, ExchangeHistory::default());
         !is_busy
     }
 
     /// Forgets a disconnected peer. Returns whether an exchange with the peer was open.
-    pub(crate) fn disconnected(&mut self, peer: NodeId) -> bool {
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) -> bool {
         self.planned.remove(&peer);
         self.history.remove(&peer);
         self.open.remove(&peer).is_some()
@@ -180,19 +180,19 @@ impl Exchanges {
     }
 
     /// Records that the peer has sent a part of its clock. `all` means that the clock is now complete.
-    pub(crate) fn reported(&mut self, peer: NodeId, all: bool, now: Moment) {
+    pub(crate) fn on_clock_report(&mut self, peer: NodeId, all: bool, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
             (exchange.has_reported, exchange.answered) = (exchange.has_reported || all, now);
         }
     }
 
-    pub(crate) fn received(&mut self, peer: NodeId, entries: usize, now: Moment) {
+    pub(crate) fn count_received_entries(&mut self, peer: NodeId, entries: usize, now: Moment) {
         if let Some(exchange) = self.open.get_mut(&peer) {
             (exchange.received, exchange.answered) = (exchange.received + entries, now);
         }
     }
 
-    pub(crate) fn sent(&mut self, peer: NodeId, entries: usize) {
+    pub(crate) fn count_sent_entries(&mut self, peer: NodeId, entries: usize) {
         if let Some(exchange) = self.open.get_mut(&peer) {
             exchange.sent += entries;
         }
@@ -219,7 +219,7 @@ impl Exchanges {
         Some(exchange)
     }
 
-    pub(crate) fn timed_out(&self, cx: &Context) -> Vec<NodeId> {
+    pub(crate) fn timed_out_peers(&self, cx: &Context) -> Vec<NodeId> {
         let is_over = |exchange: &Exchange| exchange.answered + cx.config().exchange_timeout <= cx.now();
         self.open.iter().filter(|(_, exchange)| is_over(exchange)).map(|(id, _)| *id).collect()
     }

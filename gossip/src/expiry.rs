@@ -31,7 +31,7 @@ pub(crate) fn next_deadline(cx: &Context, state: &State) -> Option<Moment> {
 }
 
 /// Expired values that this node should delete, at most one commit's. `began` is the start of this process.
-pub(crate) fn expired(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
+pub(crate) fn values_to_delete(cx: &Context, state: &State, began: Moment) -> Vec<(Key, Dot)> {
     let (me, members) = (cx.me(), state.members());
     // A writer that is down, or may no longer write, can't delete its own values.
     let can_delete =

@@ -1,6 +1,6 @@
-//! The top-level state machine: passes each input to its component, and then runs follow-up work in [`Gossip::settle`].
+//! The top-level state machine: passes each input to its component, and then runs follow-up work in [`Gossip::run_follow_up_work`].
 
-use crate::acknowledged::Acknowledged;
+use crate::acknowledged::AcknowledgedClocks;
 use crate::agreement::{Agreement, Convergence};
 use crate::anti_entropy::AntiEntropy;
 use crate::broadcast::{Broadcast, acknowledge};
@@ -9,10 +9,10 @@ use crate::checkpoints::Checkpoints;
 use crate::commit::Commits;
 use crate::context::Context;
 use crate::peer::Peer;
-use crate::pull::Fetched;
+use crate::pull::FetchedBundles;
 use crate::queue::{Batch, Write};
 use crate::state::{Acceptance, State};
-use crate::stuck::Differences;
+use crate::stuck::StuckSyncDetector;
 use crate::trace::Traces;
 use crate::transfer::TransferProgress;
 use crate::{
@@ -37,7 +37,7 @@ pub struct Gossip {
     broadcast: Broadcast,
     anti_entropy: AntiEntropy,
     agreement: Agreement,
-    differences: Differences,
+    differences: StuckSyncDetector,
     catch_up: CatchUp,
     traces: Traces,
     /// When this process started.
@@ -64,14 +64,14 @@ impl Gossip {
         }
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
-        let acknowledged = Acknowledged::new(recovered.acknowledged);
+        let acknowledged = AcknowledgedClocks::new(recovered.acknowledged);
         Gossip {
             commits: Commits::new(&replica, now),
             checkpoints: Checkpoints::new(&replica, now),
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(acknowledged.is_empty(), now),
-            differences: Differences::new(now),
+            differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
             began: now,
@@ -113,7 +113,7 @@ impl Core for Gossip {
             if !self.cx.has_wall() {
                 self.record_recovered_write_age(wall);
             }
-            self.cx.read_wall(wall);
+            self.cx.set_wall_time(wall);
         }
         self.state.replica_mut().pass_uptime(self.cx.uptime().at(self.cx.now()));
         if self.cx.has_wall() {
@@ -126,9 +126,9 @@ impl Core for Gossip {
             Input::PeerUp { peer, role } => {
                 if peer != cx.me().node {
                     state.connect(peer, Peer::new(role));
-                    self.catch_up.connected(cx, state, peer);
-                    self.broadcast.connected(cx, state, peer);
-                    self.anti_entropy.connected(cx, state, peer);
+                    self.catch_up.on_peer_connected(cx, state, peer);
+                    self.broadcast.on_peer_connected(cx, state, peer);
+                    self.anti_entropy.on_peer_connected(cx, state, peer);
                 }
             }
             Input::PeerRole { peer, role } => {
@@ -141,10 +141,10 @@ impl Core for Gossip {
             }
             Input::EndedGuests(guests) => state.members_mut().set_ended_guests(guests),
             Input::PeerDown { peer } => {
-                self.catch_up.disconnected(peer);
+                self.catch_up.on_peer_disconnected(peer);
                 if state.disconnect(peer) {
-                    self.broadcast.disconnected(peer);
-                    self.anti_entropy.disconnected(cx, state, peer);
+                    self.broadcast.on_peer_disconnected(peer);
+                    self.anti_entropy.on_peer_disconnected(cx, state, peer);
                 }
             }
             Input::Members { members } => {
@@ -162,26 +162,26 @@ impl Core for Gossip {
             Input::Write { request, ops, wait, wait_until: until } => {
                 let write = Write { request, ops, wait, until, asked: cx.now() };
                 if let Err(error) = self.commits.write(cx, state, write) {
-                    cx.written(request, Err(error));
+                    cx.reply_to_write(request, Err(error));
                 }
             }
             Input::Trace { request, key } => self.traces.start(cx, state, request, &key),
             Input::CompareAll { since } => self.anti_entropy.compare_all(cx, state, since),
             Input::Cancel { request } => self.commits.cancel(request),
             Input::Persisted { batch } => {
-                self.commits.written(batch).into_iter().for_each(|batch| self.on_durable(batch));
+                self.commits.take_in_flight_batch(batch).into_iter().for_each(|batch| self.on_durable(batch));
             }
             Input::PersistFailed { batch, why } => self.on_persist_failed(batch, &why),
             Input::RequestCheckpoint => {
                 state.cut_log(cx.config().log_bytes_max);
                 self.checkpoints.request();
             }
-            Input::Checkpointed => self.checkpoints.written(),
-            Input::CheckpointFailed { why } => self.checkpoints.failed(cx, state.replica_mut(), why),
+            Input::Checkpointed => self.checkpoints.on_written(),
+            Input::CheckpointFailed { why } => self.checkpoints.on_write_failed(cx, state.replica_mut(), why),
             Input::SendRefused { to, lane: Lane::Bulk } => self.anti_entropy.lane_full(cx, state, to),
             Input::SendRefused { .. } => {}
         }
-        self.settle();
+        self.run_follow_up_work();
     }
 
     fn poll_output(&mut self) -> Option<Output> {
@@ -203,13 +203,18 @@ impl Core for Gossip {
 
 impl Gossip {
     /// Runs the follow-up work of all components after an input, in the order in which they produce work for each other.
-    fn settle(&mut self) {
+    fn run_follow_up_work(&mut self) {
         self.propagate_peer_updates();
         self.commit();
         self.propagate_peer_updates();
         let Gossip { cx, state, commits, .. } = self;
-        self.anti_entropy.settle(cx, state, commits.pending(), commits.queue().entries());
-        self.traces.close(cx, state);
+        self.anti_entropy.request_missing_and_finish_exchanges(
+            cx,
+            state,
+            commits.pending_dots(),
+            commits.queue().entries(),
+        );
+        self.traces.answer_finished_traces(cx, state);
         // Anti-entropy may have rows for the disk.
         self.commit();
         let Gossip { cx, state, .. } = self;
@@ -220,8 +225,8 @@ impl Gossip {
             self.agreement.compare_peers(state, peers);
             self.anti_entropy.state_changed(cx, state);
         }
-        self.catch_up.settle(cx, state);
-        self.agreement.check(cx, state, has_changed);
+        self.catch_up.finish_if_over(cx, state);
+        self.agreement.update_status(cx, state, has_changed);
         self.checkpoints.write_due(cx, state.replica_mut());
         for (key, stored) in state.replica_mut().take_keys_hidden_or_shown_by_leases() {
             cx.event(Event::VisibilityChanged { key, stored });
@@ -232,9 +237,9 @@ impl Gossip {
     fn propagate_peer_updates(&mut self) {
         let updated = self.state.take_updated();
         for peer in &updated {
-            self.anti_entropy.learned(*peer);
-            self.catch_up.learned(&self.state, *peer);
-            self.commits.learned(&mut self.cx, &self.state, *peer);
+            self.anti_entropy.on_known_clock_advanced(*peer);
+            self.catch_up.on_known_clock_advanced(&self.state, *peer);
+            self.commits.on_known_clock_advanced(&mut self.cx, &self.state, *peer);
         }
         self.agreement.compare_peers(&mut self.state, updated);
     }
@@ -248,7 +253,7 @@ impl Gossip {
             }
             let empty = self.commits.commit(cx, state);
             for (dot, why) in self.commits.take_refused() {
-                self.anti_entropy.refused(cx, dot, &why);
+                self.anti_entropy.on_entry_refused(cx, dot, &why);
             }
             match empty {
                 Some(batch) => self.on_durable(batch),
@@ -284,7 +289,7 @@ impl Gossip {
         clock: &'a Clock,
     ) -> impl Iterator<Item = (NodeId, Option<u64>)> + 'a {
         self.state.peers().iter().map(move |(id, peer)| {
-            let lacked = if self.state.is_in_sync(peer) { 0 } else { clock.count_minus(peer.known()) };
+            let lacked = if self.state.is_in_sync(peer) { 0 } else { clock.count_minus(peer.known_clock()) };
             (*id, peer.has_reported().then_some(lacked))
         })
     }
@@ -304,7 +309,7 @@ impl Gossip {
     pub fn has_acknowledged_all(&self, peer: NodeId) -> bool {
         self.state.peers().get(&peer).is_some_and(|peer| {
             self.state.is_in_sync(peer)
-                || peer.has_reported() && peer.known().contains_all(self.replica().clock())
+                || peer.has_reported() && peer.known_clock().contains_all(self.replica().clock())
         })
     }
 
@@ -315,7 +320,7 @@ impl Gossip {
 
     /// The connected peers with which sync is stuck ([`Event::Stuck`]), each with the time since sync last advanced.
     pub fn stuck(&self) -> impl Iterator<Item = (NodeId, Duration)> + '_ {
-        self.differences.stuck(&self.state)
+        self.differences.stuck_peers(&self.state)
     }
 
     /// Computes the difference to `peer`. Returns `None` for an unconnected peer, whose clock is unknown.
@@ -377,7 +382,7 @@ impl Gossip {
     /// The number of received messages that cost work and brought no new entry: requests for entries or cells, and duplicate
     /// or refused bundles. A peer can repeat such messages for free, so the driver limits the time spent on them.
     pub fn unproductive_messages(&self) -> u64 {
-        self.anti_entropy.requests() + self.broadcast.unproductive()
+        self.anti_entropy.received_request_count() + self.broadcast.unproductive_message_count()
     }
 
     /// The wall-clock time at the last input.
@@ -391,15 +396,15 @@ impl Gossip {
     fn on_tick(&mut self) {
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
-        for peer in self.broadcast.overdue(cx.now()) {
-            self.anti_entropy.graft(cx, state, peer, commits.pending());
+        for peer in self.broadcast.take_overdue_announcers(cx.now()) {
+            self.anti_entropy.request_announced_entries(cx, state, peer, commits.pending_dots());
         }
         if !self.anti_entropy.on_tick(cx, state) {
             return;
         }
         // The rest of this function runs once per anti-entropy round.
         state.cut_log(cx.config().log_bytes_max);
-        self.differences.check(
+        self.differences.check_progress(
             cx,
             state,
             self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
@@ -409,7 +414,7 @@ impl Gossip {
             state.replica_mut().settle_cells();
         }
         if commits.may_delete(cx) {
-            commits.delete_expired(expiry::expired(cx, state, self.began));
+            commits.delete_expired(expiry::values_to_delete(cx, state, self.began));
         }
     }
 
@@ -443,10 +448,17 @@ impl Gossip {
             Message::Relay { bundles } => self.on_bundles(from, bundles, Path::Relayed { by: from }),
             Message::Prune => self.broadcast.on_prune(from),
             Message::Graft => self.broadcast.on_graft(cx, state, from),
-            Message::Ack { clock } => match state.acknowledged(from, &clock) {
+            Message::Ack { clock } => match state.record_acknowledgement(from, &clock) {
                 // An acknowledgement also announces entries that this node may lack.
-                Ok(()) if self.anti_entropy.lacks(state, from, &clock, self.commits.pending()) => {
-                    self.broadcast.announced(cx, from);
+                Ok(())
+                    if self.anti_entropy.lacks_announced_entries(
+                        state,
+                        from,
+                        &clock,
+                        self.commits.pending_dots(),
+                    ) =>
+                {
+                    self.broadcast.on_announcement(cx, from);
                 }
                 Ok(()) => {}
                 Err(why) => cx.refuse(from, why),
@@ -456,15 +468,16 @@ impl Gossip {
                 self.traces.on_traced(from, number, holds, arrival);
             }
             message => {
-                let Fetched { bundles, is_graft } = self.anti_entropy.on_message(cx, state, from, message);
+                let FetchedBundles { bundles, is_graft } =
+                    self.anti_entropy.on_message(cx, state, from, message);
                 bundles.iter().for_each(|bundle| self.catch_up.expect_return(cx, state, bundle.author()));
-                let is_pending = |bundle: &Arc<Bundle>| self.missing(bundle).next().is_none();
+                let is_pending = |bundle: &Arc<Bundle>| self.missing_dots(bundle).next().is_none();
                 if is_graft && !bundles.iter().all(is_pending) {
-                    self.broadcast.fetched(&mut self.cx, &self.state, from);
+                    self.broadcast.graft_after_fetch(&mut self.cx, &self.state, from);
                 }
                 let dropped = bundles.iter().filter(|bundle| !self.receive(bundle, Path::Synced { from }));
                 let dropped = dropped.map(|bundle| bundle.entries().len()).sum();
-                self.anti_entropy.overflowed(&mut self.cx, from, dropped);
+                self.anti_entropy.on_queue_overflow(&mut self.cx, from, dropped);
             }
         }
     }
@@ -480,7 +493,7 @@ impl Gossip {
                 self.cx.refuse(from, why);
                 break;
             }
-            let missing: Vec<Dot> = self.missing(&bundle).collect();
+            let missing: Vec<Dot> = self.missing_dots(&bundle).collect();
             if missing.is_empty() {
                 self.cx.report_fork(&self.state, &bundle);
                 copies.push(first);
@@ -518,17 +531,17 @@ impl Gossip {
             broadcast.count_unproductive();
         }
         if let Some(dot) = forbidden {
-            cx.refuse_forbidden(from, dot);
+            cx.refuse_readers_entry(from, dot);
         }
-        self.anti_entropy.overflowed(cx, from, dropped);
+        self.anti_entropy.on_queue_overflow(cx, from, dropped);
         if !durable.is_empty() {
             acknowledge(cx, state, from, durable);
         }
         if is_relayed && !new.is_empty() {
-            broadcast.delivered(cx, state, from);
+            broadcast.on_first_delivery(cx, state, from);
             broadcast.forward(cx, state, new, Some(from));
         } else if is_relayed && dropped == 0 {
-            broadcast.duplicated(cx, from, &copies);
+            broadcast.on_duplicate_relay(cx, from, &copies);
         }
     }
 
@@ -553,17 +566,18 @@ impl Gossip {
     }
 
     /// The dots of `bundle` that are neither applied nor queued for the disk.
-    fn missing(&self, bundle: &Bundle) -> impl Iterator<Item = Dot> {
-        let is_known = |dot: Dot| self.replica().clock().covers(dot) || self.commits.pending().contains(dot);
+    fn missing_dots(&self, bundle: &Bundle) -> impl Iterator<Item = Dot> {
+        let is_known =
+            |dot: Dot| self.replica().clock().covers(dot) || self.commits.pending_dots().contains(dot);
         bundle.dots().filter(move |dot| !is_known(*dot))
     }
 
     /// Queues a bundle for the disk. Returns false if the queue is full.
     fn receive(&mut self, bundle: &Arc<Bundle>, path: Path) -> bool {
-        let new: Vec<Dot> = self.missing(bundle).collect();
+        let new: Vec<Dot> = self.missing_dots(bundle).collect();
         let is_taken = new.is_empty() || self.commits.receive(bundle, path);
         if is_taken {
-            new.into_iter().for_each(|dot| self.traces.arrived(dot, path, self.cx.wall()));
+            new.into_iter().for_each(|dot| self.traces.record_arrival(dot, path, self.cx.wall()));
         }
         is_taken
     }
@@ -575,22 +589,24 @@ impl Gossip {
     fn on_durable(&mut self, mut batch: Batch) {
         let Gossip { cx, state, .. } = self;
         if let Some(rows) = batch.transferred.take() {
-            let (changes, is_over) = self.anti_entropy.apply(cx, state, rows);
-            changes.into_iter().for_each(|(from, change)| self.applied(change, Path::Transferred { from }));
+            let (changes, is_over) = self.anti_entropy.apply_transfer_rows(cx, state, rows);
+            changes
+                .into_iter()
+                .for_each(|(from, change)| self.on_change_applied(change, Path::Transferred { from }));
             if is_over {
                 self.anti_entropy.end_transfer(&mut self.cx, &mut self.state);
             }
             return;
         }
         let changes = state.commit(&batch.bundles);
-        self.commits.settled(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
+        self.commits.remove_pending(batch.bundles.iter().flat_map(|bundle| bundle.dots()));
         for (write, (dots, _)) in &batch.writes {
             let asked = cx.wall_at(write.asked);
-            dots.iter().for_each(|dot| self.traces.arrived(*dot, Path::Local, asked));
+            dots.iter().for_each(|dot| self.traces.record_arrival(*dot, Path::Local, asked));
         }
         for change in changes {
             let path = change.dot.and_then(|dot| batch.paths.get(&dot)).copied().unwrap_or(Path::Local);
-            self.applied(change, path);
+            self.on_change_applied(change, path);
         }
         let Gossip { cx, state, broadcast, .. } = self;
         // Push before answering the clients, since an answer may wait for the acknowledgement of the push.
@@ -601,12 +617,12 @@ impl Gossip {
             Path::Pushed { by } => Some((*dot, *by)),
             _ => None,
         });
-        self.anti_entropy.pushed(cx, state.replica().clock(), pushed);
-        self.commits.answer(cx, state, batch);
+        self.anti_entropy.plan_exchanges_for_gaps(cx, state.replica().clock(), pushed);
+        self.commits.answer_clients(cx, state, batch);
         state.replica_mut().cut_log_to(cx.config().log_bytes_max);
     }
 
-    fn applied(&mut self, change: Change, path: Path) {
+    fn on_change_applied(&mut self, change: Change, path: Path) {
         let wall = self.cx.wall();
         let age_ms = change.hlc.map_or(0, |hlc| wall.unix_ms().saturating_sub(hlc.millis()));
         // Cap the write's age at the time since the last complete exchange with its writer, because a slow writer's clock
@@ -615,24 +631,24 @@ impl Gossip {
         let met = change.dot.and_then(|dot| self.anti_entropy.last_exchange(dot.replica.node));
         let age = Duration::from_millis(if matches!(path, Path::Transferred { .. }) { 0 } else { age_ms });
         self.agreement.record_missing_write(met.map_or(age, |met| age.min(now.since(met))), now);
-        self.catch_up.applied(change.dot, path);
-        self.traces.applied(&change, path, wall);
+        self.catch_up.on_write_applied(change.dot, path);
+        self.traces.record_applied(&change, path, wall);
         self.cx.event(Event::Applied { change, path, age_ms });
     }
 
     /// Discards a batch that the disk failed to write, and sends its clients an error.
     fn on_persist_failed(&mut self, id: BatchId, why: &str) {
-        let Some(batch) = self.commits.written(id) else { return };
+        let Some(batch) = self.commits.take_in_flight_batch(id) else { return };
         let Gossip { cx, state, .. } = self;
         let rows = batch.transferred.as_ref().map_or(0, |transferred| transferred.rows.len());
         let entries = state.replica().staged().len() + rows;
         state.replica_mut().abort();
         for (write, _) in batch.writes.iter().filter(|(write, _)| !batch.cancelled.contains(&write.request)) {
-            cx.written(write.request, Err(WriteError::Storage(why.to_owned())));
+            cx.reply_to_write(write.request, Err(WriteError::Storage(why.to_owned())));
         }
         cx.event(Event::StorageFailed { entries, why: why.to_owned() });
         self.anti_entropy.disk_failed(cx, state, batch.transferred.is_some());
-        self.commits.settled(batch.paths.into_keys());
+        self.commits.remove_pending(batch.paths.into_keys());
     }
 }
 
@@ -640,8 +656,8 @@ impl Gossip {
 #[cfg(test)]
 impl Gossip {
     /// The known clock of a peer.
-    pub(crate) fn known(&self, peer: NodeId) -> &Clock {
-        self.state.peers()[&peer].known()
+    pub(crate) fn known_clock(&self, peer: NodeId) -> &Clock {
+        self.state.peers()[&peer].known_clock()
     }
 
     pub(crate) fn commits(&self) -> u64 {
@@ -649,8 +665,8 @@ impl Gossip {
     }
 
     /// Number of peers to which new entries are forwarded.
-    pub(crate) fn eager(&self) -> usize {
-        self.broadcast.eager()
+    pub(crate) fn eager_peer_count(&self) -> usize {
+        self.broadcast.eager_peer_count()
     }
 
     /// The numbers of the last requests for entries and for cells.
@@ -659,6 +675,6 @@ impl Gossip {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.commits.pending().is_empty() && !self.anti_entropy.is_pulling()
+        self.commits.pending_dots().is_empty() && !self.anti_entropy.is_pulling()
     }
 }

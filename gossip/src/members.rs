@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Minimum time between two reports about the same writer's wrong clock.
-const CLOCK_AHEAD_SPACING: Duration = Duration::from_secs(10);
+const CLOCK_AHEAD_EVENT_SPACING: Duration = Duration::from_secs(10);
 
 /// All members, online or not.
 #[derive(Debug)]
@@ -40,17 +40,17 @@ impl Members {
 
     pub(crate) fn insert(&mut self, member: Member) {
         self.remove(member.node);
-        self.alive_others += self.counts(&member);
+        self.alive_others += self.count_if_alive_other(&member);
         self.all.insert(member.node, member);
     }
 
     pub(crate) fn remove(&mut self, node: NodeId) {
         if let Some(before) = self.all.remove(&node) {
-            self.alive_others -= self.counts(&before);
+            self.alive_others -= self.count_if_alive_other(&before);
         }
     }
 
-    fn counts(&self, member: &Member) -> usize {
+    fn count_if_alive_other(&self, member: &Member) -> usize {
         usize::from(member.alive && member.node != self.me)
     }
 
@@ -128,7 +128,7 @@ impl Members {
     /// Whether to report this writer's clock skew now, within the rate limit. Only members are reported, because peers could
     /// fill the memory with invented ids.
     pub(crate) fn should_report_skew(&mut self, node: NodeId, now: Moment) -> bool {
-        let is_recent = |at: &Moment| *at + CLOCK_AHEAD_SPACING > now;
+        let is_recent = |at: &Moment| *at + CLOCK_AHEAD_EVENT_SPACING > now;
         let is_due = self.all.contains_key(&node) && !self.clock_reported.get(&node).is_some_and(is_recent);
         if is_due {
             self.clock_reported.retain(|node, _| self.all.contains_key(node));

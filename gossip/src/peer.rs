@@ -94,7 +94,7 @@ impl Peer {
     }
 
     /// A lower bound of the peer's durable clock.
-    pub(crate) fn known(&self) -> &Clock {
+    pub(crate) fn known_clock(&self) -> &Clock {
         &self.known
     }
 
@@ -117,7 +117,7 @@ impl Peer {
         self.reported.is_some() || self.covered_all_at.is_some() || !self.in_sync_at.is_empty()
     }
 
-    pub(crate) fn in_sync_at(&self) -> &Clock {
+    pub(crate) fn clock_at_last_sync(&self) -> &Clock {
         &self.in_sync_at
     }
 
@@ -144,12 +144,12 @@ impl Peer {
 /// Tracking the peer's clock.
 impl Peer {
     /// Merges a part of the peer's report into the known clock. `ours` is the local clock.
-    pub(crate) fn reports(&mut self, clock: &Clock, ours: &Clock) {
+    pub(crate) fn merge_reported_clock(&mut self, clock: &Clock, ours: &Clock) {
         self.is_truncated |= !merge_bounded(&mut self.known, clock, ours);
     }
 
     /// Merges the clock of an acknowledgement or a transfer context into the known clock. `ours` is the local clock.
-    pub(crate) fn acknowledges(&mut self, clock: &Clock, ours: &Clock) {
+    pub(crate) fn merge_acknowledged_clock(&mut self, clock: &Clock, ours: &Clock) {
         merge_bounded(&mut self.known, clock, ours);
     }
 
@@ -165,14 +165,14 @@ impl Peer {
 
     /// Records that both sides have confirmed having `clock`, the local clock at `version`. The next reports are relative to
     /// that clock.
-    pub(crate) fn equals(&mut self, clock: &Clock, version: Version) {
+    pub(crate) fn record_equal_clock(&mut self, clock: &Clock, version: Version) {
         self.known.merge(clock);
         self.reported = Some(version.digest);
         self.last_report = LastReport::Whole(version);
     }
 
     /// Records that the peer covers `clock`, the local clock at `version`.
-    pub(crate) fn covers_all(&mut self, clock: &Clock, version: Version) {
+    pub(crate) fn record_covered_clock(&mut self, clock: &Clock, version: Version) {
         if self.covered_all_at != Some(version.commit) {
             self.covered_all_at = Some(version.commit);
             self.known = clock.clone();
@@ -198,14 +198,14 @@ impl Peer {
     }
 
     /// Advances and returns the local log position up to which the peer is known to have all entries.
-    pub(crate) fn covers_log(&mut self, replica: &Replica, now: Version) -> u64 {
+    pub(crate) fn advance_covered_log_position(&mut self, replica: &Replica, now: Version) -> u64 {
         let after = self.covers_to.max(replica.log_floor());
-        self.covers_to = self.covers_log_from(after, replica, now);
+        self.covers_to = self.covered_log_position_after(after, replica, now);
         self.covers_to
     }
 
-    /// Like [`Peer::covers_log`], given that the peer has all entries up to the position `after`.
-    pub(crate) fn covers_log_from(&self, after: u64, replica: &Replica, now: Version) -> u64 {
+    /// Like [`Peer::advance_covered_log_position`], given that the peer has all entries up to the position `after`.
+    pub(crate) fn covered_log_position_after(&self, after: u64, replica: &Replica, now: Version) -> u64 {
         if self.covered_all_at == Some(now.commit) {
             return replica.position();
         }
@@ -250,7 +250,7 @@ impl Peer {
     }
 
     /// Records the local summary `ours` as the peer's summary, after the peer has confirmed that the two states are equal.
-    pub(crate) fn has_state(&mut self, ours: Summary, unsettled: bool) {
+    pub(crate) fn record_equal_state(&mut self, ours: Summary, unsettled: bool) {
         let number = self.summary.map_or(0, |newest| newest.number);
         self.summary = Some(Summary { number, unsettled, ..ours });
     }

@@ -71,14 +71,14 @@ enum ChunkState {
 pub(crate) enum ChunkOutcome {
     /// The chunk was unsolicited, or its request had already been abandoned.
     Ignored,
-    Entries(Fetched),
+    Entries(FetchedBundles),
     /// The chunk was empty, although the peer's clock covers the requested entries.
     Undelivered,
 }
 
 /// Received bundles with requested entries that aren't applied yet.
 #[derive(Debug, Default)]
-pub(crate) struct Fetched {
+pub(crate) struct FetchedBundles {
     pub(crate) bundles: Vec<Arc<Bundle>>,
     /// Whether the entries were requested because they had been announced and didn't arrive along the tree.
     pub(crate) is_graft: bool,
@@ -105,7 +105,7 @@ impl Pull {
     }
 
     /// Whether any request is open.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub(crate) fn has_open_requests(&self) -> bool {
         !self.open.is_empty()
     }
 
@@ -118,12 +118,12 @@ impl Pull {
     }
 
     /// Whether a request to this peer is open.
-    pub(crate) fn awaits(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_open_request_to(&self, peer: NodeId) -> bool {
         self.open.contains_key(&peer)
     }
 
     #[cfg(test)]
-    pub(crate) fn last_number(&self) -> u32 {
+    pub(crate) fn last_request_number(&self) -> u32 {
         self.next_chunk - 1
     }
 
@@ -136,24 +136,24 @@ impl Pull {
 /// Notifications about peers and the disk.
 impl Pull {
     /// Marks `peer` as a possible source of missing entries, after it has reported its clock.
-    pub(crate) fn reported(&mut self, peer: NodeId) {
+    pub(crate) fn on_clock_report(&mut self, peer: NodeId) {
         self.ahead.insert(peer);
         self.is_due = true;
     }
 
     /// Makes the next call of `plan` look for entries to request. Called on every tick.
-    pub(crate) fn wake(&mut self) {
+    pub(crate) fn mark_planning_due(&mut self) {
         self.is_due = true;
     }
 
     /// Allows requests to `peer` again after its known clock has advanced. Nothing is requested yet, because new entries
     /// usually arrive by push.
-    pub(crate) fn learned(&mut self, peer: NodeId) {
+    pub(crate) fn on_known_clock_advanced(&mut self, peer: NodeId) {
         self.exhausted.remove(&peer);
     }
 
     /// Checks all peers again, because more entries may be needed or available.
-    pub(crate) fn reconsider(&mut self) {
+    pub(crate) fn reconsider_all_peers(&mut self) {
         self.exhausted.clear();
         self.is_due = true;
     }
@@ -161,7 +161,7 @@ impl Pull {
     /// Drops the open requests to `peer`, and sends no more before the peer's next report. Returns whether any request was open.
     pub(crate) fn abandon(&mut self, peer: NodeId) -> bool {
         self.ahead.remove(&peer);
-        self.reconsider();
+        self.reconsider_all_peers();
         let Some(mut chunks) = self.open.remove(&peer) else { return false };
         chunks.retain(|_, chunk| chunk.state == ChunkState::Arrived);
         if !chunks.is_empty() {
@@ -171,7 +171,7 @@ impl Pull {
     }
 
     /// Forgets a disconnected peer. Returns whether any request to the peer was open.
-    pub(crate) fn disconnected(&mut self, peer: NodeId) -> bool {
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) -> bool {
         self.cut.remove(&peer);
         let was_open = self.abandon(peer);
         self.open.remove(&peer);
@@ -179,7 +179,7 @@ impl Pull {
     }
 
     /// Puts the dot of an entry that the replica refused into back-off, so that it isn't requested again for a while.
-    pub(crate) fn refused(&mut self, dot: Dot, why: &chinwag_crdt::Refusal, now: Moment) {
+    pub(crate) fn back_off_refused_dot(&mut self, dot: Dot, why: &chinwag_crdt::Refusal, now: Moment) {
         match why {
             chinwag_crdt::Refusal::Busy => {}
             chinwag_crdt::Refusal::TooManyPendingRemovals { .. }
@@ -188,12 +188,12 @@ impl Pull {
             }
             _ => self.refused.insert(dot, now, REFUSED_BACKOFF),
         }
-        self.reconsider();
+        self.reconsider_all_peers();
     }
 
     /// Pauses all requests for `RETRY_DELAY`, after the disk failed to write entries.
     pub(crate) fn pause(&mut self, now: Moment) {
-        self.reconsider();
+        self.reconsider_all_peers();
         self.paused_until = Some(now + RETRY_DELAY);
     }
 
@@ -209,9 +209,9 @@ impl Pull {
 
     /// Treats every peer with a known clock as a possible source of entries again. Called after a state transfer ends.
     pub(crate) fn reset(&mut self, state: &State) {
-        self.reconsider();
+        self.reconsider_all_peers();
         self.cut.clear();
-        let known = state.peers().iter().filter(|(_, peer)| !peer.known().is_empty());
+        let known = state.peers().iter().filter(|(_, peer)| !peer.known_clock().is_empty());
         self.ahead.extend(known.map(|(id, _)| *id));
     }
 }
@@ -236,7 +236,7 @@ impl Pull {
         }
         let first = cx.random(ahead.len());
         ahead.rotate_left(first);
-        let mut asked = self.asked();
+        let mut asked = self.awaited_dots();
         for from in ahead {
             while self.open.get(&from).is_none_or(|chunks| chunks.len() < CHUNKS_PER_PEER_MAX) {
                 let under_way = queued + asked.dots().unwrap_or(0) as usize;
@@ -282,9 +282,15 @@ impl Pull {
 
     /// Requests entries that a peer has announced and that didn't arrive along the tree. Does nothing while this node is
     /// catching up, because missing entries then don't indicate a broken tree.
-    pub(crate) fn graft(&mut self, cx: &mut Context, state: &State, from: NodeId, pending: &Spans) {
+    pub(crate) fn request_announced_entries(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        from: NodeId,
+        pending: &Spans,
+    ) {
         let is_much = |spans: &Spans| spans.dots().is_none_or(|dots| dots >= CHUNK_ENTRIES_MAX as u64);
-        if self.is_paused(cx.now()) || is_much(&self.asked()) {
+        if self.is_paused(cx.now()) || is_much(&self.awaited_dots()) {
             return;
         }
         let spans = self.dots_to_request_from(
@@ -299,14 +305,14 @@ impl Pull {
     }
 
     /// Entries that were requested recently and haven't arrived.
-    fn asked(&self) -> Spans {
+    fn awaited_dots(&self) -> Spans {
         let chunks = self.open.values().flat_map(BTreeMap::values);
         let mut asked = Spans::default();
         chunks.filter(|chunk| chunk.state == ChunkState::Asked).for_each(|c| asked.merge(&c.spans));
         asked
     }
 
-    /// The dots that must not be requested from a second peer: those of [`Pull::asked`], except graft requests below
+    /// The dots that must not be requested from a second peer: those of [`Pull::awaited_dots`], except graft requests below
     /// `GRAFTS_AT_ONCE_MAX`. A graft may go to several peers, since a frame or a peer was already lost.
     fn requested_exclusively(&self) -> Spans {
         let (mut asked, mut times) = (Spans::default(), BTreeMap::<Dot, usize>::new());
@@ -330,14 +336,14 @@ impl Pull {
         let chunks = self.open.get(&id).into_iter().flat_map(BTreeMap::values);
         let owed = chunks.filter(|chunk| chunk.state != ChunkState::Arrived).map(|chunk| &chunk.spans);
         let excluded = excluded.iter().copied().chain([self.refused.dots(), self.early.dots()]).chain(owed);
-        state.lacking(id, peer.known(), &excluded.collect::<Vec<_>>(), max)
+        state.missing_dots(id, peer.known_clock(), &excluded.collect::<Vec<_>>(), max)
     }
 
     /// Whether the peer `id` has any entry that isn't durable locally, ignoring refused entries.
     pub(crate) fn peer_has_missing_entries(&mut self, id: NodeId, state: &State) -> bool {
         let Some(peer) = state.peers().get(&id).filter(|_| self.ahead.contains(&id)) else { return false };
         let refused = [self.refused.dots(), self.early.dots()];
-        let lacks = !state.lacking(id, peer.known(), &refused, 1).is_empty();
+        let lacks = !state.missing_dots(id, peer.known_clock(), &refused, 1).is_empty();
         if !lacks {
             self.ahead.remove(&id);
             // Other peers have delivered the entries that this peer's log lacked.
@@ -347,14 +353,14 @@ impl Pull {
     }
 
     /// Whether `clock`, which `peer` covers, has an entry that is neither applied nor queued for the disk.
-    pub(crate) fn lacks(
+    pub(crate) fn lacks_entries_of(
         &self,
         peer: NodeId,
         clock: &chinwag_crdt::Clock,
         state: &State,
         pending: &Spans,
     ) -> bool {
-        !state.lacking(peer, clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
+        !state.missing_dots(peer, clock, &[pending, self.refused.dots(), self.early.dots()], 1).is_empty()
     }
 
     /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are tried first,
@@ -368,11 +374,11 @@ impl Pull {
         let sources: Vec<(NodeId, Moment)> = sources.collect();
         let is_overdue = sources.iter().any(|(_, since)| *since + cx.config().round <= cx.now());
         let has_log = |id: &NodeId| !self.cut.contains_key(id) && !state.is_backed_off(*id);
-        if !is_overdue && (self.is_busy() || self.ahead.iter().any(has_log)) {
+        if !is_overdue && (self.has_open_requests() || self.ahead.iter().any(has_log)) {
             return None;
         }
         sources.into_iter().map(|(id, _)| id).find(|id| {
-            let lacks = |peer: &Peer| self.lacks(*id, peer.known(), state, pending);
+            let lacks = |peer: &Peer| self.lacks_entries_of(*id, peer.known_clock(), state, pending);
             let is_left = state.peers().get(id).is_some_and(lacks);
             self.peer_has_missing_entries(*id, state) && is_left
         })
@@ -422,7 +428,7 @@ impl Pull {
             }
         }
         if let Some(dot) = forbidden {
-            cx.refuse_forbidden(from, dot);
+            cx.refuse_readers_entry(from, dot);
         }
         let omitted: Vec<Dot> = dots(&chunk.spans).filter(|dot| !given.contains(*dot)).collect();
         if !given.is_empty() {
@@ -437,7 +443,7 @@ impl Pull {
             self.exhausted.clear();
             self.move_to_adjacent_chunks(omitted);
         }
-        ChunkOutcome::Entries(Fetched { bundles: taken, is_graft })
+        ChunkOutcome::Entries(FetchedBundles { bundles: taken, is_graft })
     }
 
     /// Moves each omitted dot to the open request that has the preceding dot. A bundle is sent with its first entry, so that

@@ -4,7 +4,7 @@
 //! commit costs one fsync regardless of its size, and a single client isn't delayed: only after several were answered
 //! together does the next batch wait for them.
 
-use crate::transfer::Rows;
+use crate::transfer::TransferRows;
 use crate::{BatchId, Path, RequestId, Wait};
 use chinwag_base::Moment;
 use chinwag_base::limits::{STAGED_BYTES_MAX, STAGED_ENTRIES_MAX};
@@ -24,7 +24,7 @@ pub(crate) struct Write {
 
 /// A received bundle that hasn't been staged.
 #[derive(Debug)]
-pub(crate) struct Received {
+pub(crate) struct ReceivedBundle {
     pub(crate) bundle: Arc<Bundle>,
     pub(crate) path: Path,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Received {
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     writes: VecDeque<Write>,
-    received: VecDeque<Received>,
+    received: VecDeque<ReceivedBundle>,
     entries: usize,
     bytes: usize,
 }
@@ -69,7 +69,7 @@ impl Queue {
     }
 
     /// Queues a received bundle, unless the queue is full.
-    pub(crate) fn push_received(&mut self, received: Received) -> bool {
+    pub(crate) fn push_received(&mut self, received: ReceivedBundle) -> bool {
         let (entries, bytes) = (received.bundle.entries().len(), received.bundle.weight());
         let fits = self.has_capacity(entries, bytes);
         if fits {
@@ -88,7 +88,7 @@ impl Queue {
     }
 
     /// Removes and returns the next received bundle, if it has at most `bytes_max` bytes.
-    pub(crate) fn pop_received(&mut self, bytes_max: usize) -> Option<Received> {
+    pub(crate) fn pop_received(&mut self, bytes_max: usize) -> Option<ReceivedBundle> {
         self.received.front().filter(|r| r.bundle.weight() <= bytes_max)?;
         let received = self.received.pop_front()?;
         self.shrink(received.bundle.entries().len(), received.bundle.weight());
@@ -168,7 +168,7 @@ pub(crate) struct Batch {
     /// The path of each received entry.
     pub(crate) paths: BTreeMap<Dot, Path>,
     /// Rows of a state transfer. The batch then contains nothing else.
-    pub(crate) transferred: Option<Rows>,
+    pub(crate) transferred: Option<TransferRows>,
 }
 
 impl Batch {

@@ -2,7 +2,7 @@
 //! it, and those that change it take `&mut State`.
 
 use crate::Spans;
-use crate::acknowledged::Acknowledged;
+use crate::acknowledged::AcknowledgedClocks;
 use crate::members::Members;
 use crate::peer::{Comparison, Peer};
 use crate::versions::{Version, Versions};
@@ -19,7 +19,7 @@ pub(crate) struct State {
     versions: Versions,
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgedClocks,
     /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
     /// Nodes whose clock, summary, connection or membership has changed since the last [`State::take_updated`].
@@ -29,7 +29,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn new(replica: Replica, acknowledged: Acknowledged) -> Self {
+    pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks) -> Self {
         let (versions, members) = (Versions::new(replica.clock_digest()), Members::new(replica.me().node));
         let (peers, backoffs, updated) = Default::default();
         State { replica, versions, members, peers, acknowledged, backoffs, updated, claimed: 0 }
@@ -72,14 +72,14 @@ impl State {
     }
 
     /// Returns the dot of an entry in `bundle` that differs from the local log's entry with the same dot.
-    pub(crate) fn forked(&self, bundle: &Bundle) -> Option<Dot> {
+    pub(crate) fn forked_dot(&self, bundle: &Bundle) -> Option<Dot> {
         let is_other = |entry: &&Arc<Entry>| self.replica.entry(entry.dot).is_some_and(|ours| ours != *entry);
         bundle.entries().iter().find(is_other).map(|entry| entry.dot)
     }
 
     /// Records that other members have removed or covered this node's dots up to `counter`, so that unused counters are
     /// skipped. An implausibly high counter is ignored.
-    pub(crate) fn claim(&mut self, counter: u64) {
+    pub(crate) fn record_claimed_counter(&mut self, counter: u64) {
         let last = self.replica.clock().last(self.replica.me());
         if counter <= last.saturating_add(2 * COUNTER_AHEAD_MAX) {
             self.claimed = self.claimed.max(counter);
@@ -98,7 +98,13 @@ impl State {
 
     /// Up to `max` dots that `theirs`, the clock of `peer`, covers and the local clock lacks. Dots in `excluded` and dots
     /// that would be refused are left out.
-    pub(crate) fn lacking(&self, peer: NodeId, theirs: &Clock, excluded: &[&Spans], max: usize) -> Spans {
+    pub(crate) fn missing_dots(
+        &self,
+        peer: NodeId,
+        theirs: &Clock,
+        excluded: &[&Spans],
+        max: usize,
+    ) -> Spans {
         let mut spans = Spans::default();
         let mut remaining = max as u64;
         // Entries covered by a running state transfer aren't requested.
@@ -305,11 +311,11 @@ impl State {
     ///
     /// # Errors
     /// If the clock covers writes that this node never made.
-    pub(crate) fn acknowledged(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
+    pub(crate) fn record_acknowledgement(&mut self, from: NodeId, clock: &Clock) -> Result<(), Refusal> {
         self.check_clock(from, clock)?;
         if let Some(peer) = self.peers.get_mut(&from) {
             self.updated.insert(from);
-            peer.acknowledges(clock, self.replica.clock());
+            peer.merge_acknowledged_clock(clock, self.replica.clock());
         }
         Ok(())
     }
@@ -324,7 +330,7 @@ impl State {
         // A malicious member may have misled the peer, which would then ignore future writes with these counters. So skip
         // the counters.
         if self.may_send_cells(from) {
-            self.claim(claimed);
+            self.record_claimed_counter(claimed);
         }
         Err(Refusal::BogusClock)
     }
@@ -334,11 +340,11 @@ impl State {
     ///
     /// # Errors
     /// If the clock is impossible.
-    pub(crate) fn reported(&mut self, from: NodeId, report: &Report) -> Result<bool, Refusal> {
+    pub(crate) fn record_clock_report(&mut self, from: NodeId, report: &Report) -> Result<bool, Refusal> {
         self.check_clock(from, &report.clock)?;
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(false) };
         self.updated.insert(from);
-        peer.reports(&report.clock, self.replica.clock());
+        peer.merge_reported_clock(&report.clock, self.replica.clock());
         Ok(report.more || peer.completes_report(report.since, report.summary.clock))
     }
 
@@ -362,17 +368,17 @@ impl State {
             self.updated.insert(from);
         }
         if !matches!(comparison, Comparison::Outdated | Comparison::OtherClock) {
-            peer.covers_all(self.replica.clock(), self.versions.now());
+            peer.record_covered_clock(self.replica.clock(), self.versions.now());
         }
         comparison
     }
 
     /// Records that the peer `id` has confirmed having `clock`, the local clock at `version`. Returns whether that version
     /// is still current.
-    pub(crate) fn equals(&mut self, id: NodeId, clock: &Clock, version: Version) -> bool {
+    pub(crate) fn record_equal_clock(&mut self, id: NodeId, clock: &Clock, version: Version) -> bool {
         if let Some(peer) = self.peers.get_mut(&id) {
             self.updated.insert(id);
-            peer.equals(clock, version);
+            peer.record_equal_clock(clock, version);
         }
         version == self.versions.now()
     }
@@ -381,7 +387,7 @@ impl State {
     pub(crate) fn mark_peer_state_equal(&mut self, id: NodeId, unsettled: bool) {
         let ours = self.summary();
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.has_state(ours, unsettled);
+            peer.record_equal_state(ours, unsettled);
         }
     }
 
@@ -400,7 +406,7 @@ impl State {
 
     /// A member's acknowledged clock at the end of its last connection.
     pub(crate) fn last_clock(&self, member: NodeId) -> Option<&Clock> {
-        self.acknowledged.last(member)
+        self.acknowledged.clock_at_disconnect(member)
     }
 
     /// The last acknowledged clock of each other member.
@@ -430,7 +436,7 @@ impl State {
 impl State {
     /// Drops log entries that every member covers, and the oldest ones beyond the size limit.
     pub(crate) fn cut_log(&mut self, bytes_max: usize) {
-        let covered = self.covered_by_all();
+        let covered = self.log_position_covered_by_all();
         self.replica.cut_log(covered);
         self.replica.cut_log_to(bytes_max);
         self.drop_floors();
@@ -438,13 +444,15 @@ impl State {
 
     /// The log position up to which every member is known to have all entries. An unconnected member counts as having none,
     /// so the log is kept for its return.
-    fn covered_by_all(&mut self) -> u64 {
+    fn log_position_covered_by_all(&mut self) -> u64 {
         if !self.members.are_known() {
             return 0;
         }
         let State { replica, versions, members, peers, .. } = self;
         let covered = members.others().map(|member| {
-            peers.get_mut(&member.node).map_or(0, |peer| peer.covers_log(replica, versions.now()))
+            peers
+                .get_mut(&member.node)
+                .map_or(0, |peer| peer.advance_covered_log_position(replica, versions.now()))
         });
         covered.min().unwrap_or(replica.position())
     }
@@ -452,7 +460,8 @@ impl State {
     /// Members for which log entries are kept, because these members aren't known to have every logged entry.
     pub(crate) fn log_waits_for(&self) -> Vec<NodeId> {
         let now = self.versions.now();
-        let covers = |peer: &Peer| peer.covers_log_from(0, &self.replica, now) == self.replica.position();
+        let covers =
+            |peer: &Peer| peer.covered_log_position_after(0, &self.replica, now) == self.replica.position();
         let lacks = |id: &NodeId| self.replica.log_len() > 0 && !self.peers.get(id).is_some_and(covers);
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }

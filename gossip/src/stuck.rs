@@ -23,7 +23,7 @@ const STUCK_AFTER: Duration = Duration::from_millis(SYNC_STUCK_MS);
 /// The open state differences with online members. A difference survives a reconnect, because reconnects may be a symptom of
 /// stuck sync.
 #[derive(Debug)]
-pub(crate) struct Differences {
+pub(crate) struct StuckSyncDetector {
     open: BTreeMap<NodeId, Difference>,
     checked: Moment,
     /// Number of cells that the running state transfer had received at the last check.
@@ -43,20 +43,23 @@ struct Difference {
     idle: Duration,
 }
 
-impl Differences {
+impl StuckSyncDetector {
     pub(crate) fn new(now: Moment) -> Self {
-        Differences { open: BTreeMap::new(), checked: now, cells: None }
+        StuckSyncDetector { open: BTreeMap::new(), checked: now, cells: None }
     }
 
     /// The connected peers with which sync is stuck, each with the time since sync last advanced.
-    pub(crate) fn stuck<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (NodeId, Duration)> + 'a {
+    pub(crate) fn stuck_peers<'a>(
+        &'a self,
+        state: &'a State,
+    ) -> impl Iterator<Item = (NodeId, Duration)> + 'a {
         let idle = self.open.iter().map(|(id, difference)| (*id, difference.idle));
         idle.filter(|(id, idle)| *idle >= STUCK_AFTER && state.peers().contains_key(id))
     }
 
     /// Checks sync progress with all peers; call this once per round. `cells` is the number of cells received in the running
     /// state transfer, if any.
-    pub(crate) fn check(&mut self, cx: &mut Context, state: &State, cells: Option<usize>) {
+    pub(crate) fn check_progress(&mut self, cx: &mut Context, state: &State, cells: Option<usize>) {
         // Count at most two rounds: a longer gap between checks means that this process was paused or the machine slept.
         let elapsed = cx.now().since(self.checked).min(cx.config().round * 2);
         let has_new_cells = cells > self.cells && cells > Some(0);
@@ -74,8 +77,8 @@ impl Differences {
                 let ours = state.replica().clock();
                 cx.event(Event::Stuck {
                     peer: id,
-                    they_lack: ours.count_minus(peer.known()),
-                    we_lack: peer.known().count_minus(ours),
+                    they_lack: ours.count_minus(peer.known_clock()),
+                    we_lack: peer.known_clock().count_minus(ours),
                     after: difference.idle,
                 });
             }
@@ -85,7 +88,7 @@ impl Differences {
 
 impl Difference {
     fn new(state: &State, peer: &Peer) -> Self {
-        let (ours, theirs) = (state.replica().clock().clone(), peer.known().clone());
+        let (ours, theirs) = (state.replica().clock().clone(), peer.known_clock().clone());
         let remaining = ours.count_minus(&theirs).saturating_add(theirs.count_minus(&ours));
         let digests = peer.summary().map(|summary| (summary.clock, summary.state));
         Difference { ours, theirs, remaining, digests, idle: Duration::ZERO }
@@ -97,10 +100,10 @@ impl Difference {
         if let Some(summary) = peer.summary()
             && let Some((clock, cells)) = self.digests.replace((summary.clock, summary.state))
         {
-            is_following = summary.clock != clock && state.versions().had(summary.clock);
+            is_following = summary.clock != clock && state.versions().had_recent_digest(summary.clock);
             receives_cells = summary.unsettled && summary.state != cells && summary.clock == clock;
         }
-        let they_lack = self.ours.count_minus(peer.known());
+        let they_lack = self.ours.count_minus(peer.known_clock());
         let remaining = they_lack.saturating_add(self.theirs.count_minus(state.replica().clock()));
         let has_fallen = remaining < self.remaining;
         self.remaining = self.remaining.min(remaining);

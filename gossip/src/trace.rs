@@ -98,7 +98,7 @@ pub(crate) struct Traces {
 /// Recording the arrival of writes.
 impl Traces {
     /// Records the arrival of a write. An earlier record of the same dot is replaced only if the write never became durable.
-    pub(crate) fn arrived(&mut self, dot: Dot, path: Path, arrived: WallTime) {
+    pub(crate) fn record_arrival(&mut self, dot: Dot, path: Path, arrived: WallTime) {
         let record = Record { arrival: Arrival { path, arrived, durable: None }, write: None };
         match self.records.get_mut(&dot) {
             Some(before) if before.arrival.durable.is_none() => *before = record,
@@ -116,10 +116,10 @@ impl Traces {
     }
 
     /// Records that a write has become durable and visible.
-    pub(crate) fn applied(&mut self, change: &Change, path: Path, now: WallTime) {
+    pub(crate) fn record_applied(&mut self, change: &Change, path: Path, now: WallTime) {
         let (Some(dot), Some(hlc)) = (change.dot, change.hlc) else { return };
         if !self.records.contains_key(&dot) {
-            self.arrived(dot, path, now);
+            self.record_arrival(dot, path, now);
         }
         if let Some(record) = self.records.get_mut(&dot)
             && record.arrival.durable.is_none()
@@ -130,7 +130,7 @@ impl Traces {
     }
 
     /// The latest write to a key or to any field of it, by the writers' clocks.
-    fn last(&self, key: &Key) -> Option<(Hlc, Dot, &Key)> {
+    fn latest_write_to(&self, key: &Key) -> Option<(Hlc, Dot, &Key)> {
         let writes = self.records.iter().filter_map(|(dot, record)| {
             let (written, hlc) = record.write.as_ref()?;
             let is_meant = written == key || written.has_fields() && written.root() == *key;
@@ -155,7 +155,8 @@ impl Traces {
         if self.open.len() >= TRACES_OPEN_MAX {
             return cx.reply(request, Reply::Traced(Err(TraceError::Busy)));
         }
-        let Some((hlc, dot, key)) = self.last(key).map(|(hlc, dot, key)| (hlc, dot, key.clone())) else {
+        let Some((hlc, dot, key)) = self.latest_write_to(key).map(|(hlc, dot, key)| (hlc, dot, key.clone()))
+        else {
             return cx.reply(request, Reply::Traced(Err(TraceError::Unknown)));
         };
         let unconnected = state.members().online().map(|id| (id, TraceStatus::Unconnected));
@@ -187,7 +188,7 @@ impl Traces {
     }
 
     /// Answers clients whose trace is complete or has timed out.
-    pub(crate) fn close(&mut self, cx: &mut Context, state: &State) {
+    pub(crate) fn answer_finished_traces(&mut self, cx: &mut Context, state: &State) {
         let now = cx.now();
         let is_done = |open: &OpenTrace| {
             let mut silent = open.trace.members.iter().filter(|(_, known)| **known == TraceStatus::Silent);

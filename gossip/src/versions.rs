@@ -47,7 +47,7 @@ impl Versions {
 
     /// Whether the local clock recently had this digest. A peer with such a clock is merely behind, and has no entries that
     /// this node lacks.
-    pub(crate) fn had(&self, digest: Digest) -> bool {
+    pub(crate) fn had_recent_digest(&self, digest: Digest) -> bool {
         self.recent.contains(&digest)
     }
 }

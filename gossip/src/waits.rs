@@ -82,7 +82,13 @@ impl Waits {
     }
 
     /// Counts `member` as a holder of each write that its clock `known` covers, and answers the waits that end as a result.
-    pub(crate) fn learn(&mut self, cx: &mut Context, members: &Members, member: NodeId, known: &Clock) {
+    pub(crate) fn count_confirmations(
+        &mut self,
+        cx: &mut Context,
+        members: &Members,
+        member: NodeId,
+        known: &Clock,
+    ) {
         let mut over = Vec::new();
         for (request, wait) in &mut self.open {
             if wait.confirm(member, known) && wait.is_over(members, cx.now()) {
@@ -126,7 +132,7 @@ impl Waits {
         wait.recount(members, cx.now());
         let is_over = wait.is_over(members, cx.now());
         if is_over {
-            cx.written(request, Ok(wait.close(members, cx.now())));
+            cx.reply_to_write(request, Ok(wait.close(members, cx.now())));
         } else {
             self.deadlines.insert((wait.until, request));
             self.open.insert(request, wait);
@@ -136,7 +142,7 @@ impl Waits {
 
     fn answer(&mut self, cx: &mut Context, members: &Members, request: RequestId) {
         if let Some(wait) = self.take(request) {
-            cx.written(request, Ok(wait.close(members, cx.now())));
+            cx.reply_to_write(request, Ok(wait.close(members, cx.now())));
         }
     }
 
@@ -163,7 +169,7 @@ impl OpenWait {
             required.retain(|id| members.get(*id).is_some());
             required.is_subset(&self.expected)
         } else {
-            self.holders() + self.expected.len() >= self.needed(members)
+            self.holder_count() + self.expected.len() >= self.needed_holder_count(members)
         };
         self.ends_early = !is_reachable && !self.has_timeout;
         if self.ends_early {
@@ -189,22 +195,23 @@ impl OpenWait {
         by_base || self.token.iter().all(|dot| known.covers(*dot))
     }
 
-    fn holders(&self) -> usize {
+    fn holder_count(&self) -> usize {
         self.confirmed.len() + 1
     }
 
-    fn needed(&self, members: &Members) -> usize {
+    fn needed_holder_count(&self, members: &Members) -> usize {
         match self.wait {
             Wait::Local => 1,
             Wait::Count(n) => n,
             Wait::Majority => members.count() / 2 + 1,
             Wait::All => members.count(),
-            Wait::Online => self.holders() + self.required.as_ref().map_or(0, BTreeSet::len),
+            Wait::Online => self.holder_count() + self.required.as_ref().map_or(0, BTreeSet::len),
         }
     }
 
     fn is_met(&self, members: &Members) -> bool {
-        self.wait == Wait::Local || members.are_known() && self.holders() >= self.needed(members)
+        self.wait == Wait::Local
+            || members.are_known() && self.holder_count() >= self.needed_holder_count(members)
     }
 
     fn is_over(&self, members: &Members, now: Moment) -> bool {
@@ -215,8 +222,8 @@ impl OpenWait {
         let met = self.is_met(members);
         let lacking = members.others().map(|member| member.node).filter(|id| !self.confirmed.contains(id));
         Written {
-            holders: self.holders(),
-            needed: self.needed(members),
+            holders: self.holder_count(),
+            needed: self.needed_holder_count(members),
             of: members.count(),
             met,
             lacking: if met { Vec::new() } else { lacking.collect() },

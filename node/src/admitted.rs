@@ -31,7 +31,10 @@ impl AdmittedPeers {
     }
 
     /// Derives all roles again, and returns the peers whose role has changed. An excluded peer stays excluded until it reconnects.
-    pub(crate) fn review(&mut self, role_of: impl Fn(&Grant) -> Option<Role>) -> Vec<(NodeId, Option<Role>)> {
+    pub(crate) fn update_roles(
+        &mut self,
+        role_of: impl Fn(&Grant) -> Option<Role>,
+    ) -> Vec<(NodeId, Option<Role>)> {
         let mut changed = Vec::new();
         for (id, peer) in self.0.iter_mut().filter(|(_, peer)| peer.role.is_some()) {
             let role = role_of(&peer.grant);

@@ -65,7 +65,7 @@ pub(crate) struct Leave {
 #[derive(Debug)]
 enum Phase {
     /// The data is being handed over. `best` has the lowest remaining counts so far, which last fell at `since`.
-    HandingOver { best: Remaining, since: Moment, until: Option<Moment> },
+    HandingOver { best: RemainingCounts, since: Moment, until: Option<Moment> },
     /// The signed leave is sent, and the node waits for a peer to confirm it.
     Confirming { lost: SoleCopies, until: Moment },
     /// The request has failed, but the leave may still take effect. So the node keeps refusing writes.
@@ -73,7 +73,7 @@ enum Phase {
 }
 
 /// Progress counts of a hand-over: writes only on this node, records only on this node, and the fewest entries that a peer lacks.
-type Remaining = [u64; 3];
+type RemainingCounts = [u64; 3];
 
 /// The next step of a leave.
 pub(crate) enum Step {

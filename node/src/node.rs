@@ -302,7 +302,7 @@ impl Node {
 
     /// Applies a change of the access list or of the wall clock to the open connections.
     fn review_peers(&mut self, now: Moment) {
-        for (peer, role) in self.admitted.review(|grant| self.membership.role(grant)) {
+        for (peer, role) in self.admitted.update_roles(|grant| self.membership.role(grant)) {
             let Some(role) = role else {
                 self.peer_down(now, peer);
                 self.outputs.push_back(Output::Close { peer });

@@ -81,10 +81,10 @@ impl World {
         role: Role,
         node: impl FnOnce(Config, Identity, Moment) -> Node,
     ) -> NodeId {
-        self.join_by(n, Grant::by_root(&self.root, keypair(n).id(), role), node)
+        self.join_with_grant(n, Grant::by_root(&self.root, keypair(n).id(), role), node)
     }
 
-    fn join_by(
+    fn join_with_grant(
         &mut self,
         n: u8,
         grant: Grant,
@@ -200,7 +200,7 @@ impl World {
         self.input(id, Gossip::Write { request, ops: vec![op], wait, wait_until: None });
     }
 
-    fn ask(&mut self, id: NodeId, ask: chinwag_dht::RecordOp) -> chinwag_dht::Reply {
+    fn request_record_op(&mut self, id: NodeId, ask: chinwag_dht::RecordOp) -> chinwag_dht::Reply {
         let until = self.now() + Duration::from_secs(2);
         self.input(id, Dht::Request { request: RequestId(1), op: ask, until });
         self.run(Duration::from_secs(3));
@@ -548,16 +548,16 @@ fn a_dht_record_is_readable_on_every_node_and_a_reader_cannot_write_records() {
         expires: None,
         quorum: Some(2),
     };
-    let reply = world.ask(ids[0], put.clone());
+    let reply = world.request_record_op(ids[0], put.clone());
     assert!(matches!(reply.result, Ok(Outcome::Stored { holders: 2, owners: 2, .. })), "{reply:?}");
     let get = RecordOp::Get { key: RecordKey::Cell("k".parse().unwrap()), quorum: None };
     for id in ids {
-        let reply = world.ask(id, get.clone());
+        let reply = world.request_record_op(id, get.clone());
         let Ok(Outcome::Found(Some(record))) = &reply.result else { panic!("{reply:?}") };
         let chinwag_dht::Content::Cell(cell) = &record.content else { panic!("{record:?}") };
         assert!(matches!(cell.read(), Some(Read::Register { value: stored, .. }) if stored == value));
     }
-    assert_eq!(world.ask(ids[2], put).result, Err(DhtError::Reader));
+    assert_eq!(world.request_record_op(ids[2], put).result, Err(DhtError::Reader));
     // Neither a reader nor a stopped member owns records.
     assert_eq!(world.node(ids[0]).dht().members(), 2);
     world.input(ids[1], Membership::Stop);

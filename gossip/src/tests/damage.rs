@@ -34,14 +34,14 @@ fn world_with_unrepaired_cell() -> World {
     world.crash(2);
     damage_cell(&mut world, 2, 0);
     world.start(2);
-    assert_eq!(damaged(&world, 2), ["aaa"]);
+    assert_eq!(damaged_keys(&world, 2), ["aaa"]);
     world.connect(1, 2);
     world.run(20_000 * MS);
     for i in 0..1_200 {
         world.write(2, vec![set(&format!("m{i:04}"), "x")]);
         world.run(2 * MS);
     }
-    assert_eq!(damaged(&world, 2), ["aaa"]);
+    assert_eq!(damaged_keys(&world, 2), ["aaa"]);
     world
 }
 
@@ -57,14 +57,14 @@ fn connect_and_send_only_a_summary(world: &mut World, clock: Digest) {
 
 /// Asserts that node 2's cell is still damaged, then resumes node 0 and asserts that every node gets the cell's value.
 fn assert_repair_completes_after_resume(world: &mut World) {
-    assert_eq!(damaged(world, 2), ["aaa"]);
+    assert_eq!(damaged_keys(world, 2), ["aaa"]);
     world.resume(0);
     world.connect_all();
     world.run(60_000 * MS);
     assert_eq!([0, 1, 2].map(|n| world.read(n, "aaa").is_some()), [true; 3]);
 }
 
-fn damaged(world: &World, node: usize) -> Vec<String> {
+fn damaged_keys(world: &World, node: usize) -> Vec<String> {
     world.gossip(node).replica().damaged().map(|key| key.to_string()).collect()
 }
 

@@ -228,14 +228,14 @@ fn catching_up_survives_a_disk_that_was_full_meanwhile() {
 #[test]
 fn clients_that_write_again_at_once_share_commits() {
     const CLIENTS: usize = 16;
-    const TURN: Duration = Duration::from_micros(300);
+    const CLIENT_TURNAROUND: Duration = Duration::from_micros(300);
     let mut world = World::new(1, 9);
     world.conditions.fsync_us = 4_000..=4_000;
     let write = |w: &mut World| w.write(0, vec![increment("n", 1)]);
     let mut waiting: Vec<RequestId> = (0..CLIENTS).map(|_| write(&mut world)).collect();
     let (begun, mut answered, mut alone) = (world.hosts.now(), 0, 0);
     while answered < 100 * CLIENTS {
-        world.run(TURN);
+        world.run(CLIENT_TURNAROUND);
         let (done, still): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|r| world.reply(*r).is_some());
         answered += done.len();
         waiting = still;
@@ -245,7 +245,7 @@ fn clients_that_write_again_at_once_share_commits() {
     // Each commit contains all clients' writes, and starts as soon as all have arrived.
     let took = world.hosts.now().since(begun);
     assert!(world.gossip(0).commits() <= 104, "{} commits", world.gossip(0).commits());
-    assert!(took <= 101 * (Duration::from_millis(4) + 2 * TURN), "{took:?}");
+    assert!(took <= 101 * (Duration::from_millis(4) + 2 * CLIENT_TURNAROUND), "{took:?}");
     assert!(alone <= 1, "{alone}");
     // A client that doesn't write again delays the next commit by a millisecond at most, and a single client is never delayed.
     world.run(Duration::from_millis(20));

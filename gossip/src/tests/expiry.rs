@@ -16,7 +16,7 @@ fn is_shown(world: &World, node: usize) -> bool {
 }
 
 /// Number of running nodes that store any value, including hidden values.
-fn holders(world: &World) -> usize {
+fn count_nodes_storing_values(world: &World) -> usize {
     (0..world.nodes.len()).filter(|n| world.is_up(*n) && !world.gossip(*n).replica().is_empty()).count()
 }
 
@@ -28,7 +28,7 @@ fn the_writer_deletes_an_expired_value() {
     assert!((0..3).all(|node| is_shown(&world, node)));
     world.run(S + S / 5);
     assert!((0..3).all(|node| !is_shown(&world, node)), "hidden without any message");
-    world.run_until(2 * S, "one delete removes it everywhere", |w| holders(w) == 0);
+    world.run_until(2 * S, "one delete removes it everywhere", |w| count_nodes_storing_values(w) == 0);
     let written: u64 =
         (0..3).map(|node| world.gossip(node).replica().clock().last(dot(1, 1, 1).replica)).max().unwrap();
     assert_eq!(written, 2, "the write and its deletion");
@@ -42,8 +42,14 @@ fn another_member_deletes_an_expired_value_if_the_writer_is_down() {
     world.run(S);
     world.crash(3);
     world.run(4 * S);
-    assert_eq!((holders(&world), is_shown(&world, 0)), (3, false), "hidden, but its writer may be about to");
-    world.run_until(10 * S, "the lowest that may write, which a reader may not", |w| holders(w) == 0);
+    assert_eq!(
+        (count_nodes_storing_values(&world), is_shown(&world, 0)),
+        (3, false),
+        "hidden, but its writer may be about to"
+    );
+    world.run_until(10 * S, "the lowest that may write, which a reader may not", |w| {
+        count_nodes_storing_values(w) == 0
+    });
     assert_eq!(world.gossip(2).replica().clock().last(dot(1, 1, 1).replica), 1);
 }
 
@@ -68,7 +74,7 @@ fn a_lease_lasts_no_longer_than_its_ttl_despite_clock_skew() {
     assert!(!is_shown(&world, 0) && !is_shown(&world, 2));
     world.run(S);
     assert!([0, 1, 2, 4].iter().all(|node| !is_shown(&world, *node)));
-    world.run_until(10 * S, "and it is deleted", |w| holders(w) == 0);
+    world.run_until(10 * S, "and it is deleted", |w| count_nodes_storing_values(w) == 0);
     assert_eq!(world.digests().len(), 1);
 }
 
@@ -83,12 +89,12 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
         world.run(S);
         world.nodes[1].skew_ms = after;
         world.send_wall(1);
-        world.run_until(4 * S, "one write ends it on all members", |w| holders(w) == 0);
+        world.run_until(4 * S, "one write ends it on all members", |w| count_nodes_storing_values(w) == 0);
         // A lease written after the clock jump is visible and expires normally.
         world.write(1, with_lease(Term::Ms(3_000), set("k", "again")));
         world.run(S);
         assert!(is_shown(&world, 1) && is_shown(&world, 0));
-        world.run_until(4 * S, "so does it", |w| holders(w) == 0);
+        world.run_until(4 * S, "so does it", |w| count_nodes_storing_values(w) == 0);
     }
 }
 
@@ -96,14 +102,18 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
 #[test]
 fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
     const DAY_MS: u64 = 24 * 3_600_000;
-    const RIGHT: u64 = 2 * DAY_MS;
-    for (node, at_first, then) in [(0, 0, RIGHT), (0, RIGHT, 2 * RIGHT), (1, RIGHT, 2 * RIGHT)] {
+    const CORRECT_CLOCK_OFFSET_MS: u64 = 2 * DAY_MS;
+    for (node, at_first, then) in [
+        (0, 0, CORRECT_CLOCK_OFFSET_MS),
+        (0, CORRECT_CLOCK_OFFSET_MS, 2 * CORRECT_CLOCK_OFFSET_MS),
+        (1, CORRECT_CLOCK_OFFSET_MS, 2 * CORRECT_CLOCK_OFFSET_MS),
+    ] {
         let mut world = World::new(2, 68);
         let set_clock = |world: &mut World, skew_ms| {
             world.nodes[node].skew_ms = skew_ms;
             world.send_wall(node);
         };
-        world.nodes[1 - node].skew_ms = RIGHT;
+        world.nodes[1 - node].skew_ms = CORRECT_CLOCK_OFFSET_MS;
         world.send_wall(1 - node);
         set_clock(&mut world, at_first);
         world.write(1, with_lease(Term::Ms(DAY_MS), set("k", "room 7")));
@@ -113,8 +123,8 @@ fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
             world.crash(1);
         }
         world.run(60 * S);
-        assert_eq!(is_shown(&world, node), then == RIGHT);
-        set_clock(&mut world, RIGHT);
+        assert_eq!(is_shown(&world, node), then == CORRECT_CLOCK_OFFSET_MS);
+        set_clock(&mut world, CORRECT_CLOCK_OFFSET_MS);
         assert!(is_shown(&world, 0) && is_shown(&world, node));
     }
 }
@@ -136,7 +146,7 @@ fn an_ephemeral_value_is_hidden_while_its_writer_is_down() {
         |world: &World| world.count(|event| matches!(event, crate::Event::VisibilityChanged { .. }));
     assert_eq!(toggles(&world), 2);
     world.run(120 * S);
-    assert_eq!(holders(&world), 3, "it may come back as it was");
+    assert_eq!(count_nodes_storing_values(&world), 3, "it may come back as it was");
     for node in 0..2 {
         world.handle(node, crate::Input::Members { members: present.clone() });
     }
@@ -152,7 +162,7 @@ fn an_ephemeral_value_is_deleted_when_its_writer_restarts_or_leaves() {
     world.crash(2);
     world.start(2);
     world.connect_all();
-    world.run_until(5 * S, "its next generation deletes it", |w| holders(w) == 0);
+    world.run_until(5 * S, "its next generation deletes it", |w| count_nodes_storing_values(w) == 0);
 
     world.write(2, with_lease(Term::Ephemeral, set("k", "here again")));
     world.run(S);
@@ -163,7 +173,9 @@ fn an_ephemeral_value_is_deleted_when_its_writer_restarts_or_leaves() {
         world.handle(node, crate::Input::Members { members: left.clone() });
     }
     assert!(!is_shown(&world, 0));
-    world.run_until(70 * S, "a member that knows all others deletes it", |w| holders(w) == 0);
+    world.run_until(70 * S, "a member that knows all others deletes it", |w| {
+        count_nodes_storing_values(w) == 0
+    });
     assert_eq!(world.nodes[2].generation, 2);
     let generation = Generation::new(2);
     assert!(
@@ -186,7 +198,7 @@ fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
             world.handle(node, crate::Input::Members { members: members.clone() });
         }
         world.run(3 * S);
-        assert_eq!(holders(&world), left, "after the goodbye of generation {generation}");
+        assert_eq!(count_nodes_storing_values(&world), left, "after the goodbye of generation {generation}");
     }
 }
 
@@ -200,5 +212,5 @@ fn another_member_deletes_the_expired_values_of_a_writer_demoted_to_reader() {
     world.make_reader(2, &[]);
     world.start(2);
     world.connect_all();
-    world.run_until(20 * S, "it may not, so another does", |w| holders(w) == 0);
+    world.run_until(20 * S, "it may not, so another does", |w| count_nodes_storing_values(w) == 0);
 }

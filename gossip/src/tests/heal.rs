@@ -87,7 +87,7 @@ fn entries_from_before_the_join_reach_other_members() {
 
 #[test]
 #[ignore = "slow"]
-fn a_node_that_was_away_gets_fifteen_thousand_entries_at_once() {
+fn a_returning_node_gets_fifteen_thousand_entries_at_once() {
     let mut world = World::new(4, 23);
     world.conditions = Conditions {
         latency_us: 5_000..=20_000,

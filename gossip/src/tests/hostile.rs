@@ -24,7 +24,7 @@ pub(super) fn deletion(dot: Dot) -> Entry {
     Entry { effect: Effect::Delete, ..Entry::clone(&entry(dot)) }
 }
 
-fn up_to(dot: Dot) -> Clock {
+fn clock_up_to(dot: Dot) -> Clock {
     let mut clock = Clock::new();
     clock.insert(dot);
     clock
@@ -58,8 +58,8 @@ fn each_invalid_message_is_refused_with_the_matching_reason() {
     receive(&mut world, Message::Chunk { chunk: 77, bundles: vec![signed(entry(dot(1, 1, 1)))], cut: false });
     receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(0, 1, 9)))] });
     receive(&mut world, Message::Push { bundles: vec![signed(entry(dot(5, 1, 1)))] });
-    receive(&mut world, Message::Ack { clock: up_to(dot(0, 1, 2)) });
-    receive(&mut world, report(900, up_to(dot(0, 1, u64::MAX))));
+    receive(&mut world, Message::Ack { clock: clock_up_to(dot(0, 1, 2)) });
+    receive(&mut world, report(900, clock_up_to(dot(0, 1, u64::MAX))));
     let mut too_many = Spans::default();
     too_many.extend((1..=CHUNK_ENTRIES_MAX as u64 + 1).map(|counter| dot(0, 1, counter)));
     receive(&mut world, Message::Want { chunk: 1, spans: too_many });
@@ -104,7 +104,7 @@ fn a_node_skips_its_unused_dots_that_a_forged_entry_has_removed() {
 fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
     let mut world = World::new(2, 62);
     world.run(1_000 * MS);
-    receive(&mut world, report(900, up_to(dot(5, 1, u64::MAX))));
+    receive(&mut world, report(900, clock_up_to(dot(5, 1, u64::MAX))));
     // The real node 1 is asked for the entries, and has none.
     world.run(100 * MS);
     let barren = |w: &World| {
@@ -122,7 +122,7 @@ fn a_peer_that_does_not_deliver_its_claimed_entries_is_put_in_back_off() {
 fn the_rest_of_a_chunk_is_refused_after_an_unrequested_entry() {
     let mut world = World::new(2, 63);
     world.run(1_000 * MS);
-    receive(&mut world, report(900, up_to(dot(5, 1, 3))));
+    receive(&mut world, report(900, clock_up_to(dot(5, 1, 3))));
     let want = world.gossip(0).last_request_numbers().0;
     let bundles = [dot(5, 1, 3), dot(5, 1, 4), dot(0, 1, 4)].map(|dot| signed(entry(dot))).to_vec();
     receive(&mut world, Message::Chunk { chunk: want, bundles, cut: false });
@@ -146,7 +146,7 @@ fn an_impossible_entry_is_refused_and_not_requested_again() {
     receive(&mut world, Message::Push { bundles: vec![signed(bad)] });
     world.run(50 * MS);
     assert_eq!(world.count(|e| matches!(e, Event::EntryRefused { .. })), 1);
-    receive(&mut world, report(900, up_to(dot(1, 1, 1))));
+    receive(&mut world, report(900, clock_up_to(dot(1, 1, 1))));
     let wants = world.traffic.by_name.get("want").copied();
     world.run(1_000 * MS);
     assert_eq!(world.traffic.by_name.get("want").copied(), wants);
@@ -163,7 +163,7 @@ fn the_stored_clock_of_a_peer_is_bounded_in_replicas_and_gaps() {
             clock.insert(Dot::new(unknown_replica(round * 4_000 + n), 1));
         }
         receive(&mut world, Message::Ack { clock });
-        let known = world.gossip(0).known(id(1)).replicas().count();
+        let known = world.gossip(0).known_clock(id(1)).replicas().count();
         assert_eq!(known, CLOCK_REPLICAS_MAX.min((round as usize + 1) * 4_000), "the rest is left out");
     }
     // The number of gaps is bounded too, both per replica and in total.
@@ -174,14 +174,14 @@ fn the_stored_clock_of_a_peer_is_bounded_in_replicas_and_gaps() {
                 .for_each(|n| _ = clock.insert(Dot::new(unknown_replica(replica), (round * 3_000 + n) * 2)));
             receive(&mut world, Message::Ack { clock });
         }
-        let known = &world.gossip(0).known(id(1));
+        let known = &world.gossip(0).known_clock(id(1));
         assert!((0..6).all(|replica| known.gaps_of(unknown_replica(replica)) <= CLOCK_GAPS_MAX));
         assert!(known.gaps() <= PEER_CLOCK_GAPS_MAX);
     }
     // Replicas that node 0's own clock has are still accepted.
     world.write(0, vec![set("k", "v")]);
     world.run(1_000 * MS);
-    assert!(world.gossip(0).known(id(1)).covers(dot(0, 1, 1)));
+    assert!(world.gossip(0).known_clock(id(1)).covers(dot(0, 1, 1)));
     assert_eq!(refusals(&world), []);
 }
 
@@ -248,7 +248,7 @@ fn a_clock_too_large_for_one_report_is_sent_over_successive_reports() {
 /// Node 1 forwards entries that it has forged in the name of node 2's generations.
 #[test]
 #[ignore = "slow"]
-fn forged_generations_do_not_stop_their_node_from_writing() {
+fn generations_forged_in_a_nodes_name_do_not_stop_it_from_writing() {
     let mut world = World::new(3, 68);
     world.crash_with(1, false);
     for n in 0..=UNTHROTTLED_GENERATIONS_MAX as u64 {
@@ -310,7 +310,7 @@ fn a_readers_writes_are_refused_from_any_peer() {
         0,
         Input::Members { members: world.members().into_iter().filter(|m| m.node != id(1)).collect() },
     );
-    receive(&mut world, report(900, up_to(dot(1, 1, 1))));
+    receive(&mut world, report(900, clock_up_to(dot(1, 1, 1))));
     let want = world.gossip(0).last_request_numbers().0;
     world.make_reader(1, &[2]);
     receive(

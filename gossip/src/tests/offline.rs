@@ -8,7 +8,7 @@ const MS: Duration = Duration::from_millis(1);
 const S: Duration = Duration::from_secs(1);
 
 /// Builds a converged overlay whose members all have one write.
-fn converged(members: usize, seed: u64) -> World {
+fn converged_world(members: usize, seed: u64) -> World {
     let mut world = World::new(members, seed);
     world.write(0, vec![set("first", "v")]);
     world.run(2 * S);
@@ -36,7 +36,7 @@ fn heal(world: &mut World) {
 }
 
 /// The `after` duration of each `Converged` event of `node`, in whole seconds.
-fn convergences(world: &World, node: usize) -> Vec<u64> {
+fn seconds_until_convergence(world: &World, node: usize) -> Vec<u64> {
     let after = |(_, at, event): &(_, usize, Event)| match event {
         Event::Converged { after, .. } if *at == node => Some(after.as_secs()),
         _ => None,
@@ -44,7 +44,7 @@ fn convergences(world: &World, node: usize) -> Vec<u64> {
     world.events.iter().filter_map(after).collect()
 }
 
-fn partials(world: &World, node: usize) -> Vec<(usize, Vec<chinwag_base::NodeId>)> {
+fn partial_convergence_events(world: &World, node: usize) -> Vec<(usize, Vec<chinwag_base::NodeId>)> {
     let counts = |(_, at, event): &(_, usize, Event)| match event {
         Event::Partial { members, missing, .. } if *at == node => Some((*members, missing.clone())),
         _ => None,
@@ -58,7 +58,7 @@ fn write(world: &mut World, wait: Wait, timeout: Option<Duration>) -> RequestId 
 
 #[test]
 fn a_wait_that_needs_offline_members_fails_at_once_and_names_them() {
-    let mut world = converged(3, 1);
+    let mut world = converged_world(3, 1);
     world.crash(2);
     let all = write(&mut world, Wait::All, None);
     world.run(50 * MS);
@@ -79,7 +79,7 @@ fn a_wait_that_needs_offline_members_fails_at_once_and_names_them() {
 
 #[test]
 fn a_wait_that_cannot_succeed_gives_a_silent_member_one_second_to_confirm() {
-    let mut world = converged(3, 2);
+    let mut world = converged_world(3, 2);
     world.crash(2);
     world.stop(1);
     let request = write(&mut world, Wait::All, None);
@@ -89,7 +89,7 @@ fn a_wait_that_cannot_succeed_gives_a_silent_member_one_second_to_confirm() {
 
 #[test]
 fn a_wait_with_a_timeout_succeeds_when_an_offline_member_returns() {
-    let mut world = converged(2, 3);
+    let mut world = converged_world(2, 3);
     world.crash(1);
     let request = write(&mut world, Wait::All, Some(60 * S));
     world.run(30 * S);
@@ -101,7 +101,7 @@ fn a_wait_with_a_timeout_succeeds_when_an_offline_member_returns() {
 
 #[test]
 fn a_wait_without_a_timeout_ends_when_a_needed_member_goes_down_or_after_ten_seconds() {
-    let mut world = converged(2, 4);
+    let mut world = converged_world(2, 4);
     world.cut(0, 1);
     let request = write(&mut world, Wait::All, None);
     world.run(11 * S);
@@ -116,7 +116,7 @@ fn a_wait_without_a_timeout_ends_when_a_needed_member_goes_down_or_after_ten_sec
 
 #[test]
 fn a_wait_stops_counting_a_removed_member() {
-    let mut world = converged(3, 5);
+    let mut world = converged_world(3, 5);
     world.crash(2);
     let request = write(&mut world, Wait::All, Some(60 * S));
     world.run(S);
@@ -127,7 +127,7 @@ fn a_wait_stops_counting_a_removed_member() {
 
 #[test]
 fn waits_and_convergence_stay_pending_until_the_member_list_is_complete() {
-    let mut world = converged(4, 6);
+    let mut world = converged_world(4, 6);
     world.crash(2);
     world.crash(3);
     let members = world.members();
@@ -137,7 +137,7 @@ fn waits_and_convergence_stay_pending_until_the_member_list_is_complete() {
     let local = write(&mut world, Wait::Local, None);
     world.run(2 * S);
     assert!(world.written(local).met);
-    assert_eq!((world.open_requests(), convergences(&world, 0)), (3, vec![]));
+    assert_eq!((world.open_requests(), seconds_until_convergence(&world, 0)), (3, vec![]));
     assert!(matches!(world.gossip(0).convergence(), Convergence::Differing { .. }));
 
     world.handle(0, Input::Members { members });
@@ -147,29 +147,29 @@ fn waits_and_convergence_stay_pending_until_the_member_list_is_complete() {
 
 #[test]
 fn convergence_needs_all_members_and_is_timed_from_the_oldest_missing_write() {
-    let mut world = converged(3, 7);
+    let mut world = converged_world(3, 7);
     isolate(&mut world, 2);
     world.run(12 * S);
     assert_eq!(world.gossip(0).convergence(), Convergence::Online { missing: vec![id(2)] });
-    assert_eq!(partials(&world, 0), [], "no member lacks a write yet");
+    assert_eq!(partial_convergence_events(&world, 0), [], "no member lacks a write yet");
 
     world.write(2, vec![set("note", "of the isolated member")]);
     world.run(10 * S);
     world.write(0, vec![set("note", "of the others")]);
     world.run(30 * S);
-    assert_eq!(partials(&world, 1), [(2, vec![id(2)])]);
-    assert_eq!(partials(&world, 2), [(1, vec![id(0), id(1)])]);
+    assert_eq!(partial_convergence_events(&world, 1), [(2, vec![id(2)])]);
+    assert_eq!(partial_convergence_events(&world, 2), [(1, vec![id(0), id(1)])]);
     assert_eq!(world.count(|event| matches!(event, Event::Converged { .. })), 0);
 
     heal(&mut world);
     for node in 0..3 {
-        assert_eq!(convergences(&world, node), [40], "node {node}");
+        assert_eq!(seconds_until_convergence(&world, node), [40], "node {node}");
     }
 }
 
 #[test]
 fn the_time_until_convergence_survives_a_restart_of_the_writer() {
-    let mut world = converged(2, 8);
+    let mut world = converged_world(2, 8);
     world.crash(1);
     world.run(10 * S);
     world.write(0, vec![set("k", "v")]);
@@ -178,12 +178,12 @@ fn the_time_until_convergence_survives_a_restart_of_the_writer() {
     world.run(30 * S);
     world.start(1);
     heal(&mut world);
-    assert_eq!(convergences(&world, 0), [50]);
+    assert_eq!(seconds_until_convergence(&world, 0), [50]);
 }
 
 #[test]
 fn writes_from_before_a_join_do_not_lengthen_the_newcomers_convergence_time() {
-    let mut world = converged(2, 9);
+    let mut world = converged_world(2, 9);
     // An incomplete member list keeps node 0 from cutting its log, so the newcomer receives entries with their timestamps.
     world.handle(0, Input::MembersKnown(false));
     world.write(0, vec![set("k", "v")]);
@@ -191,37 +191,41 @@ fn writes_from_before_a_join_do_not_lengthen_the_newcomers_convergence_time() {
     world.join();
     world.handle(0, Input::MembersKnown(true));
     heal(&mut world);
-    assert_eq!(convergences(&world, 2), [0]);
+    assert_eq!(seconds_until_convergence(&world, 2), [0]);
 }
 
 #[test]
 fn a_writer_whose_clock_is_behind_hardly_lengthens_the_time_until_convergence() {
-    let mut world = converged(2, 10);
+    let mut world = converged_world(2, 10);
     world.nodes[0].skew_ms = 3_600_000;
     world.send_wall(0);
     world.run(100 * S);
     world.write(1, vec![set("k", "v")]);
     world.run(S);
-    assert!(matches!(convergences(&world, 0)[..], [0 | 1]), "{:?}", convergences(&world, 0));
+    assert!(
+        matches!(seconds_until_convergence(&world, 0)[..], [0 | 1]),
+        "{:?}",
+        seconds_until_convergence(&world, 0)
+    );
 }
 
 #[test]
 fn partial_convergence_is_reported_at_most_once_a_second_and_for_the_final_state() {
-    let mut world = converged(2, 11);
+    let mut world = converged_world(2, 11);
     world.crash(1);
     for _ in 0..300 {
         write(&mut world, Wait::Local, None);
         world.run(10 * MS);
     }
     world.run(60 * S);
-    assert!((3..=4).contains(&partials(&world, 0).len()));
+    assert!((3..=4).contains(&partial_convergence_events(&world, 0).len()));
     let digest = world.gossip(0).replica().digest();
     assert_eq!(world.count(|event| matches!(event, Event::Partial { digest: d, .. } if *d == digest)), 1);
 }
 
 #[test]
 fn writes_only_on_this_machine_are_counted_across_disconnects_and_restarts() {
-    let mut world = converged(3, 12);
+    let mut world = converged_world(3, 12);
     world.write(1, vec![set("theirs", "v")]);
     world.run(S);
     assert!(world.gossip(0).has_acknowledged_all(id(1)));
@@ -246,7 +250,7 @@ fn writes_only_on_this_machine_are_counted_across_disconnects_and_restarts() {
 
 #[test]
 fn a_member_that_returns_with_an_empty_disk_no_longer_counts_as_a_holder() {
-    let mut world = converged(2, 13);
+    let mut world = converged_world(2, 13);
     world.crash(1);
     world.lose_disk(1);
     world.set_disk_full(1, true);
@@ -260,7 +264,7 @@ fn a_member_that_returns_with_an_empty_disk_no_longer_counts_as_a_holder() {
 
 #[test]
 fn an_offline_member_receives_entries_from_the_log_when_it_returns() {
-    let mut world = converged(3, 14);
+    let mut world = converged_world(3, 14);
     world.crash(2);
     world.write(0, vec![set("k", "v")]);
     world.run(600 * S);
@@ -275,7 +279,7 @@ fn an_offline_member_receives_entries_from_the_log_when_it_returns() {
 
 #[test]
 fn a_trace_lists_offline_members() {
-    let mut world = converged(3, 15);
+    let mut world = converged_world(3, 15);
     world.crash(2);
     world.write(0, vec![set("k", "v")]);
     world.run(S);
@@ -286,29 +290,29 @@ fn a_trace_lists_offline_members() {
     assert_eq!(members[&id(2)], TraceStatus::Offline { holds: false });
 }
 
-fn stuck(world: &World, node: usize) -> Vec<chinwag_base::NodeId> {
+fn stuck_peers(world: &World, node: usize) -> Vec<chinwag_base::NodeId> {
     world.gossip(node).stuck().map(|(peer, _)| peer).collect()
 }
 
 #[test]
 fn sync_without_progress_is_reported_as_stuck_once_after_a_minute() {
-    let mut world = converged(2, 16);
+    let mut world = converged_world(2, 16);
     world.set_disk_full(1, true);
     world.write(0, vec![set("k", "v")]);
     world.run(55 * S);
-    assert_eq!(stuck(&world, 0), []);
+    assert_eq!(stuck_peers(&world, 0), []);
     world.run(120 * S);
-    assert_eq!((stuck(&world, 0), stuck(&world, 1)), (vec![id(1)], vec![id(0)]));
+    assert_eq!((stuck_peers(&world, 0), stuck_peers(&world, 1)), (vec![id(1)], vec![id(0)]));
     assert_eq!(world.count(|event| matches!(event, Event::Stuck { they_lack: 1, we_lack: 0, .. })), 1);
 
     world.set_disk_full(1, false);
     world.run(15 * S);
-    assert_eq!((stuck(&world, 0), stuck(&world, 1)), (vec![], vec![]));
+    assert_eq!((stuck_peers(&world, 0), stuck_peers(&world, 1)), (vec![], vec![]));
 }
 
 #[test]
 fn sync_is_reported_stuck_on_one_write_even_while_other_writes_replicate() {
-    let mut world = converged(2, 17);
+    let mut world = converged_world(2, 17);
     world.make_reader(1, &[]);
     world.write(1, vec![set("refused", "v")]);
     for _ in 0..700 {
@@ -316,13 +320,13 @@ fn sync_is_reported_stuck_on_one_write_even_while_other_writes_replicate() {
         world.run(100 * MS);
     }
     assert!(world.read(0, "refused").is_none() && world.read(1, "n").is_some());
-    assert_eq!((stuck(&world, 0), stuck(&world, 1)), (vec![id(1)], vec![id(0)]));
+    assert_eq!((stuck_peers(&world, 0), stuck_peers(&world, 1)), (vec![id(1)], vec![id(0)]));
 }
 
 #[test]
 #[ignore = "slow"]
 fn members_that_never_agree_because_all_keep_writing_are_not_stuck() {
-    let mut world = converged(3, 18);
+    let mut world = converged_world(3, 18);
     world.conditions.link_us = 40_000..=40_000;
     for n in 0..2_500 {
         world.write(n % 3, vec![increment("n", 1)]);
@@ -333,7 +337,7 @@ fn members_that_never_agree_because_all_keep_writing_are_not_stuck() {
 
 #[test]
 fn time_while_suspended_does_not_count_towards_stuck_sync() {
-    let mut world = converged(2, 19);
+    let mut world = converged_world(2, 19);
     world.set_disk_full(1, true);
     world.write(0, vec![set("k", "v")]);
     world.run(5 * S);
@@ -341,5 +345,5 @@ fn time_while_suspended_does_not_count_towards_stuck_sync() {
     world.run(600 * S);
     world.resume(0);
     world.run(5 * S);
-    assert_eq!(stuck(&world, 0), []);
+    assert_eq!(stuck_peers(&world, 0), []);
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-fn ask(world: &mut World, node: usize, key: &str) -> RequestId {
+fn request_trace(world: &mut World, node: usize, key: &str) -> RequestId {
     let request = RequestId(1_000_000 + world.traces.len() as u64);
     world.handle(node, Input::Trace { request, key: key.parse().unwrap() });
     request
 }
 
 fn trace(world: &mut World, node: usize, key: &str) -> Result<Trace, TraceError> {
-    let request = ask(world, node, key);
+    let request = request_trace(world, node, key);
     world.run_until(3_000 * MS, "an answer", |w| w.traces.contains_key(&request));
     world.traces[&request].clone()
 }
@@ -82,7 +82,7 @@ fn a_trace_lists_members_without_an_answer() {
     world.run(500 * MS);
     world.cut(0, 3);
     world.stop(2);
-    let request = ask(&mut world, 0, "k");
+    let request = request_trace(&mut world, 0, "k");
     world.run(1_000 * MS);
     assert!(!world.traces.contains_key(&request), "it waits for the one that does not answer");
     world.run(1_500 * MS);
@@ -121,7 +121,7 @@ fn a_trace_accepts_one_answer_per_asked_member() {
     world.write(0, vec![set("k", "v")]);
     world.run(500 * MS);
     world.stop(1);
-    let request = ask(&mut world, 0, "k");
+    let request = request_trace(&mut world, 0, "k");
     let lie = |number, holds| crate::Message::Traced { number, holds, arrival: None };
     for (from, message) in [(id(1), lie(77, true)), (id(7), lie(1, true)), (id(1), lie(1, false))] {
         world.handle(0, Input::Message { from, message });
@@ -226,7 +226,10 @@ fn a_checkpoint_is_written_on_request() {
 
 /// Runs causally ordered writes with node 1's clock `skew_ms` ahead. Returns the final values, each write's dots, and
 /// whether each wait succeeded.
-fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crdt::Dot>>, Vec<bool>) {
+fn run_writes_with_skew(
+    seed: u64,
+    skew_ms: u64,
+) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crdt::Dot>>, Vec<bool>) {
     let mut world = World::new(2, seed);
     world.nodes[1].skew_ms = skew_ms;
     world.send_wall(1);
@@ -276,7 +279,7 @@ fn with_skew(seed: u64, skew_ms: u64) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crd
 #[test]
 fn clock_skew_does_not_affect_causally_ordered_writes() {
     for seed in 0..5 {
-        let (straight, ahead) = (with_skew(seed, 0), with_skew(seed, 3_600_000));
+        let (straight, ahead) = (run_writes_with_skew(seed, 0), run_writes_with_skew(seed, 3_600_000));
         assert_eq!(straight, ahead);
         assert!(straight.2.iter().all(|met| *met), "every wait is met");
     }

@@ -56,7 +56,7 @@ fn convergence_is_reported_once_per_change() {
 }
 
 #[test]
-fn an_idle_round_costs_thirty_bytes() {
+fn an_idle_anti_entropy_round_costs_thirty_bytes() {
     let mut world = World::new(3, 3);
     for i in 0..20 {
         world.write(i % 3, vec![set(&format!("k{i}"), "v")]);
@@ -114,7 +114,7 @@ fn a_summary_reveals_a_lost_push_that_leaves_no_gap() {
 }
 
 #[test]
-fn a_write_crosses_a_chain_without_waiting_for_rounds() {
+fn a_write_crosses_a_chain_of_nodes_without_waiting_for_anti_entropy() {
     let mut world = World::unconnected(5, 6);
     for node in 1..5 {
         world.connect(node - 1, node);
@@ -201,7 +201,7 @@ fn a_cancelled_wait_is_not_answered() {
 }
 
 #[test]
-fn a_wrong_clock_is_reported_occasionally_and_its_writes_are_kept() {
+fn a_writers_wall_clock_skew_is_reported_occasionally_and_its_writes_are_kept() {
     let mut world = World::new(2, 10);
     world.run(100 * MS);
     world.nodes[0].skew_ms = 3_600_000;

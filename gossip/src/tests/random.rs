@@ -96,7 +96,7 @@ fn run(seed: u64, steps: usize) -> Stats {
         world.run(rng.random_range(0..60) * MS);
     }
     heal(&mut world);
-    check(&world, &increments, &elements);
+    assert_final_state_matches_writes(&world, &increments, &elements);
     let gone = world.read(0, "gone");
     for (request, element) in &removals {
         let is_back =
@@ -149,7 +149,11 @@ fn is_protocol_violation(event: &Event) -> bool {
     )
 }
 
-fn check(world: &World, increments: &BTreeMap<RequestId, i64>, elements: &BTreeMap<RequestId, String>) {
+fn assert_final_state_matches_writes(
+    world: &World,
+    increments: &BTreeMap<RequestId, i64>,
+    elements: &BTreeMap<RequestId, String>,
+) {
     let wrong = world.events.iter().find(|(_, _, event)| is_protocol_violation(event));
     assert!(wrong.is_none(), "{wrong:?}");
     let held: Vec<String> = match world.read(0, "set") {
@@ -217,7 +221,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 200, ..ProptestConfig::default() })]
     #[test]
     #[ignore = "slow"]
-    fn any_history_converges(seed: u64, steps in 5..100_usize) {
+    fn any_history_of_writes_and_faults_converges(seed: u64, steps in 5..100_usize) {
         run(seed, steps);
     }
 }

@@ -12,9 +12,9 @@ use std::time::Duration;
 const MS: Duration = Duration::from_millis(1);
 
 fn nodes_know_each_others_clocks(world: &World) -> bool {
-    [(0, 1), (1, 0)]
-        .into_iter()
-        .all(|(node, other)| world.gossip(node).known(id(other)) == world.gossip(other).replica().clock())
+    [(0, 1), (1, 0)].into_iter().all(|(node, other)| {
+        world.gossip(node).known_clock(id(other)) == world.gossip(other).replica().clock()
+    })
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn faults_never_make_a_node_overestimate_a_peer() {
         no_node_overestimates_a_peer(&world);
         for (node, other) in (0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b))).filter(|(a, b)| a != b)
         {
-            let known = world.gossip(node).known(id(other));
+            let known = world.gossip(node).known_clock(id(other));
             assert!(known == world.gossip(other).replica().clock(), "seed {seed}: {node} of {other}");
         }
     }
@@ -98,7 +98,7 @@ fn no_node_overestimates_a_peer(world: &World) {
         for PeerView { peer, .. } in world.gossip(node).peers() {
             let other = (0..world.nodes.len()).find(|n| id(*n) == peer).unwrap();
             assert!(
-                world.nodes[other].durable.contains_all(world.gossip(node).known(peer)),
+                world.nodes[other].durable.contains_all(world.gossip(node).known_clock(peer)),
                 "{node} of {other}"
             );
         }

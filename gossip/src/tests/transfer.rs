@@ -34,7 +34,7 @@ pub(super) fn world_with_empty_newcomer(keys: usize) -> World {
     world
 }
 
-fn sessions(world: &World) -> usize {
+fn count_finished_transfers(world: &World) -> usize {
     world.count(|event| matches!(event, Event::TransferDone { .. }))
 }
 
@@ -55,7 +55,7 @@ fn a_single_node_keeps_no_log_and_a_newcomer_gets_all_cells() {
     world.connect_all();
     settle(&mut world);
     assert_eq!(world.gossip(1).replica().len(), 300);
-    assert_eq!((sessions(&world), world.traffic.pulled), (1, 0));
+    assert_eq!((count_finished_transfers(&world), world.traffic.pulled), (1, 0));
 }
 
 /// A returning node receives only the differing cells; the cost doesn't depend on the total state.
@@ -74,11 +74,11 @@ fn a_transfer_of_few_differing_cells_sends_few_bytes() {
     }
     world.write(1, vec![set("mine", "x")]);
     world.run(1_000 * MS);
-    let before = (sessions(&world), world.traffic.bytes[&Lane::Bulk]);
+    let before = (count_finished_transfers(&world), world.traffic.bytes[&Lane::Bulk]);
     world.connect_all();
     settle(&mut world);
     let bytes = world.traffic.bytes[&Lane::Bulk] - before.1;
-    assert_eq!(sessions(&world) - before.0, 1, "the other one's log was enough");
+    assert_eq!(count_finished_transfers(&world) - before.0, 1, "the other one's log was enough");
     // 30 values with their keys and dots take 3.3 kB; ten more keys are reported as empty, and 40 differences take
     // about 100 symbols of 17 bytes.
     assert!(bytes < 6_000, "{bytes}");
@@ -104,11 +104,11 @@ fn a_sketch_finds_many_changed_cells() {
             world.run(5 * MS);
         }
         world.run(1_000 * MS);
-        let before = (sessions(&world), world.traffic.bytes[&Lane::Bulk]);
+        let before = (count_finished_transfers(&world), world.traffic.bytes[&Lane::Bulk]);
         world.connect_all();
         settle(&mut world);
         let bytes = world.traffic.bytes[&Lane::Bulk] - before.1;
-        assert_eq!(sessions(&world) - before.0, 1);
+        assert_eq!(count_finished_transfers(&world) - before.0, 1);
         // A cell, sent once and without its writer's name, takes about 60 bytes, its symbols 50, and its id 8.
         assert!(bytes < 130 * differ + 2_000, "{bytes} for {differ}");
     }
@@ -133,10 +133,11 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     }
     world.run(1_000 * MS);
     let count = |world: &World, name: &str| world.traffic.by_name.get(name).copied().unwrap_or(0);
-    let before = (sessions(&world), count(&world, "context"), world.traffic.bytes[&Lane::Bulk]);
+    let before =
+        (count_finished_transfers(&world), count(&world, "context"), world.traffic.bytes[&Lane::Bulk]);
     world.connect_all();
     let mut writes = 0;
-    while sessions(&world) == before.0 {
+    while count_finished_transfers(&world) == before.0 {
         world.write(0, vec![set("now", &format!("{writes}"))]);
         writes += 1;
         world.run(2 * MS);
@@ -146,7 +147,7 @@ fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     assert!(count(&world, "more-symbols") >= 1 && contexts >= 2, "{:?}", world.traffic);
     let bytes = world.traffic.bytes[&Lane::Bulk] - before.2;
     settle(&mut world);
-    assert_eq!(sessions(&world) - before.0, 1, "one session for all of it");
+    assert_eq!(count_finished_transfers(&world) - before.0, 1, "one session for all of it");
     // All 3,000 cells would take 90 kB.
     assert!(bytes < 60_000, "{bytes}");
 }
@@ -164,12 +165,12 @@ fn a_transfer_continues_with_another_peer() {
     world.run(5_000 * MS);
     world.connect(0, 2);
     world.run_until(5_000 * MS, "the session has begun", |w| w.gossip(2).replica().len() > 200);
-    let before = sessions(&world);
+    let before = count_finished_transfers(&world);
     let had = world.gossip(2).replica().len();
     assert!(had < 2_000 && world.gossip(2).replica().session().is_some());
     world.crash(0);
     world.connect(1, 2);
-    world.run_until(60_000 * MS, "another peer continues", |w| sessions(w) > before);
+    world.run_until(60_000 * MS, "another peer continues", |w| count_finished_transfers(w) > before);
     assert_eq!(world.gossip(2).replica().len(), 2_500);
     let slices = world.traffic.by_name["slice"];
     assert!(slices < 2_500 * 110 / 300 + 40, "nothing was sent twice: {slices} slices");
@@ -272,7 +273,7 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
     world.run(5_000 * MS);
     world.connect_all();
     settle(&mut world);
-    assert!(sessions(&world) >= 1, "no log had all that the absent member lacked");
+    assert!(count_finished_transfers(&world) >= 1, "no log had all that the absent member lacked");
     for node in 0..3 {
         let keys: Vec<String> = world.gossip(node).replica().keys().map(|key| key.to_string()).collect();
         let mut expected: Vec<String> = (0..10).map(|i| format!("t{i}")).collect();
@@ -367,11 +368,11 @@ fn a_transfer_begins_under_constant_writes() {
         world.run(2 * MS);
     }
     world.connect_all();
-    let before = sessions(&world);
+    let before = count_finished_transfers(&world);
     for i in 0..4_000 {
         world.write(1, vec![set("busy", &i.to_string())]);
         world.run(MS);
     }
-    assert!(sessions(&world) > before);
+    assert!(count_finished_transfers(&world) > before);
     assert!(world.gossip(2).replica().len() >= 200);
 }

@@ -43,8 +43,8 @@ fn world_with_formed_tree(nodes: usize, links: usize, seed: u64) -> World {
 }
 
 /// Number of connections that are eager on both sides.
-fn edges(world: &World) -> usize {
-    let eager = |n: usize| world.gossip(n).eager();
+fn count_tree_edges(world: &World) -> usize {
+    let eager = |n: usize| world.gossip(n).eager_peer_count();
     let both: usize = (0..world.nodes.len()).filter(|n| world.is_up(*n)).map(eager).sum();
     both / 2
 }
@@ -53,7 +53,7 @@ fn messages_sent(world: &World, name: &str) -> usize {
     world.traffic.by_name.get(name).copied().unwrap_or(0)
 }
 
-fn relayed(world: &World) -> usize {
+fn count_relayed_entries(world: &World) -> usize {
     world.count(|e| matches!(e, Event::Applied { path: Path::Relayed { .. }, .. }))
 }
 
@@ -63,7 +63,7 @@ fn eager_connections_form_a_tree_without_duplicates() {
     // Two topologies: a few connections per node, and a full mesh that is too large for direct pushes.
     for (nodes, links) in [(60, 8), (PUSH_PEERS_MAX + 28, 0)] {
         let mut world = world_with_formed_tree(nodes, links, 1);
-        assert_eq!(edges(&world), nodes - 1, "{nodes} nodes");
+        assert_eq!(count_tree_edges(&world), nodes - 1, "{nodes} nodes");
         world.traffic = Traffic::default();
         world.events.clear();
         for i in 0..10 {
@@ -73,7 +73,7 @@ fn eager_connections_form_a_tree_without_duplicates() {
             world.run(1_000 * MS);
         }
         assert_eq!(messages_sent(&world, "relay"), 10 * (nodes - 1), "each of them once");
-        assert_eq!(relayed(&world), 10 * (nodes - 1), "and none by an exchange");
+        assert_eq!(count_relayed_entries(&world), 10 * (nodes - 1), "and none by an exchange");
         // A few entries may be fetched, because a round may coincide with a write that is spreading.
         assert!(world.traffic.pulled <= nodes / 10, "{}", world.traffic.pulled);
         assert_eq!(
@@ -87,7 +87,7 @@ fn eager_connections_form_a_tree_without_duplicates() {
 #[ignore = "slow"]
 fn in_a_full_mesh_the_number_of_eager_peers_per_node_stays_bounded() {
     let world = world_with_formed_tree(100, 0, 2);
-    let widest = (0..100).map(|n| world.gossip(n).eager()).max();
+    let widest = (0..100).map(|n| world.gossip(n).eager_peer_count()).max();
     assert!(widest.unwrap() <= PUSH_PEERS_MAX, "{widest:?}");
 }
 
@@ -111,7 +111,7 @@ fn forwarding_does_not_wait_for_the_disk() {
 fn the_tree_repairs_itself_around_dead_nodes() {
     let mut world = world_with_formed_tree(60, 8, 4);
     // Pick the six nodes with the most eager connections.
-    let branches = |w: &World, n: usize| w.gossip(n).eager();
+    let branches = |w: &World, n: usize| w.gossip(n).eager_peer_count();
     let mut by_branches: Vec<usize> = (1..60).collect();
     by_branches.sort_by_key(|n| std::cmp::Reverse(branches(&world, *n)));
     for node in &by_branches[..6] {
@@ -141,7 +141,11 @@ fn the_tree_repairs_itself_around_dead_nodes() {
     world.write(up[5], vec![set("k", "last")]);
     world.run_until(350 * MS, "all that are up have it", |w| have(w, "last"));
     assert!(world.traffic.pulled <= 2, "{:?}", world.traffic);
-    assert_eq!(relayed(&world) + world.traffic.pulled, up.len() - 1, "and everything comes once");
+    assert_eq!(
+        count_relayed_entries(&world) + world.traffic.pulled,
+        up.len() - 1,
+        "and everything comes once"
+    );
 }
 
 #[test]
@@ -173,7 +177,7 @@ fn the_tree_delivers_quickly_under_loss_and_recovers_after_it() {
             world.run(1_000 * MS);
         }
         relays += messages_sent(&world, "relay");
-        edges_left += edges(&world);
+        edges_left += count_tree_edges(&world);
     }
     // On a very long branch, announcements overtake the entries, so the branch is occasionally replaced and leaves extra edges.
     assert!((3 * 59..=3 * 62).contains(&edges_left), "{edges_left} edges");
@@ -276,7 +280,7 @@ fn malicious_grafts_prunes_and_announcements_cost_little() {
             world.handle(0, Input::Message { from: id(from), message: Message::Graft });
         }
     }
-    let eager = world.gossip(0).eager();
+    let eager = world.gossip(0).eager_peer_count();
     assert!(eager <= PUSH_PEERS_MAX, "{eager}");
     // All peers prune node 0, whose writes are then announced and fetched.
     for from in 1..40 {

@@ -120,7 +120,7 @@ pub(super) fn id(node: usize) -> NodeId {
     NodeId::from_bytes(bytes)
 }
 
-fn pair(a: usize, b: usize) -> (usize, usize) {
+fn ordered_pair(a: usize, b: usize) -> (usize, usize) {
     (a.min(b), a.max(b))
 }
 
@@ -297,11 +297,11 @@ impl World {
     // ---- the network
 
     pub(super) fn connect(&mut self, a: usize, b: usize) {
-        if a == b || !self.is_up(a) || !self.is_up(b) || self.connections.contains_key(&pair(a, b)) {
+        if a == b || !self.is_up(a) || !self.is_up(b) || self.connections.contains_key(&ordered_pair(a, b)) {
             return;
         }
         self.number += 1;
-        self.connections.insert(pair(a, b), self.number);
+        self.connections.insert(ordered_pair(a, b), self.number);
         self.handle(a, Input::PeerUp { peer: id(b), role: Role::Member });
         self.handle(b, Input::PeerUp { peer: id(a), role: Role::Member });
     }
@@ -310,7 +310,7 @@ impl World {
     pub(super) fn connect_impostor(&mut self, node: usize, impostor: usize) {
         assert!(!self.is_up(impostor));
         self.number += 1;
-        self.connections.insert(pair(node, impostor), self.number);
+        self.connections.insert(ordered_pair(node, impostor), self.number);
         self.handle(node, Input::PeerUp { peer: id(impostor), role: Role::Member });
     }
 
@@ -323,7 +323,7 @@ impl World {
     }
 
     pub(super) fn cut(&mut self, a: usize, b: usize) {
-        if self.connections.remove(&pair(a, b)).is_some() {
+        if self.connections.remove(&ordered_pair(a, b)).is_some() {
             self.bulk_arrives.remove(&(a, b));
             self.bulk_arrives.remove(&(b, a));
             self.handle(a, Input::PeerDown { peer: id(b) });
@@ -358,7 +358,7 @@ impl World {
             traffic.pulled += bundles.iter().map(|bundle| bundle.entries().len()).sum::<usize>();
         }
         let to = self.hosts.host_of(&to).expect("cores send to members only");
-        let connection = self.connections.get(&pair(from, to)).copied();
+        let connection = self.connections.get(&ordered_pair(from, to)).copied();
         let connection = connection.expect("cores send to connected peers only");
         if lane == Lane::Gossip && self.hosts.rng().random_bool(self.conditions.loss) {
             self.traffic.lost += 1;
@@ -372,7 +372,7 @@ impl World {
         }
         let latency =
             Duration::from_micros(self.hosts.rng().random_range(self.conditions.latency_us.clone()));
-        let mut at = self.hosts.now() + self.link(from, to) + latency;
+        let mut at = self.hosts.now() + self.link_latency(from, to) + latency;
         if lane == Lane::Bulk {
             let last = self.bulk_arrives.entry((from, to)).or_default();
             at = at.max(*last);
@@ -425,8 +425,8 @@ impl World {
     }
 
     /// The constant latency between two nodes.
-    fn link(&self, a: usize, b: usize) -> Duration {
-        let (a, b) = pair(a, b);
+    fn link_latency(&self, a: usize, b: usize) -> Duration {
+        let (a, b) = ordered_pair(a, b);
         let mut rng = ChaCha8Rng::seed_from_u64((a as u64) << 32 | b as u64);
         Duration::from_micros(rng.random_range(self.conditions.link_us.clone()))
     }
@@ -546,12 +546,12 @@ impl chinwag_world::World for World {
         let why = || "no space left on device".to_owned();
         match event {
             SimEvent::Arrive { from, connection, message } => {
-                if self.connections.get(&pair(from, node)) == Some(&connection) {
+                if self.connections.get(&ordered_pair(from, node)) == Some(&connection) {
                     self.handle(node, Input::Message { from: id(from), message: *message });
                 }
             }
             SimEvent::Refused { to, connection } => {
-                if self.connections.get(&pair(node, to)) == Some(&connection) {
+                if self.connections.get(&ordered_pair(node, to)) == Some(&connection) {
                     self.handle(node, Input::SendRefused { to: id(to), lane: Lane::Bulk });
                 }
             }

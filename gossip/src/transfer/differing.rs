@@ -32,7 +32,11 @@ impl DifferingCells {
 
     /// Removes the received `cells`, and adds back the keys `left` that didn't fit the answer. Returns false if the peer has
     /// postponed too many keys.
-    pub(crate) fn received<'a>(&mut self, cells: impl Iterator<Item = &'a Key>, left: BTreeSet<Key>) -> bool {
+    pub(crate) fn record_answer<'a>(
+        &mut self,
+        cells: impl Iterator<Item = &'a Key>,
+        left: BTreeSet<Key>,
+    ) -> bool {
         for key in cells {
             self.keys.remove(key);
         }
@@ -47,7 +51,7 @@ impl DifferingCells {
     }
 
     /// Takes the ids or keys for one request. Ids go first, because their answer usually covers most of the keys too.
-    pub(crate) fn take(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
+    pub(crate) fn take_next_request(&mut self) -> (BTreeSet<CellId>, BTreeSet<Key>) {
         let ids: BTreeSet<CellId> =
             std::iter::from_fn(|| self.ids.pop_first()).take(REQUESTED_CELLS_MAX).collect();
         let remaining = if ids.is_empty() { REQUESTED_CELLS_MAX } else { 0 };
@@ -73,7 +77,7 @@ pub(crate) enum SketchResult {
 pub(crate) fn initial_symbol_count(state: &State, peer: NodeId) -> usize {
     let Some(peer) = state.peers().get(&peer) else { return 0 };
     let clock = state.replica().clock();
-    let writes = peer.known().count_minus(clock).saturating_add(clock.count_minus(peer.known()));
+    let writes = peer.known_clock().count_minus(clock).saturating_add(clock.count_minus(peer.known_clock()));
     let symbols = (writes.saturating_mul(3) / 2).saturating_add(SYMBOLS_MIN as u64);
     if symbols > CELL_SYMBOLS_MAX as u64 || writes > state.replica().cells() as u64 {
         0

@@ -18,7 +18,7 @@ mod repair;
 mod rows;
 mod server;
 
-pub(crate) use rows::Rows;
+pub(crate) use rows::TransferRows;
 pub(crate) use server::CellServer;
 
 use crate::context::Context;
@@ -40,7 +40,7 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// have arrived, so no peer will ever cover the context.
 const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
 /// Minimum time between two skips of this node's own dot counters. Each skip costs every member a comparison of all cells.
-const SKIP_SPACING: Duration = Duration::from_millis(100);
+const COUNTER_SKIP_SPACING: Duration = Duration::from_millis(100);
 /// Minimum time between two progress events.
 const PROGRESS_SPACING: Duration = Duration::from_secs(1);
 
@@ -81,7 +81,7 @@ struct Request {
     cells: usize,
     of: Option<usize>,
     progress_emitted: Moment,
-    method: Method,
+    method: TransferMethod,
     /// The merged clock of the pieces received so far, while a context arrives in pieces.
     pieces: Option<Clock>,
     /// The saved content of the last key from which this session deleted values.
@@ -90,7 +90,7 @@ struct Request {
 
 /// The method of finding the differing cells.
 #[derive(Debug)]
-enum Method {
+enum TransferMethod {
     /// Waits for the requested context. `is_repair` asks only for cells damaged on the local disk, and `symbols` is the
     /// requested sketch length.
     Opening { is_repair: bool, symbols: usize },
@@ -136,7 +136,8 @@ impl Transfer {
     }
 
     pub(crate) fn transfer_progress(&self) -> Option<TransferProgress> {
-        let request = self.request.as_ref().filter(|request| !matches!(request.method, Method::Markers))?;
+        let request =
+            self.request.as_ref().filter(|request| !matches!(request.method, TransferMethod::Markers))?;
         Some(TransferProgress { from: request.peer, cells: request.cells, of: request.of })
     }
 
@@ -155,24 +156,24 @@ impl Transfer {
     }
 
     #[cfg(test)]
-    pub(crate) fn last_number(&self) -> u32 {
+    pub(crate) fn last_request_number(&self) -> u32 {
         self.next_number - 1
     }
 
     /// Schedules a transfer from `peer`, which has had the local clock but a different state for too long.
-    pub(crate) fn differs(&mut self, peer: NodeId) {
+    pub(crate) fn schedule_transfer_from(&mut self, peer: NodeId) {
         self.differing.insert(peer);
     }
 
     /// Schedules a fetch of the removal markers of `peer`, which is settled and has the local clock but a different state.
     /// Two versions of one write may have left different markers, which no client can overwrite, so each side takes the
     /// other side's.
-    pub(crate) fn corrupt(&mut self, peer: NodeId) {
+    pub(crate) fn schedule_marker_fetch_from(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
     }
 
-    pub(crate) fn connected(&mut self, peer: NodeId) {
-        self.repair.connected(peer);
+    pub(crate) fn on_peer_connected(&mut self, peer: NodeId) {
+        self.repair.on_peer_connected(peer);
         self.differing.remove(&peer);
     }
 }
@@ -194,7 +195,7 @@ impl Transfer {
             return self.resume(cx, state);
         }
         if let Some(counter) = state.counter_to_skip_to().filter(|_| self.may_skip_from <= cx.now()) {
-            self.may_skip_from = cx.now() + SKIP_SPACING;
+            self.may_skip_from = cx.now() + COUNTER_SKIP_SPACING;
             let me = cx.me();
             cx.event(Event::Skipped { to: counter, from: state.replica().clock().last(me) });
             return self.rows.extend(state.replica().skip_to(counter).map(|row| (me.node, row)));
@@ -207,7 +208,7 @@ impl Transfer {
         {
             self.open(cx, peer, false, differing::initial_symbol_count(state, peer));
         } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.can_serve_cells(*peer)) {
-            self.send_request(cx, peer, Method::Markers, |number| Message::Open {
+            self.send_request(cx, peer, TransferMethod::Markers, |number| Message::Open {
                 number,
                 symbols: 0,
                 repair: true,
@@ -218,7 +219,7 @@ impl Transfer {
     /// Requests locally damaged cells by key from a peer that can repair them, or accepts the damage once all members have
     /// failed. Until then this node sends no cells, because its missing values would look deleted.
     fn repair(&mut self, cx: &mut Context, state: &State) {
-        if let Some(peer) = self.repair.source(cx, state) {
+        if let Some(peer) = self.repair.next_source_peer(cx, state) {
             self.open(cx, peer, true, 0);
         } else if self.repair.have_all_members_failed(cx, state) {
             self.rows.push((cx.me().node, Row::DamageAccepted));
@@ -232,7 +233,7 @@ impl Transfer {
             // The session predates the restart, and cells damaged since may already have been compared. So start over.
             return self.rows.push((cx.me().node, Row::TransferAborted));
         }
-        let covers = |peer: &Peer| peer.known().contains_all(&session.clock);
+        let covers = |peer: &Peer| peer.known_clock().contains_all(&session.clock);
         let sources = state.transfer_sources().into_iter().find(|(_, peer)| covers(peer)).map(|(id, _)| id);
         let mut writers = state.peers().iter().filter(|(id, _)| state.may_send_cells(**id)).peekable();
         let is_without_peer =
@@ -250,14 +251,14 @@ impl Transfer {
 
     fn open(&mut self, cx: &mut Context, peer: NodeId, is_repair: bool, symbols: usize) {
         let open = |number| Message::Open { number, symbols: symbols as u32, repair: is_repair };
-        self.send_request(cx, peer, Method::Opening { is_repair, symbols }, open);
+        self.send_request(cx, peer, TransferMethod::Opening { is_repair, symbols }, open);
     }
 
     fn send_request(
         &mut self,
         cx: &mut Context,
         peer: NodeId,
-        method: Method,
+        method: TransferMethod,
         message: impl FnOnce(u32) -> Message,
     ) {
         let (number, now) = (self.next_number, cx.now());
@@ -270,7 +271,7 @@ impl Transfer {
             cells: 0,
             of: None,
             progress_emitted: now,
-            method: Method::ByRange,
+            method: TransferMethod::ByRange,
             pieces: None,
             replaced: None,
         });
@@ -281,7 +282,7 @@ impl Transfer {
     /// Requests the next slice of all cells.
     fn request_by_range(&mut self, cx: &mut Context, replica: &Replica, peer: NodeId) {
         let after = replica.session().and_then(|session| session.done.clone());
-        self.send_request(cx, peer, Method::ByRange, |number| Message::NextSlice { number, after });
+        self.send_request(cx, peer, TransferMethod::ByRange, |number| Message::NextSlice { number, after });
     }
 
     /// Requests the next of the differing cells.
@@ -292,8 +293,8 @@ impl Transfer {
         mut differing: DifferingCells,
         is_repair: bool,
     ) {
-        let (ids, keys) = differing.take();
-        let method = Method::ByKey { differing, is_repair };
+        let (ids, keys) = differing.take_next_request();
+        let method = TransferMethod::ByKey { differing, is_repair };
         self.send_request(cx, peer, method, |number| Message::Cells { number, ids, keys });
     }
 
@@ -301,14 +302,18 @@ impl Transfer {
     fn send_next_request(&mut self, cx: &mut Context, replica: &Replica) {
         let Some(request) = &mut self.request else { return };
         let (peer, cells) = (request.peer, request.of.unwrap_or(0));
-        match std::mem::replace(&mut request.method, Method::ByRange) {
+        match std::mem::replace(&mut request.method, TransferMethod::ByRange) {
             method if request.pieces.is_some() => {
                 self.send_request(cx, peer, method, |number| Message::NextPiece { number });
             }
-            Method::Markers => self.request = None,
-            Method::Opening { .. } | Method::ByRange => self.request_by_range(cx, replica, peer),
-            Method::ByKey { differing, is_repair } => self.request_by_key(cx, peer, differing, is_repair),
-            Method::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
+            TransferMethod::Markers => self.request = None,
+            TransferMethod::Opening { .. } | TransferMethod::ByRange => {
+                self.request_by_range(cx, replica, peer)
+            }
+            TransferMethod::ByKey { differing, is_repair } => {
+                self.request_by_key(cx, peer, differing, is_repair)
+            }
+            TransferMethod::BySketch { symbols, requested } => match differing::compare(replica, &symbols) {
                 SketchResult::DifferingCells(differing) if differing.is_empty() => {
                     self.rows.push((peer, Row::TransferCompleted))
                 }
@@ -323,7 +328,7 @@ impl Transfer {
                     match symbols.first().copied() {
                         Some(first) if symbols.len() == requested && len > requested => {
                             let (have, symbols_len) = (requested as u32, len as u32);
-                            let method = Method::BySketch { symbols, requested: len };
+                            let method = TransferMethod::BySketch { symbols, requested: len };
                             self.send_request(cx, peer, method, |number| Message::MoreSymbols {
                                 number,
                                 have,
@@ -363,10 +368,11 @@ impl Transfer {
         if !self.is_answer(cx, from, number) {
             return Ok(());
         }
-        self.admit(cx, state, from, &piece)?;
+        self.check_context(cx, state, from, &piece)?;
         let Some(
             request @ Request {
-                method: Method::Opening { .. } | Method::BySketch { .. } | Method::Markers,
+                method:
+                    TransferMethod::Opening { .. } | TransferMethod::BySketch { .. } | TransferMethod::Markers,
                 ..
             },
         ) = &mut self.request
@@ -374,7 +380,7 @@ impl Transfer {
             return Ok(());
         };
         request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
-        if matches!(request.method, Method::Markers) {
+        if matches!(request.method, TransferMethod::Markers) {
             piece = state.replica().missing_pending_removals(piece);
         }
         if piece.has_removals_or_floors() {
@@ -386,7 +392,7 @@ impl Transfer {
     }
 
     /// Checks a context or a piece, by itself and against the earlier pieces.
-    fn admit(
+    fn check_context(
         &mut self,
         cx: &mut Context,
         state: &State,
@@ -418,28 +424,31 @@ impl Transfer {
             return Ok(());
         }
         let context = context.ok_or(AbandonReason::Undelivered)?;
-        self.admit(cx, state, from, &context)?;
+        self.check_context(cx, state, from, &context)?;
         let Some(request) = &mut self.request else { return Ok(()) };
         let by_sketch = |requested| match symbols.is_empty() {
-            true => Method::ByRange,
-            false => Method::BySketch { symbols, requested },
+            true => TransferMethod::ByRange,
+            false => TransferMethod::BySketch { symbols, requested },
         };
         request.method = match &request.method {
-            Method::Opening { is_repair: true, .. } => {
+            TransferMethod::Opening { is_repair: true, .. } => {
                 let damaged = state.replica().damaged().cloned().collect();
-                Method::ByKey { differing: DifferingCells::new(BTreeSet::new(), damaged), is_repair: true }
+                TransferMethod::ByKey {
+                    differing: DifferingCells::new(BTreeSet::new(), damaged),
+                    is_repair: true,
+                }
             }
-            Method::Opening { symbols: requested, .. } => by_sketch(*requested),
+            TransferMethod::Opening { symbols: requested, .. } => by_sketch(*requested),
             // The peer's cells have changed before its first sketch could be decoded.
-            Method::BySketch { requested, .. } => by_sketch(*requested),
-            Method::Markers => {
+            TransferMethod::BySketch { requested, .. } => by_sketch(*requested),
+            TransferMethod::Markers => {
                 let missing = state.replica().missing_pending_removals(context);
                 self.rows
                     .extend(missing.has_removals_or_floors().then_some((from, Row::ContextPiece(missing))));
                 self.request = None;
                 return Ok(());
             }
-            Method::ByKey { .. } | Method::ByRange => return Ok(()),
+            TransferMethod::ByKey { .. } | TransferMethod::ByRange => return Ok(()),
         };
         request.of = usize::try_from(cells).ok();
         let earlier = request.pieces.take().filter(|clock| !clock.is_empty()).map(TransferContext::of_clock);
@@ -462,7 +471,7 @@ impl Transfer {
         more: Vec<Symbol>,
     ) {
         if self.is_answer(cx, from, number)
-            && let Some(Request { method: Method::BySketch { symbols, .. }, .. }) = &mut self.request
+            && let Some(Request { method: TransferMethod::BySketch { symbols, .. }, .. }) = &mut self.request
         {
             symbols.extend(more);
             self.send_next_request(cx, replica);
@@ -482,14 +491,14 @@ impl Transfer {
         }
         let (Some(session), Some(request)) = (replica.session(), &mut self.request) else { return Ok(()) };
         let (is_next, end) = match (&slice.extent, &mut request.method) {
-            (Extent::Range { after, until }, Method::ByRange) => {
+            (Extent::Range { after, until }, TransferMethod::ByRange) => {
                 let continues = match (after, until) {
                     (_, None) | (None, Some(_)) => true,
                     (Some(after), Some(until)) => until.is_beyond(after),
                 };
                 (*after == session.done && continues, until.is_none().then_some(Row::TransferCompleted))
             }
-            (Extent::Keys, Method::ByKey { differing, is_repair }) => {
+            (Extent::Keys, TransferMethod::ByKey { differing, is_repair }) => {
                 let is_too_large = slice.cells.is_empty() && !left.is_empty();
                 if stale || is_too_large {
                     // The local clock doesn't cover the received cells yet, so the transfer can safely fall back to
@@ -497,7 +506,7 @@ impl Transfer {
                     self.request_by_range(cx, replica, from);
                     return Ok(());
                 }
-                let is_within = differing.received(slice.cells.iter().map(|(key, _)| key), left);
+                let is_within = differing.record_answer(slice.cells.iter().map(|(key, _)| key), left);
                 let end = if *is_repair { Row::TransferAborted } else { Row::TransferCompleted };
                 (is_within, differing.is_empty().then_some(end))
             }
@@ -525,7 +534,7 @@ impl Transfer {
     }
 
     /// Takes the counter of this node that a refused answer covered, although this node hasn't used the counter yet.
-    pub(crate) fn take_claim(&mut self) -> Option<u64> {
+    pub(crate) fn take_claimed_counter(&mut self) -> Option<u64> {
         self.claimed.take()
     }
 
@@ -536,8 +545,8 @@ impl Transfer {
 }
 
 impl Transfer {
-    /// The rows to be written next, if any. Answered by [`Transfer::apply`] or [`Transfer::failed`].
-    pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<Rows> {
+    /// The rows to be written next, if any. Answered by [`Transfer::apply`] or [`Transfer::on_write_failed`].
+    pub(crate) fn next_rows(&mut self, replica: &Replica) -> Option<TransferRows> {
         if self.rows.is_empty() {
             return None;
         }
@@ -552,11 +561,11 @@ impl Transfer {
             let deleted = replaced.iter().rfind(|replaced| !replaced.is_overwritten);
             request.replaced = deleted.cloned().or(request.replaced.take());
         }
-        Some(Rows { rows, replaced })
+        Some(TransferRows { rows, replaced })
     }
 
     /// Handles a failed disk write of transfer rows. The session resumes later from its last durable position.
-    pub(crate) fn failed(&mut self) {
+    pub(crate) fn on_write_failed(&mut self) {
         self.is_writing = false;
     }
 
@@ -565,7 +574,7 @@ impl Transfer {
         &mut self,
         cx: &mut Context,
         state: &mut State,
-        rows: Rows,
+        rows: TransferRows,
     ) -> (Vec<(NodeId, Change)>, bool) {
         self.is_writing = false;
         if let Some(event) = rows.event() {
@@ -578,11 +587,11 @@ impl Transfer {
                 Row::Bundle(_) | Row::Lost => Vec::new(),
                 Row::TransferBegun(context) => {
                     // The result can be ignored, because the clock was validated when the context arrived.
-                    let _ = state.acknowledged(from, &context.clock);
+                    let _ = state.record_acknowledgement(from, &context.clock);
                     state.replica_mut().begin_transfer(context)
                 }
                 Row::ContextPiece(piece) => {
-                    let _ = state.acknowledged(from, &piece.clock);
+                    let _ = state.record_acknowledgement(from, &piece.clock);
                     state.replica_mut().apply_context_piece(&piece)
                 }
                 Row::Slice(slice) => replica.join(&slice),
@@ -595,7 +604,7 @@ impl Transfer {
                     is_over = true;
                     replica.abort_transfer();
                     if !replica.is_intact() && from != cx.me().node {
-                        self.repair.failed(from);
+                        self.repair.mark_peer_failed(from);
                     }
                     Vec::new()
                 }

@@ -23,17 +23,17 @@ impl Repair {
     }
 
     /// Allows asking `peer` for a repair again, after it has reconnected.
-    pub(super) fn connected(&mut self, peer: NodeId) {
+    pub(super) fn on_peer_connected(&mut self, peer: NodeId) {
         self.tried.remove(&peer);
     }
 
     /// Records that cells are still damaged after a repair from `peer`.
-    pub(super) fn failed(&mut self, peer: NodeId) {
+    pub(super) fn mark_peer_failed(&mut self, peer: NodeId) {
         self.tried.insert(peer);
     }
 
     /// The next peer to ask for the damaged cells, if any.
-    pub(super) fn source(&self, cx: &Context, state: &State) -> Option<NodeId> {
+    pub(super) fn next_source_peer(&self, cx: &Context, state: &State) -> Option<NodeId> {
         let mut untried = state.transfer_sources().into_iter().filter(|(id, _)| !self.tried.contains(id));
         untried.find(|(_, peer)| self.can_repair(cx, state, peer)).map(|(id, _)| id)
     }
@@ -49,7 +49,7 @@ impl Repair {
     fn can_repair(&self, cx: &Context, state: &State, peer: &Peer) -> bool {
         let replica = state.replica();
         // Ignore this process's own writes: they came after the damage, so they aren't lost.
-        let lacking = replica.clock().minus(peer.known()).filter(|(replica, _)| *replica != cx.me());
+        let lacking = replica.clock().minus(peer.known_clock()).filter(|(replica, _)| *replica != cx.me());
         let dots = lacking.flat_map(|(replica, counters)| counters.map(move |n| Dot::new(replica, n)));
         let dots: Vec<Dot> = dots.take(CHUNK_ENTRIES_MAX + 1).collect();
         if dots.is_empty() {

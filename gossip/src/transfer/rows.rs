@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 /// Received rows on their way to the disk, in batches of their own, because no other entries may be staged when they are
 /// applied.
 #[derive(Debug)]
-pub(crate) struct Rows {
+pub(crate) struct TransferRows {
     pub(crate) rows: Vec<(NodeId, Row)>,
     /// The values that `rows` delete or overwrite.
     pub(crate) replaced: Vec<Replaced>,
 }
 
-impl Rows {
+impl TransferRows {
     /// The `Replaced` event to emit once the rows are durable; `None` if the rows replace no value.
     pub(super) fn event(&self) -> Option<Event> {
         let (from, _) = self.rows.first()?;

@@ -37,21 +37,23 @@ impl CellServer {
     ) -> Result<Message, Refusal> {
         let unsent = self.unsent.remove(&from);
         let (number, unsent) = match request {
-            Message::Open { number, symbols, repair } => (number, open(replica, symbols, repair)),
+            Message::Open { number, symbols, repair } => (number, prepare_context(replica, symbols, repair)),
             Message::NextPiece { number } => (number, unsent),
             Message::MoreSymbols { number, have, first, symbols } => {
                 match more_symbols(replica, have, first, symbols) {
                     Some(symbols) => return Ok(Message::Symbols { number, symbols }),
-                    None => (number, open(replica, symbols, false)),
+                    None => (number, prepare_context(replica, symbols, false)),
                 }
             }
             Message::NextSlice { number, after } => {
                 return Ok(next_slice(cx, replica, number, after.as_ref()));
             }
-            Message::Cells { number, ids, keys } => return cells(cx, replica, number, &ids, keys),
+            Message::Cells { number, ids, keys } => {
+                return answer_with_cells(cx, replica, number, &ids, keys);
+            }
             _ => return Err(Refusal::Unsolicited),
         };
-        let Some(mut unsent) = unsent else { return Ok(unavailable(number)) };
+        let Some(mut unsent) = unsent else { return Ok(cells_unavailable_message(number)) };
         Ok(match unsent.pieces.pop_front() {
             Some(piece) if !unsent.pieces.is_empty() => {
                 self.unsent.insert(from, unsent);
@@ -61,13 +63,13 @@ impl CellServer {
         })
     }
 
-    pub(crate) fn disconnected(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
         self.unsent.remove(&peer);
     }
 }
 
 /// The context of a state transfer, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
-fn open(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
+fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
     if !repair && !replica.is_intact() {
         return None;
     }
@@ -98,14 +100,14 @@ fn more_symbols(replica: &Replica, have: u32, first: Symbol, symbols: u32) -> Op
 /// Builds the answer with the next cells in key order after the cursor `after`.
 fn next_slice(cx: &Context, replica: &Replica, number: u32, after: Option<&Cursor>) -> Message {
     if !replica.is_intact() {
-        return unavailable(number);
+        return cells_unavailable_message(number);
     }
     let slice = replica.slice_after(after, slice_bytes_max(cx));
     Message::Slice { number, slice, left: BTreeSet::new(), stale: false }
 }
 
 /// Builds the answer with the cells that have these `ids` and `keys`.
-fn cells(
+fn answer_with_cells(
     cx: &Context,
     replica: &Replica,
     number: u32,
@@ -116,7 +118,7 @@ fn cells(
         return Err(Refusal::MalformedWant);
     }
     if !replica.is_intact() && !ids.is_empty() {
-        return Ok(unavailable(number));
+        return Ok(cells_unavailable_message(number));
     }
     // Omit the cells that are damaged on this node too.
     keys.retain(|key| !replica.is_damaged(key));
@@ -126,7 +128,7 @@ fn cells(
     Ok(Message::Slice { number, slice, left: left.into_iter().collect(), stale: !all_found })
 }
 
-fn unavailable(number: u32) -> Message {
+fn cells_unavailable_message(number: u32) -> Message {
     Message::Context { number, context: None, cells: 0, symbols: Vec::new() }
 }
 

@@ -4,17 +4,17 @@ use super::*;
 use crate::{LeaveError, Left, SoleCopies};
 
 const S: Duration = Duration::from_secs(1);
-const LEAVE: RequestId = RequestId(77);
+const LEAVE_REQUEST: RequestId = RequestId(77);
 const CLEAN_LEAVE: Result<Left, LeaveError> =
     Ok(Left { is_confirmed: true, lost: SoleCopies { writes: 0, records: 0 } });
 
 impl World {
     fn leave(&mut self, id: NodeId, force: bool) {
-        self.input(id, Input::Leave { request: LEAVE, force, until: None });
+        self.input(id, Input::Leave { request: LEAVE_REQUEST, force, until: None });
     }
 
-    fn left(&mut self, id: NodeId) -> Result<Left, LeaveError> {
-        match self.replies.remove(&(id, LEAVE)) {
+    fn take_leave_result(&mut self, id: NodeId) -> Result<Left, LeaveError> {
+        match self.replies.remove(&(id, LEAVE_REQUEST)) {
             Some(Reply::Left(result)) => result,
             other => panic!("{other:?}"),
         }
@@ -28,7 +28,7 @@ impl World {
         self.input(peer, Input::Disconnected { peer: id, reason: DisconnectCause::Closed });
     }
 
-    fn has(&self, id: NodeId, key: &str) -> bool {
+    fn has_key(&self, id: NodeId, key: &str) -> bool {
         self.node(id).gossip().replica().get(&key.parse().unwrap()).is_some()
     }
 }
@@ -40,12 +40,12 @@ fn a_leave_hands_over_the_writes_that_a_newcomer_lacks() {
     world.write(old, 1, set("k", "v"), Wait::Local);
     world.connect(old, new);
     world.run(LATENCY);
-    assert!(!world.has(new, "k"));
+    assert!(!world.has_key(new, "k"));
     world.leave(old, false);
     world.write(old, 2, set("late", "v"), Wait::Local);
     world.run(3 * S);
-    assert_eq!(world.left(old), CLEAN_LEAVE);
-    assert!(world.has(new, "k") && !world.node(new).membership().is_member(&old));
+    assert_eq!(world.take_leave_result(old), CLEAN_LEAVE);
+    assert!(world.has_key(new, "k") && !world.node(new).membership().is_member(&old));
     let refusal = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::Leaving)));
     assert_eq!(world.replies[&(old, RequestId(2))], refusal);
 }
@@ -57,10 +57,13 @@ fn a_leave_is_refused_while_all_peers_are_offline_unless_forced() {
     world.write(a, 1, set("k", "v"), Wait::Local);
     world.leave(a, false);
     let lost = SoleCopies { writes: 1, records: 0 };
-    assert_eq!(world.left(a), Err(LeaveError::NoSuccessor(lost)));
+    assert_eq!(world.take_leave_result(a), Err(LeaveError::NoSuccessor(lost)));
     world.write(a, 2, set("k", "still a member"), Wait::Local);
     world.leave(a, true);
-    assert_eq!(world.left(a), Ok(Left { is_confirmed: false, lost: SoleCopies { writes: 2, ..lost } }));
+    assert_eq!(
+        world.take_leave_result(a),
+        Ok(Left { is_confirmed: false, lost: SoleCopies { writes: 2, ..lost } })
+    );
     assert!(world.node(a).membership().eviction().is_some());
 }
 
@@ -71,7 +74,7 @@ fn a_leave_is_refused_if_only_a_reader_remains() {
     world.connect(writer, reader);
     world.run(S);
     world.leave(writer, false);
-    assert!(matches!(world.left(writer), Err(LeaveError::NoSuccessor(_))));
+    assert!(matches!(world.take_leave_result(writer), Err(LeaveError::NoSuccessor(_))));
 }
 
 #[test]
@@ -80,13 +83,13 @@ fn a_node_whose_leave_is_unconfirmed_refuses_writes_until_it_is_confirmed() {
     world.stores_members = false;
     world.leave(a, false);
     world.run(10 * S);
-    assert_eq!(world.left(a), Err(LeaveError::Unconfirmed));
+    assert_eq!(world.take_leave_result(a), Err(LeaveError::Unconfirmed));
     world.write(a, 1, set("stranded", "v"), Wait::Local);
-    assert!(!world.has(a, "stranded"));
+    assert!(!world.has_key(a, "stranded"));
     world.input(b, Membership::Stored { serial: u64::MAX - 1 });
     world.leave(a, false);
     world.run(3 * S);
-    assert_eq!(world.left(a), CLEAN_LEAVE);
+    assert_eq!(world.take_leave_result(a), CLEAN_LEAVE);
 }
 
 #[test]
@@ -98,8 +101,9 @@ fn the_last_two_members_never_both_leave() {
         world.run(Duration::from_millis(delay_ms));
         world.leave(b, false);
         world.run(40 * S);
-        let stay: Vec<NodeId> = [a, b].into_iter().filter(|id| world.left(*id).is_err()).collect();
-        assert!(!stay.is_empty() && stay.iter().all(|id| world.has(*id, "k")), "after {delay_ms} ms");
+        let stay: Vec<NodeId> =
+            [a, b].into_iter().filter(|id| world.take_leave_result(*id).is_err()).collect();
+        assert!(!stay.is_empty() && stay.iter().all(|id| world.has_key(*id, "k")), "after {delay_ms} ms");
     }
 }
 
@@ -108,11 +112,11 @@ fn a_hand_over_to_a_silent_peer_ends_at_its_deadline_or_when_cancelled() {
     let (mut world, a, b) = pair();
     world.links.clear();
     world.hosts.stop(world.hosts.host_of(&b).unwrap());
-    world.input(a, Input::Leave { request: LEAVE, force: false, until: Some(world.now() + 5 * S) });
+    world.input(a, Input::Leave { request: LEAVE_REQUEST, force: false, until: Some(world.now() + 5 * S) });
     world.run(5 * S);
-    assert!(matches!(world.left(a), Err(LeaveError::Timeout(_))));
+    assert!(matches!(world.take_leave_result(a), Err(LeaveError::Timeout(_))));
     world.leave(a, false);
-    world.input(a, Input::Cancel { request: LEAVE });
+    world.input(a, Input::Cancel { request: LEAVE_REQUEST });
     world.write(a, 1, set("k", "v"), Wait::Local);
-    assert!(world.has(a, "k"));
+    assert!(world.has_key(a, "k"));
 }

@@ -10,7 +10,7 @@ use chinwag_membership::{Record, Update};
 pub(super) const S: Duration = Duration::from_secs(1);
 
 /// The misbehaving peer.
-fn hostile() -> NodeId {
+fn hostile_peer() -> NodeId {
     keypair(9).id()
 }
 
@@ -120,10 +120,10 @@ impl World {
 
 fn erases_by_state_transfer(role: Role) -> bool {
     let (mut world, a, b) = overlay();
-    world.admit(a, hostile(), role);
+    world.admit(a, hostile_peer(), role);
     let mut clock = world.node(a).gossip().replica().clock().clone();
     clock.insert(dot(b, 77, 1));
-    world.send_false_state(a, hostile(), clock, Vec::new());
+    world.send_false_state(a, hostile_peer(), clock, Vec::new());
     assert_eq!(world.read_key(a, "cfg"), world.read_key(b, "cfg"));
     world.read_key(a, "cfg").is_none()
 }
@@ -136,12 +136,12 @@ fn a_member_can_erase_keys_by_state_transfer_and_a_reader_cannot() {
 #[test]
 fn a_reader_cannot_delete_values_under_its_own_or_an_invented_identity() {
     for role in [Role::Reader, Role::Member] {
-        for author in [hostile(), keypair(10).id()] {
+        for author in [hostile_peer(), keypair(10).id()] {
             let (mut world, a, b) = overlay();
-            world.admit(a, hostile(), role);
-            world.relay_entry(a, hostile(), entry(dot(author, 1, 1), "other", None, [dot(a, 2, 1)]));
+            world.admit(a, hostile_peer(), role);
+            world.relay_entry(a, hostile_peer(), entry(dot(author, 1, 1), "other", None, [dot(a, 2, 1)]));
             assert!(world.read_key(a, "cfg").is_some(), "a removal counts under its own key only");
-            world.relay_entry(a, hostile(), entry(dot(author, 1, 2), "cfg", None, [dot(a, 2, 1)]));
+            world.relay_entry(a, hostile_peer(), entry(dot(author, 1, 2), "cfg", None, [dot(a, 2, 1)]));
             world.run(5 * S);
             assert_eq!([a, b].map(|at| world.read_key(at, "cfg").is_none()), [role == Role::Member; 2]);
         }
@@ -152,7 +152,7 @@ fn a_reader_cannot_delete_values_under_its_own_or_an_invented_identity() {
 #[ignore = "slow"]
 fn invented_generations_of_another_node_only_delay_its_writes() {
     let (mut world, a, b) = overlay();
-    let attacker = hostile();
+    let attacker = hostile_peer();
     world.admit(a, attacker, Role::Member);
     let forged = world.signed(attacker, entry(dot(b, 1_000, 1), "x", None, []));
     world.send_message(a, attacker, Message::Relay { bundles: vec![forged] });
@@ -211,7 +211,7 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
             bytes.extend(encode(&old));
         }
         let returning = world.join(3);
-        let reader = hostile();
+        let reader = hostile_peer();
         world.admit(returning, reader, Role::Reader);
         world.send_member_record(returning, reader, decode::<65_536, Record>(&bytes).unwrap());
         assert_eq!(world.node(returning).membership().is_member(&b), !is_swapped);
@@ -230,7 +230,7 @@ fn a_relay_cannot_swap_the_grant_in_another_members_record() {
 #[test]
 fn a_state_transfer_can_contain_a_value_in_another_members_name() {
     let (mut world, a, b) = overlay();
-    let attacker = hostile();
+    let attacker = hostile_peer();
     world.admit(a, attacker, Role::Member);
     let replica = world.node(a).gossip().replica();
     let (mut clock, mut cells) = (replica.clock().clone(), replica.slice_after(None, 1 << 16).cells);
@@ -246,7 +246,7 @@ fn a_state_transfer_can_contain_a_value_in_another_members_name() {
 fn a_fork_ends_when_its_author_is_evicted_and_the_key_is_written_again() {
     let (mut world, a, b) = overlay();
     for (at, never_written) in [(a, 1), (b, 2)] {
-        let attacker = hostile();
+        let attacker = hostile_peer();
         world.admit(at, attacker, Role::Member);
         let bundle = world
             .signed(attacker, entry(dot(attacker, 1, 1), "x", Some("v"), [dot(attacker, 7, never_written)]));
@@ -276,8 +276,8 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
         expires: None,
         quorum: None,
     };
-    assert!(world.ask(a, put("before")).result.is_ok(), "control");
-    let attacker = hostile();
+    assert!(world.request_record_op(a, put("before")).result.is_ok(), "control");
+    let attacker = hostile_peer();
     world.admit(a, attacker, Role::Member);
     for n in 0..20 {
         let record = chinwag_dht::Record::blob([n], a, WALL).until(None, WALL);
@@ -293,5 +293,5 @@ fn a_member_cannot_use_up_another_members_dht_quota() {
     }
     world.run(S);
     assert_eq!(world.node(a).dht().store().usage().records, 21, "control");
-    world.ask(a, put("after")).result.unwrap();
+    world.request_record_op(a, put("after")).result.unwrap();
 }

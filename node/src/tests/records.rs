@@ -30,7 +30,7 @@ impl World {
 
     /// The cell `k` as read through a node.
     fn read_cell(&mut self, id: NodeId) -> Option<Cell> {
-        let reply = self.ask(id, RecordOp::Get { key: RecordKey::Cell(key()), quorum: None });
+        let reply = self.request_record_op(id, RecordOp::Get { key: RecordKey::Cell(key()), quorum: None });
         let Ok(Outcome::Found(found)) = reply.result else { panic!("{reply:?}") };
         found.and_then(|record| record.content.cell().cloned())
     }
@@ -40,7 +40,7 @@ impl World {
 fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     let (mut world, a, b) = pair();
     let put = RecordOp::Put { key: key(), edit: write("by a"), expires: None, quorum: Some(2) };
-    assert!(world.ask(a, put).result.is_ok());
+    assert!(world.request_record_op(a, put).result.is_ok());
     let stored = world.read_cell(a).unwrap();
     let dot = |node| Dot::new(ReplicaId { node, generation: Generation::new(1) }, 99);
     let plan = |edit: &Edit, node| stored.plan(edit, dot(node), Hlc::new(1 << 40, 0), None).unwrap();

@@ -6,7 +6,7 @@ use chinwag_crdt::Replica;
 use chinwag_gossip::Event::ExchangeAbandoned;
 
 #[test]
-fn a_node_is_a_member_at_once_and_replicates_after_its_recovery() {
+fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
     for has_writes in [false, true] {
         let mut world = World::new();
         let (a, crashed, mut build) = (world.join(1), world.join(3), None);

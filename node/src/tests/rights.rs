@@ -5,14 +5,14 @@ use super::*;
 use chinwag_base::AccessChange;
 
 /// The wall clock when the guests' grants of these tests have ended.
-const END: WallTime = WallTime::from_unix_ms(WALL.unix_ms() + 3_600_000);
+const GUEST_GRANT_EXPIRY: WallTime = WallTime::from_unix_ms(WALL.unix_ms() + 3_600_000);
 
 impl World {
-    /// A grant that ends at [`END`].
+    /// A grant that ends at [`GUEST_GRANT_EXPIRY`].
     fn guest_grant(&self, node: NodeId, role: Role) -> Grant {
         let admin = keypair(8);
         let own = Grant::by_root(&self.root, admin.id(), Role::Admin);
-        Grant::by_admin(&admin, &own, node, role, Some(END)).unwrap()
+        Grant::by_admin(&admin, &own, node, role, Some(GUEST_GRANT_EXPIRY)).unwrap()
     }
 
     fn role_of(&self, at: NodeId, member: NodeId) -> Option<Role> {
@@ -21,13 +21,13 @@ impl World {
 }
 
 #[test]
-fn a_guest_without_a_record_is_disconnected_when_its_grant_ends() {
+fn a_guest_without_a_member_record_is_disconnected_when_its_grant_expires() {
     let (mut world, a, _) = overlay();
     let guest = keypair(9).id();
     world.input(a, Input::Connected { peer: guest, grant: Box::new(world.guest_grant(guest, Role::Member)) });
     world.relay_entry(a, guest, entry(dot(guest, 1, 1), "early", Some("v"), []));
     assert!(world.read_key(a, "early").is_some() && world.closed.is_empty());
-    world.input(a, Input::Wall(END));
+    world.input(a, Input::Wall(GUEST_GRANT_EXPIRY));
     assert_eq!(world.closed, [(a, guest)]);
     world.relay_entry(a, guest, entry(dot(guest, 1, 2), "late", Some("v"), []));
     assert_eq!(world.read_key(a, "late"), None, "a frame that was already on its way");
@@ -48,7 +48,7 @@ fn a_connected_peers_role_changes_when_a_grant_is_added_or_expires() {
     assert!(!may_write(&mut world));
     world.change_access(a, AccessChange::Grant(world.guest_grant(peer, Role::Member)));
     assert!(may_write(&mut world));
-    world.input(a, Input::Wall(END));
+    world.input(a, Input::Wall(GUEST_GRANT_EXPIRY));
     assert!(!may_write(&mut world) && world.closed.is_empty(), "it is still a reader");
 }
 
@@ -69,7 +69,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
     }
     world.write(guest, 1, set("k", "v"), Wait::Local);
     world.run(S);
-    [a, guest].into_iter().for_each(|at| world.input(at, Input::Wall(END)));
+    [a, guest].into_iter().for_each(|at| world.input(at, Input::Wall(GUEST_GRANT_EXPIRY)));
     world.write(guest, 2, set("late", "v"), Wait::Local);
     let refused = Reply::Gossip(Written(Err(chinwag_gossip::WriteError::ReadOnly)));
     assert_eq!(world.replies[&(guest, RequestId(2))], refused);
@@ -84,7 +84,7 @@ fn a_former_writers_entries_are_accepted_from_a_member() {
         is_partial: false,
     };
     let newcomer = world.join_as(4, Role::Member, Recovered { members, ..Recovered::default() });
-    world.input(newcomer, Input::Wall(END));
+    world.input(newcomer, Input::Wall(GUEST_GRANT_EXPIRY));
     assert_eq!(world.role_of(newcomer, guest), Some(Role::Reader));
     let write = world.token(guest, 1)[0];
     let bundle = world.node(a).gossip().replica().bundle(write).unwrap().clone();
@@ -98,8 +98,8 @@ fn a_wall_clock_that_is_ahead_hides_but_keeps_a_guests_ephemeral_values() {
     let mut world = World::new();
     let a = world.join(1);
     let grant = world.guest_grant(keypair(2).id(), Role::Member);
-    let guest =
-        world.join_by(2, grant, |config, me, now| Node::new(config, me, Recovered::default(), 2, now));
+    let guest = world
+        .join_with_grant(2, grant, |config, me, now| Node::new(config, me, Recovered::default(), 2, now));
     world.connect(a, guest);
     world.run(S);
     world.write(
@@ -110,7 +110,7 @@ fn a_wall_clock_that_is_ahead_hides_but_keeps_a_guests_ephemeral_values() {
     );
     world.run(S);
     assert!(world.read_key(a, "here").is_some());
-    world.input(a, Input::Wall(END));
+    world.input(a, Input::Wall(GUEST_GRANT_EXPIRY));
     world.run(600 * S);
     assert_eq!((world.role_of(a, guest), world.read_key(a, "here")), (None, None));
     world.input(a, Input::Wall(WALL.plus_ms(602_000)));
