@@ -10,7 +10,7 @@ use chinwag_base::{Moment, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Minimum time between two [`Event::Partial`]. With no other member online, every commit would otherwise emit the event.
+/// Minimum time between two [`Event::Partial`] events. With no other member online, every commit would otherwise emit the event.
 const PARTIAL_EVENT_SPACING: Duration = Duration::from_secs(1);
 
 /// Which members are currently known to have the same state as this node.
@@ -62,8 +62,8 @@ enum Status {
     Converged,
 }
 
-/// A write's age, which was `was` at the moment `at`. A single [`Moment`] won't do, because it can't lie before the
-/// machine's start.
+/// A write's age: `was` is the age measured at the moment `at`. The time of the write can't be stored as a [`Moment`], because it
+/// may lie before the machine's start.
 #[derive(Debug, Clone, Copy)]
 struct WriteAge {
     was: Duration,

@@ -1,8 +1,8 @@
-//! Anti-entropy: finds and removes the differences to each peer. It tries four increasingly expensive steps, the rungs of a
-//! ladder, and stops at the first step that suffices.
+//! Anti-entropy: finds and removes the differences to each peer. It tries four increasingly expensive steps (called rungs), and
+//! stops at the first step that suffices.
 //!
-//! Rung 1 compares digests, rung 2 clocks (`exchange`), after which missing entries are fetched from the peer's log
-//! (`pull`). Rungs 3 and 4 are a state transfer (`transfer`).
+//! Rung 1 compares digests, rung 2 clocks (`exchange`), after which missing entries are fetched from the peer's log (`pull`).
+//! Rungs 3 and 4 are a state transfer (`transfer`) of the differing cells or of all cells.
 
 use crate::context::Context;
 use crate::exchange::Exchanges;
@@ -332,8 +332,8 @@ impl AntiEntropy {
         FetchedBundles::default()
     }
 
-    /// Abandons the transfer because the peer can't send cells now, or its context was refused. Entries from the peer's log
-    /// are still requested.
+    /// Abandons the state transfer because the peer can't send cells now, or this node refused the peer's transfer context.
+    /// Entries from the peer's log are still requested.
     fn on_context_failed(&mut self, cx: &mut Context, state: &mut State, from: NodeId, why: AbandonReason) {
         self.pull.retry_log_of(from);
         self.transfer
@@ -395,7 +395,8 @@ impl AntiEntropy {
                 return;
             }
             Comparison::Same if !theirs.unsettled && state.replica().session().is_none() => {
-                // The local state is settled if it equals the state of a settled peer with the same clock.
+                // The local state is settled (contains only writes that its clock covers) if it equals the state of a settled
+                // peer with the same clock.
                 state.replica_mut().settle_cells();
             }
             Comparison::Unsettled { is_lasting: true } => self.transfer.schedule_transfer_from(from),

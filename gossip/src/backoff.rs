@@ -1,4 +1,4 @@
-//! Refused dots in back-off.
+//! Back-off for requesting entries that the replica has refused.
 
 use crate::Spans;
 use chinwag_base::Moment;

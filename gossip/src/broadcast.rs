@@ -7,12 +7,12 @@
 //! form a tree. An entry that was announced but doesn't arrive is fetched from its announcer, and that connection
 //! becomes eager ([`Message::Graft`]), which repairs the tree after a lost node or frame.
 //!
-//! # Departures from the paper
+//! # Departures from the Plumtree paper
 //!
 //! - **The clock is the duplicate filter**, where the paper stores the ids of all received messages. An entry that the
 //!   clock covers, or that is being written to disk, is a duplicate. Only the senders of the latest entries are recorded.
-//! - **An announcement is an acknowledgement** ([`Message::Ack`]): it means "durable here", which also serves clients that
-//!   wait for holders. Forwarding an entry doesn't wait for the disk, announcing it does.
+//! - **An announcement is an acknowledgement** ([`Message::Ack`]): it means "durable here", which also serves clients that wait
+//!   for replication. Forwarding an entry doesn't wait for the disk, announcing it does.
 //! - **Announced entries are fetched as in anti-entropy**, with [`Message::Want`] on the reliable lane and within the
 //!   same limits. A graft follows only if the entry still hadn't arrived by then, and makes the connection eager. So a
 //!   slow branch of the tree isn't replaced.

@@ -126,7 +126,8 @@ impl CatchUp {
         }
     }
 
-    /// Records an applied write: either its source peer, or, if anti-entropy didn't fetch it, its dot in the baseline.
+    /// Records the source peer of an applied write that anti-entropy has fetched. Any other write is added to the `baseline`
+    /// clock, so that it doesn't count as received.
     pub(crate) fn on_write_applied(&mut self, dot: Option<Dot>, path: Path) {
         let Some(open) = &mut self.open else { return };
         match path {
@@ -159,7 +160,7 @@ impl CatchUp {
 
 impl ActiveCatchUp {
     fn is_over(&mut self, cx: &Context, state: &State) -> bool {
-        // Stops at the first peer that still differs, so that an input costs one comparison.
+        // Stop at the first peer that hasn't caught up, so that each input to `Gossip` costs only one clock comparison.
         while let Some(first) = self.waiting.first_entry()
             && first.get().has_caught_up(state, *first.key())
         {
@@ -191,7 +192,7 @@ impl ActiveCatchUp {
         self.sent = self.sent.max(returning.lacked);
     }
 
-    /// Whether no write was received or delivered between the last two progress checks.
+    /// Whether no write was received from or delivered to a returning peer between the last two progress checks.
     fn is_stuck(&mut self, cx: &Context, state: &State) -> bool {
         if cx.now() < self.check_at || state.replica().session().is_some() {
             return false;

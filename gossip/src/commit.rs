@@ -36,7 +36,7 @@ pub(crate) struct Commits {
     next_batch: u64,
     /// Whether the next batch is delayed for clients that were just answered.
     delay: Option<CommitDelay>,
-    /// Clients that wait for other members.
+    /// Clients that wait for other members to store their write.
     waits: Waits,
     /// Earliest time at which this process may write. It is later than the start only if the node seems to be in a crash loop.
     writes_from: Moment,
@@ -67,7 +67,7 @@ impl Commits {
         &self.queue
     }
 
-    /// Number of clients that wait for other members.
+    /// Number of clients that wait for other members to store their write.
     pub(crate) fn open_waits(&self) -> usize {
         self.waits.len()
     }
@@ -119,8 +119,8 @@ impl Commits {
         cx.now() >= self.writes_from && self.expired.is_empty()
     }
 
-    /// Answers the clients of a durable batch, or opens their waits for other members. Then decides whether to delay the
-    /// next batch for the answered clients' next writes.
+    /// Answers the clients of a durable batch, or lets them wait until other members have stored their writes. Then decides
+    /// whether to delay the next batch for the answered clients' next writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
         let mut answered = 0;
         for (write, staged) in batch.writes {
@@ -236,7 +236,8 @@ impl Commits {
         }
     }
 
-    /// Stages at most one chunk of received bundles, because applying an entry blocks the node for about two microseconds.
+    /// Stages received bundles of about `CHUNK_ENTRIES_MAX` entries at most, because applying an entry blocks the node for about
+    /// two microseconds.
     fn stage_received(&mut self, cx: &mut Context, state: &mut State, batch: &mut Batch) {
         let wall = cx.wall();
         while state.replica().staged().len() < COMMIT_ENTRIES_MAX && batch.paths.len() < CHUNK_ENTRIES_MAX {

@@ -12,11 +12,13 @@ pub struct Config {
     /// Interval of anti-entropy rounds, jittered by a fifth either way; each round compares state with one peer. It bounds
     /// how long a lost entry stays undetected, and a round without a difference costs 30 bytes.
     pub round: Duration,
-    /// Delay between a change and its summary, so that a burst of writes gives one summary.
+    /// Delay between a state change and sending the new digests (a summary) to the peers, so that a burst of writes gives one
+    /// summary.
     pub settle: Duration,
     /// Minimum time between two summaries to the same peers.
     pub summary_spacing: Duration,
-    /// Delay between a gap left by a push and an exchange with its sender. Reordered pushes close the gap by themselves.
+    /// Delay before an exchange with a peer whose pushed entry left a gap in the local clock. Reordered pushes close the gap by
+    /// themselves.
     pub gap_timeout: Duration,
     /// With up to this many peers, a writer pushes to each peer directly. With more peers, or if some members aren't
     /// connected, entries travel along the broadcast tree.
@@ -29,9 +31,9 @@ pub struct Config {
     /// Delay before an additional exchange with a peer whose clock differs; entries in flight make clocks differ for a round
     /// trip and two fsyncs. The delay doubles, up to three times, with each exchange that found nothing new.
     pub difference_timeout: Duration,
-    /// Minimum time between two additional exchanges.
+    /// Minimum time between two exchanges outside the regular anti-entropy rounds.
     pub exchange_spacing: Duration,
-    /// Timeout of a request. Generous, because a chunk takes seconds on a slow link.
+    /// Timeout of a request to a peer. Generous, because a chunk of entries takes seconds on a slow link.
     pub exchange_timeout: Duration,
     /// Timeout after which entries requested from one peer may also be requested from another peer.
     pub chunk_retry_timeout: Duration,

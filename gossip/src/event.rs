@@ -25,7 +25,7 @@ pub enum Event {
         /// [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
         stored: Vec<Read>,
     },
-    /// An exchange that this node started is complete: this node has every entry that the peer reported.
+    /// An anti-entropy exchange that this node started is complete: this node has every entry that the peer reported.
     ExchangeDone {
         /// The peer.
         peer: NodeId,
@@ -55,7 +55,7 @@ pub enum Event {
         /// Duration of the catch-up.
         after: Duration,
     },
-    /// An exchange, or the request for a chunk, was abandoned.
+    /// An anti-entropy exchange, or a request for entries or cells, was abandoned.
     ExchangeAbandoned {
         /// The peer.
         peer: NodeId,
@@ -130,7 +130,7 @@ pub enum Event {
         from: NodeId,
         /// The entry.
         dot: Dot,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         why: String,
     },
     /// Progress of a state transfer, which happens when no log has the missing entries any more. At most once
@@ -143,7 +143,7 @@ pub enum Event {
         /// Expected number of cells, if known.
         of: Option<usize>,
     },
-    /// The whole state has been compared cell by cell.
+    /// A state transfer from a peer has ended.
     TransferDone {
         /// The sender of the last cells.
         from: NodeId,
@@ -167,11 +167,11 @@ pub enum Event {
         /// Number of keys whose value was overwritten.
         overwritten: usize,
     },
-    /// A slice or the context of a state transfer was refused.
+    /// This node refused the cells or the causal context that a peer sent in a state transfer.
     TransferRefused {
         /// The sender.
         from: NodeId,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         why: String,
     },
     /// A malicious member has signed two versions of one write. Members that have accepted different versions have different
@@ -192,7 +192,7 @@ pub enum Event {
     CheckpointFailed {
         /// Number of changed cells.
         cells: usize,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         why: String,
     },
     /// A message was refused because it violates the protocol.
@@ -213,7 +213,7 @@ pub enum Event {
     StorageFailed {
         /// Number of entries, or of rows of a state transfer, that aren't durable.
         entries: usize,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         why: String,
     },
 }
@@ -276,10 +276,10 @@ pub enum AbandonReason {
 /// Why a message was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A chunk, or entries in it, that weren't requested.
+    /// The message contains entries or cells that this node didn't request.
     #[error("it sent entries that were not asked for")]
     Unsolicited,
-    /// Pushed entries with another author than the sender.
+    /// The sender pushed entries that another node wrote.
     #[error("it pushed entries that it did not write")]
     NotAuthor,
     /// A clock that covers dots of this node that were never written.
@@ -288,7 +288,7 @@ pub enum Refusal {
     /// Pushed entries of an earlier generation than the peer's previous pushes.
     #[error("it pushed entries of an earlier generation")]
     StaleGeneration,
-    /// A request for more than a chunk, or for invalid ranges.
+    /// The message requests too many entries or cells, or invalid dot ranges.
     #[error("it asked for a malformed range of entries")]
     MalformedWant,
 }

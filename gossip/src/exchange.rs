@@ -29,7 +29,7 @@ struct Exchange {
     sent: usize,
 }
 
-/// Earlier exchanges with a peer.
+/// Times and outcomes of the completed exchanges with one peer.
 #[derive(Debug, Default)]
 struct ExchangeHistory {
     /// When the last exchange was completed.
@@ -44,7 +44,7 @@ struct ExchangeHistory {
 #[derive(Debug)]
 pub(crate) struct Exchanges {
     open: BTreeMap<NodeId, Exchange>,
-    /// When to start additional exchanges.
+    /// When to start an additional exchange (outside the regular rounds) with each peer.
     planned: BTreeMap<NodeId, Moment>,
     history: BTreeMap<NodeId, ExchangeHistory>,
     next_round: Moment,

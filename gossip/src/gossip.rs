@@ -1,4 +1,5 @@
-//! The top-level state machine: passes each input to its component, and then runs follow-up work in [`Gossip::run_follow_up_work`].
+//! The top-level state machine: passes each input to its component, and then runs follow-up work in
+//! [`Gossip::run_follow_up_work`].
 
 use crate::acknowledged::AcknowledgedClocks;
 use crate::agreement::{Agreement, Convergence};
@@ -48,7 +49,7 @@ pub struct Gossip {
 
 /// Construction.
 impl Gossip {
-    /// A replica with the state recovered from disk. The generation in `me` must be new.
+    /// Creates the replication core from the state recovered from disk. The generation in `me` must be new.
     pub fn new(
         config: Config,
         me: ReplicaId,
@@ -410,7 +411,8 @@ impl Gossip {
             self.anti_entropy.transfer_progress().map(|transfer_progress| transfer_progress.cells),
         );
         if self.agreement.online_peers_agree() && state.replica().session().is_none() {
-            // Every online member has applied all writes that the local cells contain, so the cells are settled.
+            // Every online member has applied all writes that the local cells contain, so the cells are settled: the clock covers
+            // their content.
             state.replica_mut().settle_cells();
         }
         if commits.may_delete(cx) {

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 pub use chinwag_base::RequestId;
 
-/// A group commit, numbered by the core.
+/// The id of one batch of rows that is written to disk in one group commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(pub u64);
 
 /// An input to the replication core.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The deadline has passed.
+    /// The time returned by `next_deadline` has come.
     Tick,
     /// A message from a peer.
     Message {
@@ -111,7 +111,7 @@ pub enum Input {
     PersistFailed {
         /// The batch.
         batch: BatchId,
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         why: String,
     },
     /// Write a checkpoint now, and drop unneeded rows from the log. [`Gossip::is_checkpoint_done`] reports the completion.
@@ -122,7 +122,7 @@ pub enum Input {
     Checkpointed,
     /// A checkpoint is certainly *not* durable.
     CheckpointFailed {
-        /// The reason, for people.
+        /// The reason, as human-readable text.
         why: String,
     },
     /// A message couldn't be queued for a peer. Needed for bulk frames only: gossip frames may be dropped silently.
@@ -214,7 +214,7 @@ pub enum Output {
 pub enum Reply {
     /// The result of a write.
     Written(Result<Written, WriteError>),
-    /// The path of the last write to a key.
+    /// How and when the last write to a key reached each member.
     Traced(Result<Trace, TraceError>),
 }
 

@@ -23,15 +23,14 @@
 //! - **Push.** A durable write is sent at once to all peers on the gossip lane, which may drop it. They acknowledge it
 //!   when it is durable there. If not all members are one hop away, or there are many, it travels along a
 //!   self-repairing tree (`broadcast`).
-//! - **Summaries.** When a node's state has settled, it sends its peers the digests of its clock and its state. From
-//!   these each node knows which peers hold the same state: all members ([`Event::Converged`]), or all that are
-//!   online ([`Event::Partial`]). A peer whose clock differs for longer than entries need to arrive gets an additional
-//!   exchange. A difference that makes no progress is reported ([`Event::Stuck`]).
-//! - **The ladder.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange
-//!   and climb only as far as needed. *Rung 1* compares the digests, which costs 30 bytes and ends most exchanges.
-//!   *Rung 2*: each side sends the changes of its clock since its last report, and fetches exactly the missing entries
-//!   from the other's log. *Rungs 3 and 4*: entries that are in no log any more arrive by a state transfer of the cells
-//!   (`transfer`).
+//! - **Summaries.** Shortly after a change, a node sends its peers the digests of its clock and its state. From these each node
+//!   knows which peers hold the same state: all members ([`Event::Converged`]), or all that are online ([`Event::Partial`]). A
+//!   peer whose clock differs for longer than entries need to arrive gets an additional exchange. A difference that makes no
+//!   progress is reported ([`Event::Stuck`]).
+//! - **Anti-entropy.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange of up to
+//!   four steps (rungs), as few as needed. *Rung 1* compares the digests, which costs 30 bytes and ends most exchanges. *Rung 2*:
+//!   each side sends the changes of its clock since its last report, and fetches exactly the missing entries from the other's
+//!   log. *Rungs 3 and 4*: entries that are in no log any more arrive by a state transfer of the cells (`transfer`).
 //!
 //! The clock is the duplicate filter: an entry that it covers is a duplicate, and no other record of received entries
 //! is needed. (Scuttlebutt reconciliation, van Renesse et al., LADIS 2008, does the same with version vectors. Explicit

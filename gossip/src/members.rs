@@ -1,11 +1,11 @@
-//! The membership view, as far as replication needs it.
+//! The overlay's members, with the liveness, generation and role of each.
 
 use crate::Member;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Minimum time between two reports about the same writer's wrong clock.
+/// Minimum time between two `ClockAhead` events about the same writer's wall clock.
 const CLOCK_AHEAD_EVENT_SPACING: Duration = Duration::from_secs(10);
 
 /// All members, online or not.
@@ -21,7 +21,7 @@ pub(crate) struct Members {
     writers: BTreeSet<NodeId>,
     /// See [`Input::EndedGuests`](crate::Input::EndedGuests).
     ended_guests: BTreeSet<NodeId>,
-    /// When each writer's clock was last reported as wrong.
+    /// When `ClockAhead` was last emitted for each writer.
     clock_reported: BTreeMap<NodeId, Moment>,
 }
 

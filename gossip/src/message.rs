@@ -34,25 +34,26 @@ impl Summary {
 /// A message between two replicas. [`Message::lane`] gives the message's lane, and the message fits one frame of that lane.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
-    /// Gossip: entries written by the sender, as soon as they are durable.
+    /// Gossip lane: entries written by the sender, as soon as they are durable.
     Push {
         /// The entries, in bundles.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
-    /// Gossip: the durable clock of the sender for some replicas, as an acknowledgement or an announcement.
+    /// Gossip lane: the durable clock of the sender for some replicas, as an acknowledgement or an announcement.
     Ack {
         /// The sender's clock, restricted to the acknowledged replicas.
         clock: Clock,
     },
-    /// Gossip: a summary of the sender's durable state, after a change has settled.
+    /// Gossip lane: a summary of the sender's durable state, sent shortly after a change.
     Summary {
         /// The summary.
         summary: Summary,
         /// Whether the sender requests the receiver's summary, because it doesn't know whether the two states are equal.
         ask: bool,
     },
-    /// Bulk, rung 1: opens an exchange. Usually both sides have the same state, so the message carries only one combined digest.
+    /// Bulk lane, digest comparison: opens an exchange. Usually both sides have the same state, so the message carries only one
+    /// combined digest.
     Compare {
         /// Number of the sender's summary; identifies the exchange.
         number: u32,
@@ -61,26 +62,26 @@ pub enum Message {
         /// See [`Summary::unsettled`].
         unsettled: bool,
     },
-    /// Bulk, rung 1: both sides have the same state, which ends the exchange.
+    /// Bulk lane, digest comparison: both sides have the same state, which ends the exchange.
     Same {
         /// The number of the exchange.
         exchange: u32,
         /// See [`Summary::unsettled`].
         unsettled: bool,
     },
-    /// Bulk, rung 2: the sender's whole clock, or the changes since the sender's last report.
+    /// Bulk lane, clock exchange: the sender's whole clock, or the changes since the sender's last report.
     Report(Report),
-    /// Bulk, rung 2: requests the receiver's whole clock. Sent when a report of changes refers to a base clock that the
-    /// sender lacks.
+    /// Bulk lane, clock exchange: requests the receiver's whole clock. Sent when a report of changes refers to a base clock that
+    /// the sender lacks.
     WantClock,
-    /// Bulk: requests entries, at most one chunk.
+    /// Bulk lane: requests entries, at most one chunk.
     Want {
         /// Identifies the answering chunk.
         chunk: u32,
         /// The dots of the requested entries.
         spans: Spans,
     },
-    /// Bulk: the answer to a `Want`, as much of it as fits a chunk.
+    /// Bulk lane: the answer to a `Want`, as much of it as fits a chunk.
     Chunk {
         /// The number of the `Want`.
         chunk: u32,
@@ -90,7 +91,7 @@ pub enum Message {
         /// Whether some of the requested entries are no longer in the log, so that a state transfer is needed.
         cut: bool,
     },
-    /// Bulk, rungs 3 and 4: requests the context of a state transfer.
+    /// Bulk lane, state transfer: opens the transfer by requesting the receiver's causal context.
     Open {
         /// Identifies the request.
         number: u32,
@@ -100,12 +101,13 @@ pub enum Message {
         /// damaged cells too.
         repair: bool,
     },
-    /// Bulk, rungs 3 and 4: the answer to an `Open`. A sender that can't provide cells, because some are damaged, also
+    /// Bulk lane, state transfer: the answer to an `Open`. A sender that can't provide cells, because some are damaged, also
     /// answers any other transfer request with this message.
     Context {
-        /// The number of the request.
+        /// The `number` of the request that this message answers.
         number: u32,
-        /// The clock and markers that the cells belong to; `None` if the sender can't provide cells.
+        /// The causal context of the cells (clock, pending removals and counter resets); `None` if the sender can't provide
+        /// cells.
         #[serde(with = "compact_context")]
         context: Option<TransferContext>,
         /// Number of cells, for progress reports.
@@ -114,7 +116,7 @@ pub enum Message {
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
-    /// Bulk, rung 3: requests specific cells.
+    /// Bulk lane, transfer of differing cells: requests specific cells.
     Cells {
         /// Identifies the request.
         number: u32,
@@ -124,16 +126,16 @@ pub enum Message {
         /// Keys that the sender has. The receiver returns its own cell for each key, even if the cell is empty.
         keys: BTreeSet<Key>,
     },
-    /// Bulk, rung 4: requests the next cells of the whole state.
+    /// Bulk lane, transfer of all cells: requests the next cells of the whole state.
     NextSlice {
         /// Identifies the request.
         number: u32,
-        /// The position after which to continue; `None` for the beginning.
+        /// The position in key order after which to continue; `None` for the beginning.
         after: Option<Cursor>,
     },
-    /// Bulk, rungs 3 and 4: the answer to `NextSlice` or `Cells`, with as many cells as fit a chunk.
+    /// Bulk lane, state transfer: the answer to `NextSlice` or `Cells`, with as many cells as fit a chunk.
     Slice {
-        /// The number of the request.
+        /// The `number` of the request that this message answers.
         number: u32,
         /// The cells.
         #[serde(with = "packed::slice")]
@@ -141,37 +143,37 @@ pub enum Message {
         /// Requested keys whose cells didn't fit. If no cell fits, the first cell exceeds a frame, and the transfer falls
         /// back to sending all cells.
         left: BTreeSet<Key>,
-        /// Whether some ids are unknown to the sender. Then all cells must be sent.
+        /// Whether some requested cell ids are unknown to the sender. Then all cells must be sent.
         stale: bool,
     },
-    /// Bulk: asks how and when a write arrived at the receiver, for `chinwag trace`.
+    /// Bulk lane: asks how and when a write arrived at the receiver, for `chinwag trace`.
     Trace {
         /// Identifies the request.
         number: u32,
         /// The write.
         dot: Dot,
     },
-    /// Bulk: the answer to a `Trace`.
+    /// Bulk lane: the answer to a `Trace`.
     Traced {
-        /// The number of the request.
+        /// The `number` of the request that this message answers.
         number: u32,
         /// Whether the sender has applied the write.
         holds: bool,
         /// How and when the write arrived, if the sender still has that record.
         arrival: Option<Arrival>,
     },
-    /// Gossip: entries of any author that travel along the broadcast tree. A receiver forwards the entries that it hasn't
+    /// Gossip lane: entries of any author that travel along the broadcast tree. A receiver forwards the entries that it hasn't
     /// seen before.
     Relay {
         /// The entries, in bundles.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
-    /// Gossip: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
+    /// Gossip lane: a forwarded entry was a duplicate; the connection becomes lazy in both directions.
     Prune,
-    /// Gossip: an announced entry didn't arrive along the tree; the connection becomes eager in both directions.
+    /// Gossip lane: an announced entry didn't arrive along the tree; the connection becomes eager in both directions.
     Graft,
-    /// Bulk, rung 3: requests more symbols of a sketch.
+    /// Bulk lane, transfer of differing cells: requests more symbols of a sketch.
     MoreSymbols {
         /// Identifies the request.
         number: u32,
@@ -184,22 +186,23 @@ pub enum Message {
         /// Total number of symbols wanted.
         symbols: u32,
     },
-    /// Bulk, rung 3: the answer to `MoreSymbols`, if the sender's cells haven't changed.
+    /// Bulk lane, transfer of differing cells: the answer to `MoreSymbols`, if the sender's cells haven't changed.
     Symbols {
-        /// The number of the request.
+        /// The `number` of the request that this message answers.
         number: u32,
         /// The additional symbols.
         #[serde(with = "packed::symbols")]
         symbols: Vec<Symbol>,
     },
-    /// Bulk, rungs 3 and 4: a piece of a context that doesn't fit one frame. The last piece is sent as a `Context` message.
+    /// Bulk lane, state transfer: one part (piece) of a transfer context that doesn't fit one frame. The last piece is sent as a
+    /// `Context` message.
     Piece {
-        /// The number of the request.
+        /// The `number` of the request that this message answers.
         number: u32,
-        /// Some of the markers, or some replicas of the clock.
+        /// Some of the context's pending removals and counter resets, or its clock for some replicas.
         piece: TransferContext,
     },
-    /// Bulk, rungs 3 and 4: requests the next piece of a context.
+    /// Bulk lane, state transfer: requests the next part of a transfer context that exceeds one frame.
     NextPiece {
         /// Identifies the request.
         number: u32,
@@ -222,7 +225,7 @@ pub struct Report {
     pub ask: bool,
 }
 
-/// Encoding of a context, with its clock in compact form.
+/// Serde encoding of a transfer context, with its clock in compact form.
 mod compact_context {
     use chinwag_base::{Key, ReplicaId};
     use chinwag_crdt::clock::compact;

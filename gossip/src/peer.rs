@@ -39,7 +39,8 @@ pub(crate) struct Peer {
     generation: Option<Generation>,
     /// Whether `Event::Behind` was emitted for the peer, and the peer hasn't been in sync since.
     behind_emitted: bool,
-    /// Since when the peer has had the local clock but a different state, while either state is unsettled.
+    /// Since when the peer has had the local clock but a different state, while either state is unsettled (may contain writes
+    /// that its clock doesn't cover).
     differs_since: Option<Moment>,
     /// The local state digest when `Event::Corrupt` was last emitted for the peer.
     corrupt_at: Option<Digest>,

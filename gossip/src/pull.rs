@@ -25,10 +25,10 @@ const EARLY_ENTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Delay after a failed commit before entries are requested again. A full disk stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The open requests for entries, and the peers and dots that needn't be requested.
+/// The open requests for entries, the peers that aren't worth asking, and the dots in back-off.
 #[derive(Debug)]
 pub(crate) struct Pull {
-    /// Peers whose clock may cover entries that we lack.
+    /// Peers whose clock may cover entries that this node lacks.
     ahead: BTreeSet<NodeId>,
     /// Peers whose missing entries have all been requested already, so asking these peers is pointless. Cleared when a
     /// request fails.
@@ -58,11 +58,11 @@ struct Chunk {
 
 #[derive(Debug, PartialEq, Eq)]
 enum ChunkState {
-    /// Not answered yet.
+    /// The peer hasn't answered the request yet.
     Asked,
-    /// Unanswered for a while: other peers may be asked too.
+    /// The request has been unanswered for `chunk_retry_timeout`, so other peers may be asked too.
     Late,
-    /// Received, and being written to disk.
+    /// The chunk has arrived, and is being written to disk.
     Arrived,
 }
 

@@ -1,4 +1,4 @@
-//! Queues for the disk: client writes and received bundles, both bounded.
+//! Bounded in-memory queues of the client writes and received bundles that wait to be written to disk.
 //!
 //! Group commit (DeWitt et al. 1984): while one batch is being written, everything that arrives forms the next one. A
 //! commit costs one fsync regardless of its size, and a single client isn't delayed: only after several were answered
@@ -29,7 +29,8 @@ pub(crate) struct ReceivedBundle {
     pub(crate) path: Path,
 }
 
-/// The disk queues for client writes and for received bundles. Their total number of entries and bytes is bounded.
+/// The in-memory queues of client writes and of received bundles that wait for a commit. Their total number of entries and bytes
+/// is bounded.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     writes: VecDeque<Write>,
@@ -165,7 +166,7 @@ pub(crate) struct Batch {
     pub(crate) cancelled: BTreeSet<RequestId>,
     /// The batch's entries, as logged and sent to peers.
     pub(crate) bundles: Vec<Arc<Bundle>>,
-    /// The path of each received entry.
+    /// The path by which each received entry arrived.
     pub(crate) paths: BTreeMap<Dot, Path>,
     /// Rows of a state transfer. The batch then contains nothing else.
     pub(crate) transferred: Option<TransferRows>,

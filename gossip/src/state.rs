@@ -91,7 +91,7 @@ impl State {
         Some(self.claimed).filter(|claimed| *claimed > self.replica.clock().last(self.replica.me()))
     }
 
-    /// Whether a running state transfer covers an entry, which is then neither requested nor accepted.
+    /// Whether the clock of a running state transfer covers the entry `dot`, which is then neither requested nor accepted.
     pub(crate) fn is_in_transfer(&self, dot: Dot) -> bool {
         self.replica.session().is_some_and(|session| session.clock.covers(dot))
     }
@@ -125,7 +125,7 @@ impl State {
                 if remaining == 0 {
                     return spans;
                 }
-                // Skip whole runs in flight in one step.
+                // Skip a whole run of excluded dots in one step.
                 let skipped = excluded.iter().try_fold(counter, |counter, s| s.skip(replica, counter));
                 if skipped != Some(counter) {
                     next = skipped;
@@ -339,7 +339,7 @@ impl State {
     /// node lacks.
     ///
     /// # Errors
-    /// If the clock is impossible.
+    /// If the reported clock covers writes that this node never made.
     pub(crate) fn record_clock_report(&mut self, from: NodeId, report: &Report) -> Result<bool, Refusal> {
         self.check_clock(from, &report.clock)?;
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(false) };
@@ -432,7 +432,7 @@ impl State {
     }
 }
 
-/// Retention of the log and of reset markers.
+/// Retention of log entries and of counter-reset markers.
 impl State {
     /// Drops log entries that every member covers, and the oldest ones beyond the size limit.
     pub(crate) fn cut_log(&mut self, bytes_max: usize) {
@@ -466,9 +466,9 @@ impl State {
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }
 
-    /// Drops the reset markers (floors) of replicas that can't add to a reset counter any more: this node, or the current
-    /// generation of a peer that is in sync. Markers of earlier generations stay, because a long-absent member may still
-    /// have writes of those generations.
+    /// Drops the counter-reset markers (floors) of replicas that can't deliver an increment from before the reset any more: this
+    /// node, or the current generation of a peer that is in sync. Markers of earlier generations stay, because a long-absent
+    /// member may still have writes of those generations.
     fn drop_floors(&mut self) {
         if !self.replica.has_floors() {
             return;

@@ -1,4 +1,4 @@
-//! The storage interface of a [`Gossip`](crate::Gossip), with an implementation in memory.
+//! The storage model of a [`Gossip`](crate::Gossip), with an implementation in memory.
 //!
 //! A store has a log of numbered rows and a checkpoint with the cells as of one log position. A commit only appends
 //! rows, which takes one sequential write; changed cells follow later in bulk. Opening a store reads the checkpoint and
@@ -9,7 +9,7 @@ use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Part, Row};
 use std::collections::BTreeMap;
 
-/// A store in memory, for tests and simulations, and the reference for stores on disk.
+/// An in-memory store for tests and simulations. Its behaviour is the reference for the stores on disk.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryStore {
     rows: BTreeMap<u64, Row>,

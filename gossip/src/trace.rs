@@ -47,7 +47,7 @@ pub enum TraceStatus {
     },
 }
 
-/// The path of the last write to a key.
+/// How and when the last write to a key reached each member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trace {
     /// The key that was written: the requested key, or one of its fields.

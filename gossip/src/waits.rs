@@ -14,7 +14,7 @@ use chinwag_crdt::{Clock, Dot, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// All open waits, and their deadlines in order.
+/// All writes whose clients wait for confirmations from other members, and their deadlines in order.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     open: BTreeMap<RequestId, OpenWait>,
@@ -52,7 +52,7 @@ impl Waits {
         self.open.len() + queued < WAITS_MAX
     }
 
-    /// The first deadline.
+    /// The earliest deadline of all open waits.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
         self.deadlines.first().map(|(at, _)| *at)
     }

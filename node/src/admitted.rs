@@ -25,12 +25,13 @@ impl AdmittedPeers {
         self.0.remove(peer);
     }
 
-    /// Whether a peer is still connected although it is no member.
+    /// Whether a peer is still connected although it is no longer a member.
     pub(crate) fn is_excluded(&self, peer: &NodeId) -> bool {
         self.0.get(peer).is_some_and(|peer| peer.role.is_none())
     }
 
-    /// Derives all roles again, and returns the peers whose role has changed. An excluded peer stays excluded until it reconnects.
+    /// Derives all roles again, and returns the peers whose role has changed. An excluded peer stays excluded until it
+    /// reconnects.
     pub(crate) fn update_roles(
         &mut self,
         role_of: impl Fn(&Grant) -> Option<Role>,

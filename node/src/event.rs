@@ -3,7 +3,7 @@
 use crate::wire::WireError;
 use chinwag_base::{Lane, NodeId};
 
-/// An event of one of the cores, or of the node itself.
+/// An event of membership, replication or the DHT, or of the node itself.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// A membership event.

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 pub use chinwag_membership::Identity;
 
-/// The settings of all three cores.
+/// The settings of the three protocol state machines (cores): membership, gossip and DHT.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// Settings of the membership.
+    /// Settings of the membership protocol.
     pub membership: chinwag_membership::Config,
     /// Settings of gossip.
     pub gossip: chinwag_gossip::Config,
@@ -30,7 +30,7 @@ pub struct Recovered {
     pub state: chinwag_gossip::Recovered,
     /// The members and the access list.
     pub members: StoredMembers,
-    /// The index of records.
+    /// The index of the stored DHT records.
     pub records: Vec<chinwag_dht::IndexEntry>,
     /// The last stored [`Node::ages`](crate::Node::ages).
     pub ages: Ages,
@@ -49,7 +49,7 @@ pub struct Ages {
 /// An input to the node, which either handles it or passes it to one of its three cores.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The deadline has passed.
+    /// The time returned by `next_deadline` has come.
     Tick,
     /// A frame arrived from a peer that the transport has authenticated and admitted.
     Frame {
@@ -81,7 +81,7 @@ pub enum Input {
         to: NodeId,
         /// The lane that was full.
         lane: Lane,
-        /// The frame's slot, which identifies its core.
+        /// The frame's `slot` from `Output::Send`, which tells whether membership, gossip or the DHT sent the frame.
         slot: u8,
     },
     /// A wall-clock reading. Once a second is enough.
@@ -95,14 +95,14 @@ pub enum Input {
         /// Latest time of the reply.
         until: Moment,
     },
-    /// A client asks this node to hand its data over and leave the overlay permanently. Local writes are refused meanwhile. Answered by
-    /// [`Reply::Left`]; after a success the driver stops the node and erases its key.
+    /// A client asks this node to hand its data over and leave the overlay permanently. Local writes are refused meanwhile.
+    /// Answered by [`Reply::Left`]; after a success the driver stops the node and erases its key.
     Leave {
         /// Request id, repeated in the reply.
         request: RequestId,
         /// Leave even if the hand-over fails, or no peer confirms the leave.
         force: bool,
-        /// Latest end of the hand-over; with `None` it lasts as long as it makes progress.
+        /// Deadline for handing the data over to other members; with `None` the hand-over lasts as long as it makes progress.
         until: Option<Moment>,
     },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
@@ -110,11 +110,11 @@ pub enum Input {
         /// The id of the cancelled request.
         request: RequestId,
     },
-    /// For the membership: a client's request, addresses, tags, a failed dial, a stall.
+    /// An input for the membership core: a client's request, addresses, tags, a failed dial or a stall of this process.
     Membership(chinwag_membership::Input),
-    /// For the replicated state: a client's request, the end of a commit or of a checkpoint.
+    /// An input for the replication core: a client's request, or the end of a commit or of a checkpoint.
     Gossip(chinwag_gossip::Input),
-    /// For the DHT: a client's request, the end of a commit or of a read.
+    /// An input for the DHT core: a client's request, or the end of a commit or of a read.
     Dht(chinwag_dht::Input),
 }
 
@@ -194,7 +194,7 @@ pub enum Output {
     PersistRecords {
         /// The batch.
         batch: chinwag_dht::BatchId,
-        /// The changes by id.
+        /// The changes to DHT records, by id.
         changes: Vec<(chinwag_dht::Id, chinwag_dht::Change)>,
     },
     /// Read a blob's bytes, then answer the DHT with `Loaded`.
@@ -234,9 +234,9 @@ pub enum Reply {
     Visible(Option<bool>),
     /// Whether this node has left.
     Left(Result<Left, LeaveError>),
-    /// A reply of the membership.
+    /// A reply of the membership core.
     Membership(chinwag_membership::Reply),
-    /// A reply of gossip.
+    /// A reply of the replication core.
     Gossip(chinwag_gossip::Reply),
     /// A reply of the DHT.
     Dht(chinwag_dht::Reply),

@@ -1,8 +1,8 @@
 //! Leaving the overlay permanently, without losing data of which this node has the only copy.
 //!
-//! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the replica, and the next owners
-//! must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`). From that moment it sends
-//! no acknowledgement, so no peer counts on a copy that is about to be deleted.
+//! The node first hands over: a connected writer that isn't leaving must acknowledge all entries of the replica, and the next
+//! owners must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`).
+//! From that moment it sends no acknowledgement, so no peer counts on a copy that is about to be deleted.
 
 use chinwag_base::{Grant, Moment, NodeId, RequestId, Role};
 use chinwag_dht::Dht;
@@ -10,7 +10,7 @@ use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
 use std::time::Duration;
 
-/// A hand-over without progress for this long has failed.
+/// Handing the data over to other members fails after this long without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for a peer to store the leave and confirm it, including one redial if the confirmation is lost with the connection.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
@@ -85,7 +85,7 @@ pub(crate) enum Step {
 }
 
 impl Leave {
-    /// A hand-over that begins now, and ends at `until` at the latest.
+    /// Starts a leave by handing the data over to other members, at the latest until `until`.
     pub(crate) fn new(request: RequestId, is_forced: bool, until: Option<Moment>, now: Moment) -> Self {
         Leave { request, is_forced, phase: Phase::HandingOver { best: [u64::MAX; 3], since: now, until } }
     }
@@ -115,7 +115,7 @@ impl Leave {
         }
     }
 
-    /// Decides the next step from the state of the cores.
+    /// Decides the next step of the leave from the state of membership, gossip and DHT.
     pub(crate) fn advance(
         &mut self,
         now: Moment,

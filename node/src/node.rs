@@ -38,8 +38,8 @@ pub struct Node {
 /// A peer that connected before the replicated state was recovered.
 struct WaitingPeer {
     role: Role,
-    /// The peer's latest `Compare` message, replayed after recovery. Its other gossip messages are dropped, because the
-    /// exchange makes up for them.
+    /// The peer's latest `Compare` message, replayed after recovery. Its other gossip messages are dropped, because anti-entropy
+    /// later fetches what they contained.
     compare: Option<Message>,
 }
 

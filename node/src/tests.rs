@@ -29,7 +29,7 @@ mod recovery;
 mod rights;
 
 const LATENCY: Duration = Duration::from_millis(5);
-/// The wall clock of a node that starts.
+/// The wall-clock time that each test node is given at its start.
 const WALL: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
 fn keypair(n: u8) -> Keypair {
@@ -428,7 +428,7 @@ fn the_longest_probe_frames_fit_their_lane() {
         let ack = Ack { sequence, next_ms: Some(u32::MAX), belief, digest, updates };
         for message in [Message::Ping(ping), Message::Ack(ack)] {
             if message.weight() <= max {
-                // However full the frame is, the message's weight reserves enough space for the version byte and the tag.
+                // However full the frame is, the message's size estimate reserves enough space for the version byte and the tag.
                 let bytes = wire::encode(&wire::Frame::Membership(message.clone()));
                 assert!(bytes.len() <= message.weight(), "{} {}", bytes.len(), message.weight());
                 longest = longest.max(bytes.len());

@@ -33,9 +33,9 @@ pub enum WireError {
     Decode(#[from] DecodeError),
 }
 
-/// The slot of gossip's frames.
+/// The send-queue slot number that marks a frame as sent by gossip.
 pub(crate) const GOSSIP_SLOT: u8 = 0;
-/// The slot of the DHT's frames.
+/// The send-queue slot number that marks a frame as sent by the DHT.
 pub(crate) const DHT_SLOT: u8 = 1;
 
 /// The version byte of every frame.
@@ -70,7 +70,7 @@ pub(crate) fn may_be_signed(bytes: &[u8]) -> bool {
 /// Decodes a frame received on `lane`.
 ///
 /// # Errors
-/// [`WireError`]; nothing more than the lane's limit has been allocated.
+/// [`WireError`] if the frame is invalid. Decoding allocates no more than the lane's size limit.
 pub fn decode(lane: Lane, bytes: &[u8]) -> Result<Frame, WireError> {
     use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, GOSSIP_FRAME_BYTES_MAX, PROBE_FRAME_BYTES_MAX};
     let (&version, body) = bytes.split_first().ok_or(WireError::Empty)?;

@@ -104,7 +104,7 @@ fn a_transfer_restarts_after_a_disconnect_between_two_context_pieces() {
     assert!(world.gossip(1).replica().session().is_none() && world.gossip(1).replica().clock().is_empty());
     world.connect_all();
     world.run_until(30 * SECOND, "both agree", |w| w.is_settled() && w.digests().len() == 1);
-    // A `NextPiece` request without an open context gets no piece in reply.
+    // A `NextPiece` request without an open context gets no part of a transfer context in reply.
     let before = world.traffic.by_name["piece"];
     world.handle(0, Input::Message { from: id(1), message: Message::NextPiece { number: 1 } });
     assert_eq!(world.traffic.by_name["piece"], before);

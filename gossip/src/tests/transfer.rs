@@ -114,7 +114,7 @@ fn a_sketch_finds_many_changed_cells() {
     }
 }
 
-/// All pieces of a sketch must describe the same cells. If the sender's cells change meanwhile, the sender makes a new context.
+/// All symbols of a sketch must describe the same cells. If the sender's cells change meanwhile, the sender makes a new context.
 #[test]
 fn a_sketch_is_extended_while_its_sender_keeps_writing() {
     let mut world = with_short_log(2, 3, usize::MAX);

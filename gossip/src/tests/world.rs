@@ -27,7 +27,7 @@ pub(super) const WALL_START_MS: u64 = 1_800_000_000_000;
 pub(super) struct Conditions {
     /// Latency of each frame.
     pub(super) latency_us: RangeInclusive<u64>,
-    /// Constant latency of each connection, added to the frame's.
+    /// Constant latency of each connection, added to each frame's latency.
     pub(super) link_us: RangeInclusive<u64>,
     /// Fraction of gossip frames lost.
     pub(super) loss: f64,

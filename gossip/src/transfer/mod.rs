@@ -34,10 +34,10 @@ use rows::is_already_saved;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Timeout after which a session is abandoned if no peer can continue it.
+/// Timeout after which a transfer session is abandoned if no peer can continue it.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Rounds after which a session is abandoned if no connected peer's clock covers the context. By then, entries in flight
-/// have arrived, so no peer will ever cover the context.
+/// Number of anti-entropy rounds after which a transfer session is abandoned if no connected peer's clock covers the transfer
+/// context. By then, entries in flight have arrived, so no peer will ever cover the context.
 const ROUNDS_WITHOUT_PEER_MAX: u32 = 3;
 /// Minimum time between two skips of this node's own dot counters. Each skip costs every member a comparison of all cells.
 const COUNTER_SKIP_SPACING: Duration = Duration::from_millis(100);
@@ -55,7 +55,7 @@ pub(crate) struct Transfer {
     is_writing: bool,
     /// Peers that have had the local clock but a different state for too long.
     differing: BTreeSet<NodeId>,
-    /// Settled peers with the local clock but a different state, whose removal markers are still to be fetched.
+    /// Peers for which `Corrupt` was emitted (same clock, different state), and whose pending removals are still to be fetched.
     corrupt: BTreeSet<NodeId>,
     repair: Repair,
     /// Whether the open session started in an earlier generation.
@@ -70,7 +70,7 @@ pub(crate) struct Transfer {
     may_skip_from: Moment,
 }
 
-/// The open request and the progress so far.
+/// The open state-transfer request, and the transfer's progress so far.
 #[derive(Debug)]
 struct Request {
     number: u32,
@@ -82,7 +82,7 @@ struct Request {
     of: Option<usize>,
     progress_emitted: Moment,
     method: TransferMethod,
-    /// The merged clock of the pieces received so far, while a context arrives in pieces.
+    /// The merged clock of the parts received so far, while a large transfer context arrives in several messages.
     pieces: Option<Clock>,
     /// The saved content of the last key from which this session deleted values.
     replaced: Option<Replaced>,
@@ -165,9 +165,9 @@ impl Transfer {
         self.differing.insert(peer);
     }
 
-    /// Schedules a fetch of the removal markers of `peer`, which is settled and has the local clock but a different state.
-    /// Two versions of one write may have left different markers, which no client can overwrite, so each side takes the
-    /// other side's.
+    /// Schedules a fetch of the markers (pending removals) of `peer`, which has applied the same entries as this node but has a
+    /// different state. Two versions of one write may have left different markers, which no client can overwrite, so each side
+    /// takes the other side's.
     pub(crate) fn schedule_marker_fetch_from(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
     }
@@ -356,7 +356,8 @@ impl Transfer {
         self.request.as_ref().is_some_and(is_open) && !self.waits_for_disk()
     }
 
-    /// Handles a piece of a context: stores the piece's markers at once, and keeps its clock in memory until the last piece.
+    /// Handles one part (piece) of a large transfer context: stores its pending removals and counter resets at once, and keeps
+    /// its clock in memory until the last part.
     pub(crate) fn on_piece(
         &mut self,
         cx: &mut Context,
@@ -391,7 +392,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Checks a context or a piece, by itself and against the earlier pieces.
+    /// Validates a transfer context or one part of it, by itself and against the parts received earlier.
     fn check_context(
         &mut self,
         cx: &mut Context,

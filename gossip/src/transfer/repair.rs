@@ -38,7 +38,7 @@ impl Repair {
         untried.find(|(_, peer)| self.can_repair(cx, state, peer)).map(|(id, _)| id)
     }
 
-    /// Whether every member has been asked without success.
+    /// Whether every other member has been asked for the damaged cells without success.
     pub(super) fn have_all_members_failed(&self, cx: &Context, state: &State) -> bool {
         state.members().others().all(|member| self.tried.contains(&member.node))
             && self.began + SESSION_TIMEOUT <= cx.now()

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// Answers the state-transfer requests of peers.
 #[derive(Debug, Default)]
 pub(crate) struct CellServer {
-    /// At most one context per connected peer.
+    /// The partly sent transfer contexts, at most one per connected peer.
     unsent: BTreeMap<NodeId, UnsentContext>,
 }
 
-/// The pieces of a context that a peer hasn't requested yet, and the fields of the last message.
+/// The parts of a large transfer context that a peer hasn't requested yet, and the other fields of the final `Context` message.
 #[derive(Debug)]
 struct UnsentContext {
     pieces: VecDeque<TransferContext>,
@@ -27,7 +27,7 @@ impl CellServer {
     /// Answers one state-transfer request of the peer `from`.
     ///
     /// # Errors
-    /// If it asks for too many, or is no such request.
+    /// If `request` asks for too many cells, or isn't a state-transfer request.
     pub(crate) fn answer(
         &mut self,
         cx: &Context,
@@ -68,14 +68,15 @@ impl CellServer {
     }
 }
 
-/// The context of a state transfer, with `symbols` of the cells' sketch; `None` if damaged cells prevent one.
+/// Builds the context of a state transfer, with the first `symbols` symbols of the cells' sketch. Returns `None` if cells are
+/// damaged (unless `repair` is set), or if the clock can't be encoded exactly.
 fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<UnsentContext> {
     if !repair && !replica.is_intact() {
         return None;
     }
     let symbols = first_symbols(replica, symbols);
-    // Requests by key need a context with all floors. A large context is worth sending only for a repair; otherwise omit the
-    // sketch.
+    // Requests by key need a context with all counter-reset markers (floors). A large context is worth sending only for a repair;
+    // otherwise omit the sketch.
     let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
     let is_cheap = |context: &TransferContext| {
         context.floors.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX

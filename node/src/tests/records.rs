@@ -28,7 +28,7 @@ impl World {
         self.events.iter().filter(is_refusal).count()
     }
 
-    /// The cell `k` as read through a node.
+    /// Reads the DHT cell `k` through the node `id`.
     fn read_cell(&mut self, id: NodeId) -> Option<Cell> {
         let reply = self.request_record_op(id, RecordOp::Get { key: RecordKey::Cell(key()), quorum: None });
         let Ok(Outcome::Found(found)) = reply.result else { panic!("{reply:?}") };

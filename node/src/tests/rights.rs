@@ -4,7 +4,7 @@ use super::misbehaviour::{S, dot, entry, overlay};
 use super::*;
 use chinwag_base::AccessChange;
 
-/// The wall clock when the guests' grants of these tests have ended.
+/// The wall-clock time at which the guest grants in these tests expire.
 const GUEST_GRANT_EXPIRY: WallTime = WallTime::from_unix_ms(WALL.unix_ms() + 3_600_000);
 
 impl World {
