@@ -1,6 +1,6 @@
 //! Checks conventions of the whole repository: documented limits, inherited lints, paths, events and skipped tests.
 
-use crate::{root, shown, tree};
+use crate::{repo_relative_path, repo_root, tree};
 
 /// Whether a manifest inherits the workspace's lints.
 pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
@@ -26,7 +26,7 @@ fn undocumented_constants(source: &str) -> (Vec<&str>, usize) {
 
 #[test]
 fn every_limit_has_a_doc_comment() {
-    let limits = std::fs::read_to_string(root().join("base/src/limits.rs")).unwrap();
+    let limits = std::fs::read_to_string(repo_root().join("base/src/limits.rs")).unwrap();
     let (missing, count) = undocumented_constants(&limits);
     assert!(missing.is_empty(), "limits without a reason: {missing:?}");
     assert!(count > 50, "too few limits in base/src/limits.rs");
@@ -36,7 +36,7 @@ fn every_limit_has_a_doc_comment() {
 
 #[test]
 fn every_crate_inherits_the_workspace_lints() {
-    assert!(inherits_lints(&tree::manifest(&root().join("Cargo.toml"))));
+    assert!(inherits_lints(&tree::manifest(&repo_root().join("Cargo.toml"))));
     for member in tree::members() {
         assert!(inherits_lints(&member.manifest), "{}/Cargo.toml: [lints] workspace = true", member.folder);
     }
@@ -48,9 +48,9 @@ fn no_file_names_a_path_outside_the_repository() {
     let out = [concat!("..", "/shared"), concat!("/work", "/"), concat!("/tmp/", "brief")];
     let points_out = |text: &str| out.iter().any(|path| text.contains(path));
     assert!(points_out(&format!("see {}/design", out[0])));
-    for path in tree::files(&root()) {
+    for path in tree::files(&repo_root()) {
         let text = String::from_utf8_lossy(&std::fs::read(&path).unwrap()).into_owned();
-        assert!(!points_out(&text), "{} names a path outside of the repository", shown(&path));
+        assert!(!points_out(&text), "{} names a path outside of the repository", repo_relative_path(&path));
     }
 }
 
@@ -66,18 +66,18 @@ fn daemon_events_go_through_the_event_sink() {
     };
     assert!(bypasses("tracing::warn!(%error);") && bypasses(r#"tracing::debug!(event = "a.b");"#));
     assert!(!bypasses(r#"use tracing::Event; tracing::debug!(%peer, "no circuit");"#));
-    for path in tree::files(&root().join("daemon/src")) {
+    for path in tree::files(&repo_root().join("daemon/src")) {
         let is_exempt = path.ends_with("daemon/src/events/sink.rs") || path.ends_with("tests.rs");
         let text = std::fs::read_to_string(&path).unwrap();
-        assert!(is_exempt || !bypasses(&text), "{}: use EventSink::emit", shown(&path));
+        assert!(is_exempt || !bypasses(&text), "{}: use EventSink::emit", repo_relative_path(&path));
     }
 }
 
 /// A skip that only prints its reason would go unnoticed in CI, where `skip` fails the test instead.
 #[test]
 fn every_skip_calls_the_skip_function() {
-    for (path, text) in tree::sources(&root().join("tests/overlay")) {
+    for (path, text) in tree::sources(&repo_root().join("tests/overlay")) {
         let is_definition = path.ends_with("support/settings.rs");
-        assert_eq!(text.contains("\"SKIPPED"), is_definition, "{}", shown(&path));
+        assert_eq!(text.contains("\"SKIPPED"), is_definition, "{}", repo_relative_path(&path));
     }
 }

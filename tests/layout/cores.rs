@@ -1,6 +1,6 @@
 //! A core is a composition of parts: each part owns its state, and only the core's own file connects them.
 
-use crate::{root, shown, tree};
+use crate::{repo_relative_path, repo_root, tree};
 
 /// The top-level struct of a protocol core, and the rules that apply to it.
 struct Core {
@@ -41,15 +41,19 @@ fn outside_accesses<'a>(source: &'a str, name: &str) -> Vec<&'a str> {
 #[test]
 fn core_structs_limit_their_visible_fields_and_keep_their_methods_in_one_file() {
     for Core { file, name, visible_fields_max, has_one_impl_file } in CORES {
-        let path = root().join(file);
+        let path = repo_root().join(file);
         let source = std::fs::read_to_string(&path).unwrap();
         let visible = visible_fields(&source, name);
         assert!(visible.len() <= visible_fields_max, "{file}: other files may access {visible:?}");
         let others = tree::sources(path.parent().unwrap()).into_iter().filter(|_| has_one_impl_file);
         for (other, text) in others {
-            let is_test = shown(&other).contains("/tests/");
+            let is_test = repo_relative_path(&other).contains("/tests/");
             let found = outside_accesses(&text, name);
-            assert!(other == path || is_test || found.is_empty(), "{}: {found:?}", shown(&other));
+            assert!(
+                other == path || is_test || found.is_empty(),
+                "{}: {found:?}",
+                repo_relative_path(&other)
+            );
         }
     }
 }

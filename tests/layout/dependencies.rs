@@ -2,7 +2,7 @@
 //! through node.
 
 use crate::scan::Source;
-use crate::{fixtures, shown, tree};
+use crate::{fixtures, repo_relative_path, tree};
 
 /// For each crate, the workspace crates that it may import, including dev-dependencies. `world` and `fake` are for
 /// tests only; a new crate needs a row.
@@ -46,7 +46,7 @@ pub(crate) const PURE_CRATES: [&str; 6] = ["base", "membership", "crdt", "gossip
 
 const CRATE_PREFIX: &str = "chinwag-";
 
-fn allowed(folder: &str) -> Option<&'static [&'static str]> {
+fn allowed_dependencies_of(folder: &str) -> Option<&'static [&'static str]> {
     ALLOWED_DEPENDENCIES.iter().find(|(name, _)| *name == folder).map(|(_, allowed)| *allowed)
 }
 
@@ -54,7 +54,9 @@ fn allowed(folder: &str) -> Option<&'static [&'static str]> {
 fn may_import(folder: &str, name: &str) -> bool {
     let name = name.replace('_', "-");
     match name.strip_prefix(CRATE_PREFIX) {
-        Some(target) => target == folder || allowed(folder).is_some_and(|to| to.contains(&target)),
+        Some(target) => {
+            target == folder || allowed_dependencies_of(folder).is_some_and(|to| to.contains(&target))
+        }
         None => name != "chinwag",
     }
 }
@@ -62,7 +64,7 @@ fn may_import(folder: &str, name: &str) -> bool {
 /// The forbidden dependencies in the manifest of the crate in `folder`.
 fn check_manifest(folder: &str, manifest: &toml::Table) -> Vec<String> {
     let mut found = Vec::new();
-    if allowed(folder).is_none() {
+    if allowed_dependencies_of(folder).is_none() {
         found.push(format!("no row for {folder}"));
     }
     let per_target = manifest.get("target").and_then(|t| t.as_table());
@@ -99,7 +101,7 @@ fn manifests_list_only_allowed_dependencies() {
 /// `cargo run` without `--bin` must select one program.
 #[test]
 fn exactly_one_package_sets_default_run() {
-    let root = tree::manifest(&crate::root().join("Cargo.toml"));
+    let root = tree::manifest(&crate::repo_root().join("Cargo.toml"));
     let packages = [root].into_iter().chain(tree::members().into_iter().map(|member| member.manifest));
     let chosen: Vec<_> = packages
         .filter_map(|package| Some(package["package"].get("default-run")?.as_str()?.to_owned()))
@@ -112,7 +114,7 @@ fn sources_import_only_allowed_crates() {
     for member in tree::members() {
         for (path, text) in tree::sources(&member.source()) {
             for (name, line) in Source::read(&text).unwrap().workspace_crates_used() {
-                let place = format!("{}:{line}", shown(&path));
+                let place = format!("{}:{line}", repo_relative_path(&path));
                 assert!(may_import(&member.folder, &name), "{place}: {} must not name {name}", member.folder);
             }
         }

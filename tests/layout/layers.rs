@@ -2,7 +2,7 @@
 //! each confined to their own modules.
 
 use crate::scan::{Aliases, Source};
-use crate::{root, shown, tree};
+use crate::{repo_relative_path, repo_root, tree};
 use std::path::Path;
 
 /// The top-level modules of a crate, lowest first.
@@ -89,7 +89,7 @@ fn upward_imports(layers: &[&str], module: &[String], source: &Source) -> Vec<us
 /// The lines outside tests that depend on the operating system.
 fn os_dependencies(text: &str) -> Vec<usize> {
     let source = Source::read(text).expect("a source is valid Rust");
-    let aliases = Aliases::of([&source]);
+    let aliases = Aliases::from_sources([&source]);
     let is_os = |path: &Vec<String>| {
         OS_PATHS.iter().any(|os| format!("{}::", path.join("::")).starts_with(&format!("{os}::")))
     };
@@ -112,7 +112,7 @@ fn uses_axum(source: &Source) -> bool {
 fn each_layer_imports_only_lower_layers() {
     let mut found = Vec::new();
     for (folder, layers) in LAYERS {
-        let src = root().join(folder).join("src");
+        let src = repo_root().join(folder).join("src");
         for layer in layers {
             assert!(
                 src.join(layer).is_dir() || src.join(format!("{layer}.rs")).is_file(),
@@ -122,7 +122,7 @@ fn each_layer_imports_only_lower_layers() {
         for (path, text) in tree::sources(&src) {
             let module = module_of(path.strip_prefix(&src).unwrap());
             let lines = upward_imports(layers, &module, &Source::read(&text).unwrap());
-            found.extend(lines.into_iter().map(|line| format!("{}:{line}", shown(&path))));
+            found.extend(lines.into_iter().map(|line| format!("{}:{line}", repo_relative_path(&path))));
         }
     }
     assert!(found.is_empty(), "imports from a higher layer: {found:#?}");
@@ -132,8 +132,12 @@ fn each_layer_imports_only_lower_layers() {
 fn only_the_http_layers_use_axum() {
     for member in tree::members() {
         for (path, text) in tree::sources(&member.source()) {
-            let is_http = HTTP_LAYERS.iter().any(|folder| shown(&path).starts_with(folder));
-            assert!(is_http || !uses_axum(&Source::read(&text).unwrap()), "{} uses axum", shown(&path));
+            let is_http = HTTP_LAYERS.iter().any(|folder| repo_relative_path(&path).starts_with(folder));
+            assert!(
+                is_http || !uses_axum(&Source::read(&text).unwrap()),
+                "{} uses axum",
+                repo_relative_path(&path)
+            );
         }
     }
 }
@@ -142,14 +146,18 @@ fn only_the_http_layers_use_axum() {
 fn only_the_os_crate_depends_on_the_operating_system() {
     let mut found = Vec::new();
     for folder in PORTABLE_CRATES {
-        let files = tree::sources(&root().join(folder).join("src"));
+        let files = tree::sources(&repo_root().join(folder).join("src"));
         let test_files: Vec<_> = files
             .iter()
             .flat_map(|(path, text)| Source::read(text).unwrap().test_modules_beside(path))
             .collect();
         for (path, text) in &files {
             if !test_files.iter().any(|stem| path.with_extension("").starts_with(stem)) {
-                found.extend(os_dependencies(text).into_iter().map(|line| format!("{}:{line}", shown(path))));
+                found.extend(
+                    os_dependencies(text)
+                        .into_iter()
+                        .map(|line| format!("{}:{line}", repo_relative_path(path))),
+                );
             }
         }
     }

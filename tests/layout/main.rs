@@ -16,14 +16,14 @@ mod tree;
 use std::path::{Path, PathBuf};
 
 /// The repository's root. Read at run time, so that the test can check another checkout.
-fn root() -> PathBuf {
+fn repo_root() -> PathBuf {
     std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from)
 }
 
 /// Returns the fixtures whose file name ends in `extension`, each as (name, expected finding or "" for none, text).
 fn fixtures(extension: &str) -> Vec<(String, String, String)> {
     let mut fixtures = Vec::new();
-    for path in tree::files(&root().join("tests/layout/fixtures")) {
+    for path in tree::files(&repo_root().join("tests/layout/fixtures")) {
         if path.extension().is_some_and(|found| found == extension) {
             let text = std::fs::read_to_string(&path).expect("a fixture is text");
             let head = text.lines().next().unwrap_or_default();
@@ -39,6 +39,6 @@ fn fixtures(extension: &str) -> Vec<(String, String, String)> {
 }
 
 /// The path relative to the repository's root.
-fn shown(path: &Path) -> String {
-    path.strip_prefix(root()).unwrap_or(path).display().to_string()
+fn repo_relative_path(path: &Path) -> String {
+    path.strip_prefix(repo_root()).unwrap_or(path).display().to_string()
 }

@@ -3,7 +3,7 @@
 
 use crate::dependencies::PURE_CRATES;
 use crate::scan::{Aliases, Source};
-use crate::{fixtures, root, shown, tree};
+use crate::{fixtures, repo_relative_path, repo_root, tree};
 
 /// A pattern that a rule forbids.
 #[derive(Debug, Clone, Copy)]
@@ -159,17 +159,17 @@ const PROGRAM: &str = "verify/sim/src/tool/";
 fn pure_crates_use_no_io_clock_or_entropy() {
     let mut failures = Vec::new();
     for folder in PURE_CRATES.into_iter().chain(["verify/sim"]) {
-        let mut files = tree::sources(&root().join(folder).join("src"));
-        files.retain(|(path, _)| !shown(path).starts_with(PROGRAM));
+        let mut files = tree::sources(&repo_root().join(folder).join("src"));
+        files.retain(|(path, _)| !repo_relative_path(path).starts_with(PROGRAM));
         assert!(!files.is_empty(), "{folder} has sources");
         let sources: Vec<_> = files.iter().map(|(path, text)| (path, Source::read(text).unwrap())).collect();
-        let aliases = Aliases::of(sources.iter().map(|(_, source)| source));
+        let aliases = Aliases::from_sources(sources.iter().map(|(_, source)| source));
         let test_files: Vec<_> =
             sources.iter().flat_map(|(path, source)| source.test_modules_beside(path)).collect();
         for (path, source) in &sources {
             let is_test = test_files.iter().any(|stem| path.with_extension("").starts_with(stem));
             for (rule, line) in violations(source, &aliases, is_test) {
-                failures.push(format!("{}:{line}: {rule}", shown(path)));
+                failures.push(format!("{}:{line}: {rule}", repo_relative_path(path)));
             }
         }
     }
@@ -182,7 +182,7 @@ fn each_fixture_violates_exactly_its_rule() {
     let mut clean = 0;
     for (name, finds, text) in fixtures("rs") {
         let source = Source::read(&text).unwrap();
-        let found = violations(&source, &Aliases::of([&source]), false);
+        let found = violations(&source, &Aliases::from_sources([&source]), false);
         // After the first line, exactly the marked lines must be reported as violations.
         let marked: Vec<usize> = (1..)
             .zip(text.lines())

@@ -50,7 +50,7 @@ pub(crate) struct Source {
 impl Source {
     pub(crate) fn read(text: &str) -> Result<Self, LexError> {
         let mut tokens = Vec::new();
-        flatten(text.parse::<TokenStream>()?, &mut tokens);
+        flatten_tokens(text.parse::<TokenStream>()?, &mut tokens);
         let test_token_ranges = test_token_ranges(&tokens);
         let mut source =
             Source { test_modules: test_modules(&tokens, &test_token_ranges), ..Source::default() };
@@ -181,7 +181,7 @@ impl Source {
 pub(crate) struct Aliases(BTreeMap<String, BTreeSet<Vec<String>>>);
 
 impl Aliases {
-    pub(crate) fn of<'a>(sources: impl IntoIterator<Item = &'a Source>) -> Self {
+    pub(crate) fn from_sources<'a>(sources: impl IntoIterator<Item = &'a Source>) -> Self {
         let mut aliases = Aliases::default();
         for import in sources.into_iter().flat_map(|source| &source.imports) {
             if let Some(name) = &import.name
@@ -214,7 +214,7 @@ impl Aliases {
     }
 }
 
-fn flatten(stream: TokenStream, tokens: &mut Vec<(Token, usize)>) {
+fn flatten_tokens(stream: TokenStream, tokens: &mut Vec<(Token, usize)>) {
     let mut joined_colon = false;
     for tree in stream {
         let line = tree.span().start().line;
@@ -228,7 +228,7 @@ fn flatten(stream: TokenStream, tokens: &mut Vec<(Token, usize)>) {
                     Delimiter::None => ("", ""),
                 };
                 tokens.push((Token::Mark(open), line));
-                flatten(group.stream(), tokens);
+                flatten_tokens(group.stream(), tokens);
                 tokens.push((Token::Mark(close), group.span_close().start().line));
             }
             TokenTree::Ident(word) => {

@@ -1,6 +1,6 @@
 //! Files that must not be committed: keys, databases, large files and unknown top-level entries.
 
-use crate::{root, shown, tree};
+use crate::{repo_relative_path, repo_root, tree};
 use std::process::Command;
 
 const FILE_BYTES_MAX: usize = 500_000;
@@ -10,12 +10,12 @@ const TOP_LEVEL: &str = ".cargo .ci .dockerignore .github .gitignore ARCHITECTUR
     compose.yaml crdt daemon deny.toml dht docs examples gossip membership node os packaging rustfmt.toml tests verify";
 
 /// The paths in git's index, or all files of a source archive.
-fn tracked() -> Vec<String> {
-    match Command::new("git").args(["ls-files", "-z"]).current_dir(root()).output() {
+fn tracked_files() -> Vec<String> {
+    match Command::new("git").args(["ls-files", "-z"]).current_dir(repo_root()).output() {
         Ok(output) if output.status.success() && !output.stdout.is_empty() => {
             String::from_utf8_lossy(&output.stdout).split_terminator('\0').map(str::to_owned).collect()
         }
-        _ => tree::files(&root()).iter().map(|path| shown(path)).collect(),
+        _ => tree::files(&repo_root()).iter().map(|path| repo_relative_path(path)).collect(),
     }
 }
 
@@ -38,9 +38,9 @@ fn violation(path: &str, content: &[u8]) -> Option<&'static str> {
 
 #[test]
 fn repository_tracks_only_sources() {
-    for path in tracked() {
+    for path in tracked_files() {
         // A deleted file stays in the index until the deletion is staged.
-        let content = std::fs::read(root().join(&path)).unwrap_or_default();
+        let content = std::fs::read(repo_root().join(&path)).unwrap_or_default();
         assert_eq!(violation(&path, &content), None, "{path}");
     }
 }

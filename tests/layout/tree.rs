@@ -1,6 +1,6 @@
 //! The files and crates of the repository.
 
-use crate::root;
+use crate::repo_root;
 use std::path::{Path, PathBuf};
 
 /// A member of the workspace.
@@ -19,7 +19,7 @@ impl Member {
 
 /// All members of the workspace, in order.
 pub(crate) fn members() -> Vec<Member> {
-    let workspace = manifest(&root().join("Cargo.toml"));
+    let workspace = manifest(&repo_root().join("Cargo.toml"));
     let named = workspace["workspace"]["members"].as_array().expect("a list of members");
     let members: Vec<_> = named.iter().filter_map(|folder| folder.as_str()).map(member).collect();
     assert!(members.len() >= 9, "the workspace names all its crates");
@@ -27,7 +27,7 @@ pub(crate) fn members() -> Vec<Member> {
 }
 
 fn member(folder: &str) -> Member {
-    let path = root().join(folder);
+    let path = repo_root().join(folder);
     let name = path.file_name().expect("a folder has a name").to_string_lossy().into_owned();
     Member { folder: name, manifest: manifest(&path.join("Cargo.toml")), path }
 }

@@ -12,7 +12,7 @@ async fn write(daemon: &Daemon, ops: Vec<Operation>) {
     daemon.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await.unwrap();
 }
 
-fn field(name: &str, op: WriteOp) -> Operation {
+fn map_field_op(name: &str, op: WriteOp) -> Operation {
     Operation { field: vec![name.into()], ..op.into() }
 }
 
@@ -21,7 +21,7 @@ fn with_ttl(ms: u64, op: impl Into<Operation>) -> Operation {
 }
 
 /// Returns all cells of a daemon, without versions and with expiries as whole hours from now, so that they can be compared.
-async fn state(daemon: &Daemon) -> Vec<Cell> {
+async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let in_hours = |at: &mut Option<u64>| *at = at.map(|at| (at + HOUR_MS / 2 - now) / HOUR_MS);
     let (mut all, mut query) = (Vec::new(), CellsQuery::default());
@@ -49,16 +49,17 @@ async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> 
 /// Writes random operations of every type to a few keys and fields, so that the operations overwrite each other.
 async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
     for _ in 0..60 {
-        let key = format!("k{}", rng.below(8));
-        let field = (0..rng.below(5).saturating_sub(2)).map(|_| format!("f{}", rng.below(3))).collect();
+        let key = format!("k{}", rng.number_below(8));
+        let field =
+            (0..rng.number_below(5).saturating_sub(2)).map(|_| format!("f{}", rng.number_below(3))).collect();
         let values: [&[u8]; 5] = [b"", b"a", b"\"\n\\", "\u{9b}\u{202e}".as_bytes(), &[0xff, 0]];
-        let value = Bytes::from(values[rng.below(5) as usize].to_vec());
-        let ttl_ms = Some(rng.below(4) * HOUR_MS).filter(|ms| *ms > HOUR_MS);
-        let (op, ttl_ms) = match rng.below(9) {
+        let value = Bytes::from(values[rng.number_below(5) as usize].to_vec());
+        let ttl_ms = Some(rng.number_below(4) * HOUR_MS).filter(|ms| *ms > HOUR_MS);
+        let (op, ttl_ms) = match rng.number_below(9) {
             0 | 1 => (WriteOp::Set { key, value }, ttl_ms),
             2..=4 => (WriteOp::Add { key, elements: vec![value] }, ttl_ms),
             5 => (WriteOp::Enable { key }, ttl_ms),
-            6 => (incr(key, [i64::MIN, -1, 0, 7, i64::MAX][rng.below(5) as usize]), None),
+            6 => (incr(key, [i64::MIN, -1, 0, 7, i64::MAX][rng.number_below(5) as usize]), None),
             7 => (WriteOp::Rm { key, elements: vec![value] }, None),
             _ => (del(key), None),
         };
@@ -79,19 +80,19 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
     let mut rng = Rng::new(1);
     for round in 0..25 {
         write_at_random(&alpha, &mut rng).await;
-        let saved = state(&alpha).await;
+        let saved = comparable_cells(&alpha).await;
         // Keys that aren't in the backup file are kept, so compare only the saved keys.
         let only_saved_keys = |mut cells: Vec<Cell>| {
             cells.retain(|cell| saved.iter().any(|saved| saved.key == cell.key));
             cells
         };
         export_and_import(&env, "alpha", "beta", "--existing overwrite").await.exits(0);
-        assert_eq!(only_saved_keys(state(&beta).await), saved, "imported in round {round}");
+        assert_eq!(only_saved_keys(comparable_cells(&beta).await), saved, "imported in round {round}");
 
         alpha.client.snapshot().await.unwrap();
         write_at_random(&alpha, &mut rng).await;
         env.run("-n alpha restore latest *").await.exits(0);
-        assert_eq!(only_saved_keys(state(&alpha).await), saved, "restored in round {round}");
+        assert_eq!(only_saved_keys(comparable_cells(&alpha).await), saved, "restored in round {round}");
     }
 }
 
@@ -106,26 +107,29 @@ async fn largest_set_and_map_survive_import_and_restore() {
     }
     let large = "\0".repeat(VALUE_BYTES_MAX);
     for n in 0..24 {
-        write(&alpha, vec![field(&format!("large{n}"), set("user", &large))]).await;
+        write(&alpha, vec![map_field_op(&format!("large{n}"), set("user", &large))]).await;
     }
-    let fields = (25..MAP_FIELDS_MAX).map(|n| field(&n.to_string(), incr("user", 1)));
-    write(&alpha, fields.chain([with_ttl(24 * HOUR_MS, field("session", set("user", "1234")))]).collect())
-        .await;
-    let saved = state(&alpha).await;
+    let fields = (25..MAP_FIELDS_MAX).map(|n| map_field_op(&n.to_string(), incr("user", 1)));
+    write(
+        &alpha,
+        fields.chain([with_ttl(24 * HOUR_MS, map_field_op("session", set("user", "1234")))]).collect(),
+    )
+    .await;
+    let saved = comparable_cells(&alpha).await;
 
     export_and_import(&env, "alpha", "beta", "").await.exits(0);
-    assert!(state(&beta).await == saved);
+    assert!(comparable_cells(&beta).await == saved);
 
     alpha.client.snapshot().await.unwrap();
     alpha.write(vec![del("user")]).await.unwrap();
     alpha.write(vec![del("hosts")]).await.unwrap();
     env.run("-n alpha restore latest *").await.exits(0);
-    assert!(state(&alpha).await == saved);
+    assert!(comparable_cells(&alpha).await == saved);
 
     // A full set accepts an element only after another is removed.
     alpha.write(vec![rm("hosts", &["7"]), add("hosts", &["new"])]).await.unwrap();
     env.run("-n alpha restore latest hosts").await.exits(0);
-    assert!(state(&alpha).await == saved);
+    assert!(comparable_cells(&alpha).await == saved);
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn src() -> PathBuf {
+fn book_source_dir() -> PathBuf {
     root().join("docs/src")
 }
 
@@ -110,7 +110,7 @@ pages! {
 
 /// Every Markdown file of the book.
 fn pages() -> Vec<PathBuf> {
-    files(&src(), "md")
+    files(&book_source_dir(), "md")
 }
 
 /// Every file below `dir` with this extension.
@@ -180,8 +180,8 @@ fn every_console_block_of_the_book_is_run_or_counted_as_skipped() {
 
 #[test]
 fn summary_lists_every_page_and_all_links_resolve() {
-    let summary = std::fs::read_to_string(src().join("SUMMARY.md")).unwrap();
-    let mut linked: Vec<PathBuf> = links(&summary).iter().map(|link| src().join(link)).collect();
+    let summary = std::fs::read_to_string(book_source_dir().join("SUMMARY.md")).unwrap();
+    let mut linked: Vec<PathBuf> = links(&summary).iter().map(|link| book_source_dir().join(link)).collect();
     linked.sort();
     let mut all = pages();
     all.retain(|path| !path.ends_with("SUMMARY.md"));
@@ -212,7 +212,7 @@ fn link_error(from: &Path, text: &str, link: &str) -> Option<&'static str> {
 
 #[test]
 fn dead_links_are_detected() {
-    let page = src().join("introduction.md");
+    let page = book_source_dir().join("introduction.md");
     assert_eq!(link_error(&page, "# A b\n", "#a-b"), None);
     assert!(link_error(&page, "# A b\n", "#a-c").is_some());
     assert_eq!(link_error(&page, "", "SUMMARY.md"), None);
@@ -289,8 +289,8 @@ fn book_lists_all_routes_events_files_and_errors() {
 
 #[test]
 fn cli_reference_matches_the_help_output() {
-    let path = src().join("reference/cli.md");
-    let reference = reference();
+    let path = book_source_dir().join("reference/cli.md");
+    let reference = generate_cli_reference();
     if is_blessing() {
         std::fs::write(&path, reference).unwrap();
         return;
@@ -305,21 +305,21 @@ fn cli_reference_matches_the_help_output() {
 }
 
 /// Generates the command reference page from the help of both programs and of every subcommand.
-fn reference() -> String {
+fn generate_cli_reference() -> String {
     let mut page =
         "# Commands\n\nWhat `--help` says, command by command. This page is generated from it.\n".to_owned();
     let mut waiting = vec![vec!["chinwagd".to_owned()], vec!["chinwag".to_owned()]];
     while let Some(words) = waiting.pop() {
-        let help = help(&words);
+        let help = help_text(&words);
         page += &format!("\n## {}\n\n```text\n{}\n```\n", words.join(" "), help.trim_end());
-        let commands = commands(&help).into_iter().rev();
+        let commands = parse_subcommands(&help).into_iter().rev();
         waiting.extend(commands.map(|name| words.iter().cloned().chain([name]).collect()));
     }
     page
 }
 
 /// The output of a command's `--help`.
-fn help(words: &[String]) -> String {
+fn help_text(words: &[String]) -> String {
     let program = match words[0].as_str() {
         "chinwagd" => env!("CARGO_BIN_EXE_chinwagd"),
         _ => env!("CARGO_BIN_EXE_chinwag"),
@@ -333,7 +333,7 @@ fn help(words: &[String]) -> String {
 }
 
 /// The subcommands in a help text: the indented names under any heading but clap's own.
-fn commands(help: &str) -> Vec<String> {
+fn parse_subcommands(help: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut in_command_list = false;
     for line in help.lines() {
@@ -354,8 +354,8 @@ fn commands(help: &str) -> Vec<String> {
 #[test]
 fn subcommands_are_parsed_from_help_output() {
     let help = "About\n\nUsage: x [OPTIONS] <COMMAND>\n\nRun:\n  up       Run\n           on\n  lab      Lab\n\nOptions:\n  -n, --name <NAME>\n";
-    assert_eq!(commands(help), ["up", "lab"]);
+    assert_eq!(parse_subcommands(help), ["up", "lab"]);
     let nested =
         "Usage: x dht <COMMAND>\n\nCommands:\n  put   Put\n  help  Print\n\nArguments:\n  <KEY>  K\n";
-    assert_eq!(commands(nested), ["put"]);
+    assert_eq!(parse_subcommands(nested), ["put"]);
 }

@@ -1,7 +1,7 @@
 //! DHT records on real daemons: written through one member and read through another, with members killed in between.
 
 use crate::support::machine::MachineLock;
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use chinwag_api::client::file;
 use chinwag_api::{
@@ -43,7 +43,7 @@ async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
 }
 
 /// Pseudo-random bytes for a seed.
-pub(crate) fn noise(len: usize, seed: u64) -> Vec<u8> {
+pub(crate) fn random_bytes(len: usize, seed: u64) -> Vec<u8> {
     let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut bytes = Vec::with_capacity(len + 8);
     while bytes.len() < len {
@@ -200,11 +200,11 @@ async fn standalone_daemon_stores_records() {
 
 #[tokio::test]
 async fn file_is_readable_after_an_owner_is_killed() {
-    let len = if is_long() { 100_000_000 } else { 8_000_000 };
+    let len = if is_long_run() { 100_000_000 } else { 8_000_000 };
     let env = TestEnv::new();
     let [alpha, mut beta, gamma, delta, epsilon] =
         env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
-    let bytes = noise(len, 1);
+    let bytes = random_bytes(len, 1);
     let started = Instant::now();
     let options = DhtBlobQuery { expires_ms: Some(3_600_000), ..DhtBlobQuery::default() };
     let added = file::add(&alpha.client, &mut bytes.as_slice(), &options, |_| {}).await.unwrap();
@@ -251,7 +251,7 @@ fn flip_bit(records: &Path, len: usize) -> usize {
 async fn corrupt_blob_is_detected_logged_and_repaired() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
-    let bytes = noise(70_001, 2);
+    let bytes = random_bytes(70_001, 2);
     let hash = alpha.client.dht_put_blob(bytes.clone(), &Default::default()).await.unwrap().hash;
     eventually("gamma holds it", async || {
         let rows = local_records(&gamma).await;
@@ -295,7 +295,7 @@ async fn for_each_concurrently<F: Future<Output = ()> + Send + 'static>(
 #[tokio::test]
 #[ignore = "slow"]
 async fn records_survive_two_kills_and_reach_a_new_owner() {
-    let count = if is_long() { 1_000 } else { 200 };
+    let count = if is_long_run() { 1_000 } else { 200 };
     let env = TestEnv::new();
     let mut daemons = env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
     let clients = daemons.each_ref().map(|daemon| daemon.client.clone());

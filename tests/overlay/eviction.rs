@@ -202,7 +202,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
 }
 
 #[tokio::test]
-async fn grant_keeps_the_role_or_expiry_that_no_flag_sets() {
+async fn the_grant_command_keeps_role_and_expiry_unless_a_flag_changes_them() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
     let invite = env.run("-n alpha invite --role reader --for 1h --json").await.exits(0).json();

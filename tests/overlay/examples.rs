@@ -37,14 +37,14 @@ async fn run(name: &str, args: &[&str]) -> Option<Vec<String>> {
 }
 
 #[tokio::test]
-async fn embed_runs_two_members_in_one_program() {
+async fn embed_example_runs_two_members_in_one_program() {
     let Some(lines) = run("embed", &[]).await else { return };
     assert!(lines[0].starts_with("greeting is on 2 of 2 members after "), "{lines:?}");
     assert_eq!(lines[1..], ["bob reads \"hello\"", "ada counts 2 visits"]);
 }
 
 #[tokio::test]
-async fn chat_keeps_concurrent_messages() {
+async fn chat_example_keeps_concurrent_messages() {
     let Some(mut lines) = run("chat", &["--demo"]).await else { return };
     // Simultaneous messages may arrive in either order.
     lines[3..5].sort();
@@ -100,7 +100,7 @@ async fn a_file_is_shared_by_its_hash() {
 }
 
 #[tokio::test]
-async fn counter_counts_exactly_through_a_partition() {
+async fn counter_example_counts_exactly_through_a_partition() {
     let Some(lines) = run("counter", &[]).await else { return };
     assert_eq!(
         lines[..4],

@@ -70,7 +70,7 @@ async fn a_python_client_gets_a_blob_and_cannot_put() {
 }
 
 #[tokio::test]
-async fn the_gateway_opens_only_in_an_overlay() {
+async fn the_kademlia_gateway_opens_only_once_the_daemon_is_in_an_overlay() {
     let env = TestEnv::new();
     let alpha = env.start_with("alpha", &FLAGS, &[]).await;
     assert_eq!(alpha.status().await.gateway, None);

@@ -66,17 +66,18 @@ impl Lan {
         }
     }
 
-    pub(crate) fn program(&self, machine: usize) -> [&str; 4] {
-        self.machines[machine].program()
+    pub(crate) fn command_prefix(&self, machine: usize) -> [&str; 4] {
+        self.machines[machine].command_prefix()
     }
 }
 
 /// Starts two members without mDNS and joins them. Separate environments prevent discovery by runtime directory.
 async fn start_pair(lan: &Lan, envs: [&TestEnv; 2]) -> [Daemon; 2] {
     envs[0].init("alpha", "home").await;
-    let alpha = envs[0].start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
+    let alpha = envs[0].start_under(&lan.command_prefix(0), "alpha", &["--mdns=off"], &[]).await;
     let token = alpha.invite().await;
-    let beta = envs[1].start_under(&lan.program(1), "beta", &["--mdns=off"], &["--join", &token]).await;
+    let beta =
+        envs[1].start_under(&lan.command_prefix(1), "beta", &["--mdns=off"], &["--join", &token]).await;
     wait_converged(&[&alpha, &beta]).await;
     assert!(alpha.events("lan.opened").is_empty(), "mDNS is off");
     [alpha, beta]
@@ -104,14 +105,14 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
 
     // A daemon on the same LAN that belongs to another overlay.
     elsewhere.init("gamma", "other").await;
-    let gamma = elsewhere.start_under(&lan.program(2), "gamma", &[], &[]).await;
+    let gamma = elsewhere.start_under(&lan.command_prefix(2), "gamma", &[], &[]).await;
     let foreign_id = gamma.status().await.id.to_string();
 
     // Both members have moved, so their stored addresses are stale. Without mDNS they can't reconnect.
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
-    let mut alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
-    let mut beta = there.start_under(&lan.program(1), "beta", &["--mdns", "off"], &[]).await;
+    let mut alpha = here.start_under(&lan.command_prefix(0), "alpha", &["--mdns=off"], &[]).await;
+    let mut beta = there.start_under(&lan.command_prefix(1), "beta", &["--mdns", "off"], &[]).await;
     tokio::time::sleep(QUIET_PERIOD).await;
     assert_eq!((alpha.status().await.members.alive, beta.status().await.members.alive), (1, 1));
     alpha.kill_9();
@@ -119,8 +120,8 @@ async fn mdns_finds_moved_members_and_ignores_other_overlays() {
 
     // With mDNS the members reconnect, even if one machine gets its address only after its daemon has started.
     lan.machines[1].ip(&["addr", "flush", "dev", "eth0"]).unwrap();
-    let alpha = here.start_under(&lan.program(0), "alpha", &[], &[]).await;
-    let beta = there.start_under(&lan.program(1), "beta", &[], &[]).await;
+    let alpha = here.start_under(&lan.command_prefix(0), "alpha", &[], &[]).await;
+    let beta = there.start_under(&lan.command_prefix(1), "beta", &[], &[]).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     lan.address(1, "10.73.0.23/24");
     let plugged = Instant::now();
@@ -172,8 +173,8 @@ async fn new_invite_reconnects_moved_members_without_mdns() {
     beta.kill_9();
     lan.address(0, "10.73.0.11/24");
     lan.address(1, "10.73.0.22/24");
-    let alpha = here.start_under(&lan.program(0), "alpha", &["--mdns=off"], &[]).await;
-    let beta = there.start_under(&lan.program(1), "beta", &["--mdns=off"], &[]).await;
+    let alpha = here.start_under(&lan.command_prefix(0), "alpha", &["--mdns=off"], &[]).await;
+    let beta = there.start_under(&lan.command_prefix(1), "beta", &["--mdns=off"], &[]).await;
 
     // `doctor` lists the addresses that were tried, and suggests a new invite.
     let report = beta.client.doctor().await.unwrap();
@@ -209,8 +210,8 @@ async fn find_each_other_after_moving(before: [&str; 2], after: [&str; 2]) {
     beta.kill_9();
     lan.address(0, after[0]);
     lan.address(1, after[1]);
-    let alpha = here.start_under(&lan.program(0), "alpha", &[], &[]).await;
-    let beta = there.start_under(&lan.program(1), "beta", &[], &[]).await;
+    let alpha = here.start_under(&lan.command_prefix(0), "alpha", &[], &[]).await;
+    let beta = there.start_under(&lan.command_prefix(1), "beta", &[], &[]).await;
     let started = Instant::now();
     wait_converged(&[&alpha, &beta]).await;
     eprintln!("found each other after {:?}", started.elapsed());
@@ -244,10 +245,10 @@ async fn state_arrives_over_a_path_that_drops_large_packets() {
         let (here, there) = (TestEnv::new(), TestEnv::new());
         let flags = ["--mdns=off", "--listen", listen];
         here.init("alpha", "home").await;
-        let alpha = here.start_under(&lan.program(0), "alpha", &flags, &[]).await;
+        let alpha = here.start_under(&lan.command_prefix(0), "alpha", &flags, &[]).await;
         alpha.write(vec![set("theirs", &large)]).await.unwrap();
         let token = alpha.invite().await;
-        let beta = there.start_under(&lan.program(1), "beta", &flags, &["--join", &token]).await;
+        let beta = there.start_under(&lan.command_prefix(1), "beta", &flags, &["--join", &token]).await;
         wait_converged(&[&alpha, &beta]).await;
         assert_eq!(beta.get("theirs").await, Ok(register(&large)), "{listen}");
         beta.write_everywhere(vec![set("ours", &large)]).await;

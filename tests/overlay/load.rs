@@ -1,7 +1,7 @@
 //! Writes of all types on three daemons at once, while one is killed and one is paused.
 
 use crate::support::history::{Answer, History};
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::writer::{Writer, state};
 use crate::support::{TIMEOUT, TestEnv, wait_converged};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ struct Scale {
 
 impl Scale {
     fn from_env() -> Self {
-        if is_long() {
+        if is_long_run() {
             let (pause, convergence_timeout) = (Duration::from_secs(20), Duration::from_secs(5));
             Scale { writes: 20_000, writers_per_daemon: 16, pause, convergence_timeout }
         } else {

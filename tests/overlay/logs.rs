@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 const ERROR_LOG_FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
 
 #[tokio::test]
-async fn logs_shows_past_events_over_a_restart_and_without_a_daemon() {
+async fn the_logs_command_shows_past_events_across_a_restart_and_without_a_daemon() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay_with(["ada"], &ERROR_LOG_FLAGS).await;
     ada.write(vec![set("pin", "secret")]).await.unwrap();

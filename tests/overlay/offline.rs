@@ -5,7 +5,7 @@ use crate::support::{TestEnv, ensure, eventually, wait_converged};
 use chinwag_api::CheckStatus;
 
 #[tokio::test]
-async fn members_shows_lan_addresses_and_an_unplugged_machine_reports_offline() {
+async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_reports_offline() {
     let Some(lan) = Lan::new(3) else { return };
     let envs = [TestEnv::new(), TestEnv::new(), TestEnv::new()];
     let flags = ["--mdns=off", "--profile", "fast"];
@@ -17,11 +17,11 @@ async fn members_shows_lan_addresses_and_an_unplugged_machine_reports_offline() 
         machine.ip(&["link", "set", "docker0", "up"]).unwrap();
     }
     envs[0].init("alpha", "home").await;
-    let alpha = envs[0].start_under(&lan.program(0), "alpha", &flags, &[]).await;
+    let alpha = envs[0].start_under(&lan.command_prefix(0), "alpha", &flags, &[]).await;
     let token = alpha.invite().await;
-    let beta = envs[1].start_under(&lan.program(1), "beta", &flags, &["--join", &token]).await;
+    let beta = envs[1].start_under(&lan.command_prefix(1), "beta", &flags, &["--join", &token]).await;
     let token = alpha.invite().await;
-    let gamma = envs[2].start_under(&lan.program(2), "gamma", &flags, &["--join", &token]).await;
+    let gamma = envs[2].start_under(&lan.command_prefix(2), "gamma", &flags, &["--join", &token]).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
 
     for env in &envs {

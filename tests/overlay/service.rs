@@ -291,7 +291,7 @@ async fn daemons_started_together_form_an_overlay_and_reconnect() {
 }
 
 /// Requests completions like bash: the words so far, and the index of the word at the cursor.
-async fn complete(env: &TestEnv, words: &[&str]) -> Vec<String> {
+async fn request_completions(env: &TestEnv, words: &[&str]) -> Vec<String> {
     let mut command = tokio::process::Command::from(env.chinwag());
     command.env("CHINWAG_COMPLETE", "bash").env("_CLAP_IFS", "\n");
     command.env("_CLAP_COMPLETE_INDEX", (words.len() - 1).to_string()).arg("--").args(words);
@@ -303,7 +303,11 @@ async fn complete(env: &TestEnv, words: &[&str]) -> Vec<String> {
 #[tokio::test]
 async fn completion_offers_keys_daemons_and_commands() {
     let env = TestEnv::new();
-    assert_eq!(complete(&env, &["chinwag", "get", "gr"]).await, [""; 0], "silent where no daemon runs");
+    assert_eq!(
+        request_completions(&env, &["chinwag", "get", "gr"]).await,
+        [""; 0],
+        "silent where no daemon runs"
+    );
     let alpha = env.start("alpha").await;
     let keys = ["greeting", "group", "visits", "x;reboot"];
     alpha.write(keys.map(|key| crate::support::set(key, "v")).to_vec()).await.unwrap();
@@ -311,7 +315,7 @@ async fn completion_offers_keys_daemons_and_commands() {
     // Completion has a time limit, which a busy machine may exceed; then the shell would ask again.
     let assert_completes = async |words: &[&str], expected: &[&str]| {
         eventually(&format!("{words:?} offers {expected:?}"), async || {
-            let offered = complete(&env, words).await;
+            let offered = request_completions(&env, words).await;
             ensure(offered == expected, || format!("{offered:?}"))
         })
         .await;
@@ -332,7 +336,7 @@ async fn completion_offers_keys_daemons_and_commands() {
 
 /// Runs the completion script in bash, the one shell that every machine has.
 #[tokio::test]
-async fn bash_completes_with_the_script() {
+async fn the_generated_completion_script_works_in_bash() {
     let env = TestEnv::new();
     let alpha = env.start("alpha").await;
     alpha.write(vec![crate::support::set("greeting", "v")]).await.unwrap();

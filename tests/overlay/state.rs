@@ -166,7 +166,7 @@ async fn exactly_one_concurrent_conditional_write_succeeds() {
 }
 
 /// The lines of an export, without checksums and versions, which differ between daemons.
-async fn exported(env: &TestEnv, line: &str) -> Vec<serde_json::Value> {
+async fn exported_lines(env: &TestEnv, line: &str) -> Vec<serde_json::Value> {
     let output = env.run(line).await.exits(0);
     let mut lines: Vec<serde_json::Value> =
         output.out.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
@@ -218,12 +218,12 @@ async fn export_and_import_preserve_all_values() {
         let ops = (0..30).map(|m| set(format!("many/{n:02}/{m:02}"), &"v".repeat(300))).collect();
         alpha.write(ops).await.unwrap();
     }
-    let all = exported(&env, "export").await;
+    let all = exported_lines(&env, "export").await;
     let keys = alpha.client.keys(&KeysQuery::default()).await.unwrap();
     assert_eq!(all.len(), keys.keys.len(), "each key once: {}", all.len());
     assert!(keys.keys.iter().zip(&all).all(|(row, line)| row.key == line["key"]), "sorted");
-    assert_eq!(exported(&env, "export many/19/").await.len(), 30);
-    assert_eq!(exported(&env, "export many/19/*").await.len(), 30);
+    assert_eq!(exported_lines(&env, "export many/19/").await.len(), 30);
+    assert_eq!(exported_lines(&env, "export many/19/*").await.len(), 30);
     env.run("export none").await.exits(1).assert_stderr("0 keys exported");
 
     let file = env.path().join("all");
@@ -237,7 +237,7 @@ async fn export_and_import_preserve_all_values() {
         "{}",
         output.out
     );
-    assert_eq!(exported(&fresh, "export").await, all);
+    assert_eq!(exported_lines(&fresh, "export").await, all);
     assert_eq!(beta.get("below").await, alpha.get("below").await);
     assert_eq!(beta.get("large/set").await, alpha.get("large/set").await);
 
@@ -257,7 +257,7 @@ async fn export_and_import_preserve_all_values() {
     .unwrap();
     let skip = fresh.cli(["import", file, "--existing", "skip", "--json"]).await.exits(0).json();
     assert_eq!((&skip["imported"], &skip["kept"]), (&1.into(), &(all.len() - 1).into()), "{skip}");
-    let changed = exported(&fresh, "export").await;
+    let changed = exported_lines(&fresh, "export").await;
     assert_eq!(changed.iter().filter(|line| !all.contains(line)).count(), 2);
     beta.write(vec![WriteOp::Del { key: "zero".into(), kind: None }, add("zero", &["a set now"])])
         .await
@@ -265,7 +265,7 @@ async fn export_and_import_preserve_all_values() {
     beta.write(vec![incr("below", 3), add("large/set", &["more"])]).await.unwrap();
     let overwrite = fresh.cli(["import", file, "--existing", "overwrite", "--json"]).await.exits(0).json();
     assert_eq!((&overwrite["imported"], &overwrite["overwritten"]), (&all.len().into(), &all.len().into()));
-    let now = exported(&fresh, "export").await;
+    let now = exported_lines(&fresh, "export").await;
     assert_eq!(now.iter().filter(|line| !all.contains(line)).count(), 1, "what is not in the file stays");
     assert_eq!(now.len(), all.len() + 1);
 }
@@ -429,7 +429,7 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
 /// A write through one daemon is visible on another to a client with its token: at once, repeatedly, and for every kind
 /// of read.
 #[tokio::test]
-async fn a_session_reads_its_own_writes_through_any_daemon() {
+async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
     let env = TestEnv::new();
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut tokens: Vec<String> = Vec::new();

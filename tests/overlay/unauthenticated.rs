@@ -13,7 +13,7 @@ pub(crate) async fn port(daemon: &Daemon, transport: Transport) -> SocketAddr {
 }
 
 /// Pseudo-random bytes for a seed.
-pub(crate) fn noise(seed: u64, bytes: usize) -> Vec<u8> {
+pub(crate) fn random_bytes(seed: u64, bytes: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = || {
         state ^= state << 13;
@@ -54,12 +54,12 @@ async fn garbage_on_the_tcp_port_does_not_affect_members() {
         b"\xff\xff\xff\xff\x0f".to_vec(),
         [&multistream[..], b"\xff\xff\xff\xff\x0f/noise\n"].concat(),
         [&multistream[..], b"\x07/noise\n\xff\xff"].concat(),
-        [&multistream[..], b"\x07/noise\n\xff\xff", &noise(7, 65_535)].concat(),
+        [&multistream[..], b"\x07/noise\n\xff\xff", &random_bytes(7, 65_535)].concat(),
         b"GET / HTTP/1.1\r\nhost: x\r\n\r\n".to_vec(),
         b"SSH-2.0-OpenSSH_9.9\r\n".to_vec(),
         Vec::new(),
     ];
-    payloads.extend((1..40).map(|seed| noise(seed, 64 << (seed % 8))));
+    payloads.extend((1..40).map(|seed| random_bytes(seed, 64 << (seed % 8))));
     for bytes in &payloads {
         let mut stream = TcpStream::connect(at).unwrap();
         // The daemon may close the connection during the write.
@@ -106,7 +106,7 @@ async fn garbage_on_the_quic_port_does_not_affect_members() {
     let at = port(&alpha, Transport::Quic).await;
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for seed in 0..2_000u64 {
-        let mut bytes = noise(seed, 1 + (seed as usize * 37) % 1_400);
+        let mut bytes = random_bytes(seed, 1 + (seed as usize * 37) % 1_400);
         // Half of the datagrams look like a QUIC Initial packet: a long header and version 1.
         if seed % 2 == 0 && bytes.len() > 1_200 {
             bytes[..5].copy_from_slice(&[0xc3, 0, 0, 0, 1]);

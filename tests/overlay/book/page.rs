@@ -111,7 +111,7 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
         if *line == "^C" {
             let machine = steps.last().map(|s| s.machine.clone()).unwrap_or_default();
             steps.push(Step { machine, input: None, output: Vec::new(), lines: (number + 1, number + 1) });
-        } else if let Some((machine, input)) = prompt(line) {
+        } else if let Some((machine, input)) = split_prompt(line) {
             let (mut input, mut end) = (input.to_owned(), number + 1);
             while input.ends_with('\\') {
                 let (number, more) = body.next().ok_or("a line continuation at the end of a block")?;
@@ -130,7 +130,7 @@ fn steps(body: &[(usize, &str)]) -> Result<Vec<Step>, String> {
 }
 
 /// Splits a line with a prompt into the machine's name and the command line.
-fn prompt(line: &str) -> Option<(&str, &str)> {
+fn split_prompt(line: &str) -> Option<(&str, &str)> {
     let (machine, input) = line.split_once("$ ")?;
     machine.chars().all(|c| c.is_ascii_lowercase()).then_some((machine, input))
 }

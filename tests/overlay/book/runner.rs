@@ -321,19 +321,19 @@ impl Process {
         self.output.lock().unwrap().clone()
     }
 
-    fn group(&self) -> Option<Pid> {
+    fn process_group(&self) -> Option<Pid> {
         i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
     }
 
     fn interrupt(&self) {
-        if let Some(group) = self.group() {
+        if let Some(group) = self.process_group() {
             let _ = kill_process_group(group, Signal::INT);
         }
     }
 
     fn kill(&mut self) {
         // The group's id is valid only until its leader has been reaped.
-        if let (Ok(None), Some(group)) = (self.child.try_wait(), self.group()) {
+        if let (Ok(None), Some(group)) = (self.child.try_wait(), self.process_group()) {
             let _ = kill_process_group(group, Signal::KILL);
         }
         let _ = self.child.wait();
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn matching_output_passes() {
+    fn a_page_whose_output_matches_has_no_mismatches() {
         assert_eq!(count_mismatches("```console\n$ echo a; echo b >&2\na\nb\n$ true\n```"), (0, 0));
         assert_eq!(count_mismatches("```console\nada$ echo ~ $CHINWAG_NAME\n/home/ada ada\n```"), (0, 0));
         assert_eq!(

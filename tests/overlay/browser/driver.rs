@@ -82,7 +82,7 @@ impl Browser {
     }
 
     /// Evaluates an expression in the page, and awaits it if it is a promise.
-    pub(super) async fn value(&mut self, expression: &str) -> Value {
+    pub(super) async fn evaluate(&mut self, expression: &str) -> Value {
         let request = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
         let reply = self.call("Runtime.evaluate", request).await;
         assert!(reply["exceptionDetails"].is_null(), "{expression}: {reply:#}");
@@ -91,26 +91,26 @@ impl Browser {
 
     /// Waits until a JavaScript expression is true. The timeout is long, because the minority side of a partition takes
     /// half a minute to declare the other members down.
-    pub(super) async fn until(&mut self, condition: &str) {
-        self.until_with_timeout(3 * TIMEOUT, condition).await;
+    pub(super) async fn wait_until(&mut self, condition: &str) {
+        self.wait_until_with_timeout(3 * TIMEOUT, condition).await;
     }
 
-    /// Like `until`, with a custom timeout.
-    pub(super) async fn until_with_timeout(&mut self, timeout: Duration, condition: &str) {
+    /// Like `wait_until`, with a custom timeout.
+    pub(super) async fn wait_until_with_timeout(&mut self, timeout: Duration, condition: &str) {
         let heading = "document.querySelector('main')?.innerText.slice(0, 600)";
         eventually_with_timeout(timeout, condition, async || {
             // While a page loads, it has no elements yet.
             let holds =
-                self.value(&format!("(() => {{ try {{ return !!({condition}) }} catch {{}} }})()")).await;
-            let shown = if holds == true { Value::Null } else { self.value(heading).await };
+                self.evaluate(&format!("(() => {{ try {{ return !!({condition}) }} catch {{}} }})()")).await;
+            let shown = if holds == true { Value::Null } else { self.evaluate(heading).await };
             ensure(holds == true, || format!("the page shows {shown:#}"))
         })
         .await;
     }
 
     /// Waits until the heading matches a regular expression.
-    pub(super) async fn until_heading(&mut self, pattern: &str) {
-        self.until(&format!("/{pattern}/.test(document.querySelector('h1').textContent)")).await;
+    pub(super) async fn wait_for_heading(&mut self, pattern: &str) {
+        self.wait_until(&format!("/{pattern}/.test(document.querySelector('h1').textContent)")).await;
     }
 
     /// Clicks the first element that a selector finds, with this text if one is given.
@@ -120,8 +120,8 @@ impl Browser {
             json!(selector),
             json!(text)
         );
-        self.until(&find).await;
-        self.value(&format!("{find}.click()")).await;
+        self.wait_until(&find).await;
+        self.evaluate(&format!("{find}.click()")).await;
     }
 
     /// Presses and releases a key.
@@ -151,7 +151,7 @@ impl Browser {
         let beyond = "document.documentElement.scrollWidth <= innerWidth ? [] : \
                       [...document.querySelectorAll('body *')].filter((e) => e.getBoundingClientRect().right > innerWidth) \
                       .map((e) => `${innerWidth} px: ${e.tagName} ${e.getAttribute('class')}`)";
-        assert_eq!(self.value(beyond).await, json!([]), "{screen:.60}");
+        assert_eq!(self.evaluate(beyond).await, json!([]), "{screen:.60}");
     }
 
     async fn call(&mut self, method: &str, params: Value) -> Value {

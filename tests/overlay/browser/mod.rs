@@ -64,12 +64,14 @@ async fn lab_page_shows_writes_and_injects_faults() {
     let env = TestEnv::new();
     let lab = WebServer::start(&env, "lab 5 --web").await;
     browser.open(lab.url()).await;
-    browser.until_heading("^All 5 members agree").await;
-    assert_eq!(browser.value("location.href.includes(sessionStorage.token)").await, false);
+    browser.wait_for_heading("^All 5 members agree").await;
+    assert_eq!(browser.evaluate("location.href.includes(sessionStorage.token)").await, false);
 
     // A write appears without a reload.
     env.run("-n beta set greeting hello").await.exits(0);
-    browser.until("/greeting = hello by beta/.test(document.querySelector('.writes').textContent)").await;
+    browser
+        .wait_until("/greeting = hello by beta/.test(document.querySelector('.writes').textContent)")
+        .await;
     check_keyboard(&mut browser).await;
     check_faults_and_recovery(&mut browser).await;
     check_small_screens(&mut browser).await;
@@ -78,73 +80,73 @@ async fn lab_page_shows_writes_and_injects_faults() {
 }
 
 async fn check_keyboard(browser: &mut Browser) {
-    browser.value("document.querySelector('input[type=range]').focus()").await;
+    browser.evaluate("document.querySelector('input[type=range]').focus()").await;
     for _ in 0..3 {
         browser.press("ArrowLeft").await;
     }
-    browser.until_heading("^At ").await;
+    browser.wait_for_heading("^At ").await;
     browser.press("End").await;
-    browser.until_heading("^All 5").await;
+    browser.wait_for_heading("^All 5").await;
 
     // The input keeps its focus and text while the page is redrawn.
-    browser.value("location.hash = '#/keys'").await;
-    browser.until("document.querySelector('input[type=search]')").await;
-    browser.value("document.querySelector('input[type=search]').focus()").await;
-    browser.value("window.drawn = 0, new MutationObserver(() => drawn++).observe(document, {subtree: true, childList: true, attributes: true, characterData: true})").await;
+    browser.evaluate("location.hash = '#/keys'").await;
+    browser.wait_until("document.querySelector('input[type=search]')").await;
+    browser.evaluate("document.querySelector('input[type=search]').focus()").await;
+    browser.evaluate("window.drawn = 0, new MutationObserver(() => drawn++).observe(document, {subtree: true, childList: true, attributes: true, characterData: true})").await;
     for letter in ["g", "r", "e"] {
         browser.press(letter).await;
         tokio::time::sleep(Duration::from_millis(700)).await;
     }
     let filter =
-        browser.value("[document.activeElement.type, document.activeElement.value, drawn > 0]").await;
+        browser.evaluate("[document.activeElement.type, document.activeElement.value, drawn > 0]").await;
     assert_eq!(filter, json!(["search", "gre", true]));
 }
 
 async fn check_faults_and_recovery(browser: &mut Browser) {
-    browser.value("location.hash = '#/lab'").await;
+    browser.evaluate("location.hash = '#/lab'").await;
     browser.click(&lab_button("epsilon", 2), "Pause").await;
-    browser.until_heading("epsilon is (suspected|down)").await;
+    browser.wait_for_heading("epsilon is (suspected|down)").await;
     browser.click(&lab_button("epsilon", 2), "Resume").await;
-    browser.until_heading("^All 5").await;
+    browser.wait_for_heading("^All 5").await;
 
     browser.click(&lab_button("beta", 3), "Kill").await;
-    browser.until_heading("beta is down").await;
+    browser.wait_for_heading("beta is down").await;
     browser.click(&lab_button("beta", 3), "Start").await;
-    browser.until_heading("^All 5").await;
+    browser.wait_for_heading("^All 5").await;
 
     browser.click(".tools button", "Cut in half").await;
-    browser.until_heading("delta and epsilon are down").await;
+    browser.wait_for_heading("delta and epsilon are down").await;
     // A restarted daemon stays on its side of the partition.
     browser.click(&lab_button("delta", 3), "Kill").await;
     browser.click(&lab_button("delta", 3), "Start").await;
     browser
-        .until(&format!("document.querySelector(\"{}\").textContent === 'Kill'", lab_button("delta", 3)))
+        .wait_until(&format!("document.querySelector(\"{}\").textContent === 'Kill'", lab_button("delta", 3)))
         .await;
     browser.click(".tools .choice button", "epsilon").await;
-    browser.until_heading("alpha, beta and gamma are down").await;
+    browser.wait_for_heading("alpha, beta and gamma are down").await;
     browser
-        .until(&format!(
+        .wait_until(&format!(
             "document.querySelector(\"{}\").closest('tr').querySelector('.is-sync')",
             lab_button("delta", 3)
         ))
         .await;
     browser.click(".tools button", "Write on both sides").await;
-    browser.until("document.querySelector('.writes').textContent.includes('hello from delta')").await;
+    browser.wait_until("document.querySelector('.writes').textContent.includes('hello from delta')").await;
     browser.click(".tools .choice button", "alpha").await;
-    browser.until_heading("delta and epsilon are down").await;
+    browser.wait_for_heading("delta and epsilon are down").await;
     browser.click(".tools button", "Heal the cut").await;
-    browser.until_heading("^All 5").await;
+    browser.wait_for_heading("^All 5").await;
     // Each side has overwritten the value, and neither write is lost.
-    browser.value("location.hash = '#/keys'").await;
-    browser.until_heading("greeting has two values").await;
+    browser.evaluate("location.hash = '#/keys'").await;
+    browser.wait_for_heading("greeting has two values").await;
 }
 
 async fn check_small_screens(browser: &mut Browser) {
     for (width, height) in [(320, 600), (390, 844), (768, 1024)] {
         browser.resize(width, height).await;
         for screen in ["", "keys", "keys/greeting", "reach", "lab", "member/beta"] {
-            browser.value(&format!("location.hash = '#/{screen}'")).await;
-            browser.until("document.querySelector('h1')").await;
+            browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
+            browser.wait_until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(300)).await;
             browser.assert_no_overflow(screen).await;
         }
@@ -199,20 +201,20 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     });
     let web = WebServer::start(env, &format!("web --socket {}", relay.socket().display())).await;
     browser.open(web.url()).await;
-    browser.until_heading("^All 2 members agree").await;
-    browser.until("document.querySelector('.strip').textContent.includes('<img src=x')").await;
-    browser.until("document.querySelector('.writes').textContent.includes('<img src=x')").await;
+    browser.wait_for_heading("^All 2 members agree").await;
+    browser.wait_until("document.querySelector('.strip').textContent.includes('<img src=x')").await;
+    browser.wait_until("document.querySelector('.writes').textContent.includes('<img src=x')").await;
     for width in [1440, 320] {
         browser.resize(width, 900).await;
         let key = paths::escape(&hostile_text(KEY_BYTES_MAX));
         for screen in
             ["", "keys", &format!("keys/{key}"), &format!("member/{}", paths::escape(&name)), "reach"]
         {
-            browser.value(&format!("location.hash = '#/{screen}'")).await;
-            browser.until("document.querySelector('h1')").await;
+            browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
+            browser.wait_until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(500)).await;
             let markup =
-                browser.value("[document.querySelectorAll('img, main script').length, window.ran ?? 0]");
+                browser.evaluate("[document.querySelectorAll('img, main script').length, window.ran ?? 0]");
             assert_eq!(markup.await, json!([0, 0]), "{screen:.60}");
             browser.assert_no_overflow(screen).await;
         }
@@ -238,7 +240,7 @@ async fn check_summaries(browser: &mut Browser) {
     let all = json!(cases);
     let summaries =
         format!("import('/summary.js').then(({{summarize}}) => {all}.map((c) => summarize(c.view)))");
-    let summaries = browser.value(&summaries).await;
+    let summaries = browser.evaluate(&summaries).await;
     for (case, summaries) in cases.iter().zip(summaries.as_array().unwrap()) {
         assert_eq!(
             (&summaries["heading"], &summaries["line"]),
@@ -253,19 +255,19 @@ async fn check_disconnect(browser: &mut Browser, env: &TestEnv, alpha: &mut Daem
     let web = WebServer::start(env, "-n alpha web").await;
     browser.resize(1440, 900).await;
     browser.open(web.url()).await;
-    browser.until_heading("^All 2 members agree").await;
+    browser.wait_for_heading("^All 2 members agree").await;
     let silent = "document.querySelector('h1').textContent === 'alpha does not answer.'";
 
     alpha.pause();
-    browser.until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
+    browser.wait_until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
     alpha.resume();
-    browser.until_heading("^All 2 members agree").await;
+    browser.wait_for_heading("^All 2 members agree").await;
 
     alpha.kill_9();
-    browser.until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
+    browser.wait_until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
     alpha.restart().await;
-    browser.until_heading("^All 2 members agree").await;
+    browser.wait_for_heading("^All 2 members agree").await;
 
     web.interrupt().await;
-    browser.until_heading("^Connection lost").await;
+    browser.wait_for_heading("^Connection lost").await;
 }

@@ -2,9 +2,9 @@
 
 use super::net::{ALL, MACHINES, NAMES, Net};
 use super::recorder::Recorder;
-use super::workload::{Load, check_converged, declared_down};
+use super::workload::{Load, check_converged, logged_down_declarations};
 use crate::support::history::{Answer, History};
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, register, set};
 use chinwag_api::{CellQuery, Kind, MemberState, ReachAnswer};
 use chinwag_sim::observation::Host;
@@ -29,15 +29,15 @@ async fn five_members_converge_despite_delay_and_loss() {
     let daemons = net.overlay(&env, &recorder).await;
     let met = started.elapsed();
     let load = Load::begin("all", &daemons, &recorder);
-    tokio::time::sleep(Duration::from_secs(if is_long() { 12 } else { 4 })).await;
-    let history = load.end().await;
+    tokio::time::sleep(Duration::from_secs(if is_long_run() { 12 } else { 4 })).await;
+    let history = load.stop_and_take_history().await;
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
     let (seen, writes) = (net.stats(), history.count(Answer::Acknowledged));
     eprintln!("met after {met:?}; {writes} writes, equal {converged_after:?} after the last; {seen:?}");
     assert!(writes > 0 && seen.lost > 0, "{seen:?}");
     assert!(seen.tcp > 0 && seen.udp > 0, "both transports: {seen:?}");
-    assert_eq!(declared_down(&daemons), []);
+    assert_eq!(logged_down_declarations(&daemons), []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -63,12 +63,12 @@ async fn all_members_detect_a_crash_despite_delay_and_loss() {
     })
     .await;
     let known = killed.elapsed();
-    let history = load.end().await;
+    let history = load.stop_and_take_history().await;
     check_converged(&history, others).await;
     // Check only that the crash was detected, not how long detection took.
     recorder.check(&daemons.each_ref(), &[MACHINES - 1], known).await;
     eprintln!("known to all {known:?} after kill -9");
-    let dead = declared_down(&daemons);
+    let dead = logged_down_declarations(&daemons);
     assert!(dead.iter().all(|(_, member)| member == NAMES[MACHINES - 1]), "{dead:?}");
 }
 
@@ -96,7 +96,7 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
     let (env, recorder) = (TestEnv::new(), Recorder::default());
     let daemons = net.overlay(&env, &recorder).await;
     let mut history = History::default();
-    let duration = Duration::from_secs(if is_long() { 20 } else { 8 });
+    let duration = Duration::from_secs(if is_long_run() { 20 } else { 8 });
     // One pair is connected by TCP, the other by QUIC.
     for (from, to) in [(1, 2), (3, 4)] {
         let load = Load::begin(NAMES[from], &daemons, &recorder);
@@ -111,14 +111,14 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
             assert_reach_reports_cut(&daemons[asked], [NAMES[from], NAMES[to]]).await;
         }
         net.heal(&[from], &[to], &recorder);
-        history.append(load.end().await);
+        history.append(load.stop_and_take_history().await);
         history.append(around);
         let converged_after = check_converged(&history, &daemons).await;
         eprintln!("all agree {converged_after:?} after the cut from {} to {}", NAMES[from], NAMES[to]);
     }
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
     // The three other members reach both ends of the cut, so indirect probes succeed.
-    assert_eq!(declared_down(&daemons), []);
+    assert_eq!(logged_down_declarations(&daemons), []);
 }
 
 /// Checks that `reach` gets answers from all members and reports only the two `ends` as unreachable. Both directions
@@ -146,8 +146,8 @@ async fn partition_loses_no_write_of_either_side() {
     let (few, many) = ([0, 1], [2, 3, 4]);
     net.cut(&few, &many, &recorder);
     net.cut(&many, &few, &recorder);
-    tokio::time::sleep(Duration::from_secs(if is_long() { 40 } else { 20 })).await;
-    let history = load.end().await;
+    tokio::time::sleep(Duration::from_secs(if is_long_run() { 40 } else { 20 })).await;
+    let history = load.stop_and_take_history().await;
     let digests = [daemons[0].status().await.digest, daemons[4].status().await.digest];
     assert_ne!(digests[0], digests[1], "both sides wrote");
     net.heal(&few, &many, &recorder);
@@ -157,7 +157,7 @@ async fn partition_loses_no_write_of_either_side() {
     let writes = history.count(Answer::Acknowledged);
     eprintln!("{writes} writes in the partition; all equal {converged_after:?} after it; {:?}", net.stats());
     assert!(net.stats().cut > 0, "the cut was real");
-    let dead = declared_down(&daemons);
+    let dead = logged_down_declarations(&daemons);
     let side = |name: &str| NAMES.iter().position(|n| *n == name).is_some_and(|n| n < few.len());
     assert!(dead.iter().all(|(by, member)| side(by) != side(member)), "only across the partition: {dead:?}");
 }
@@ -170,7 +170,7 @@ async fn no_member_is_declared_down_during_delay_spikes() {
     let (env, recorder) = (TestEnv::new(), Recorder::default());
     let daemons = net.overlay(&env, &recorder).await;
     let load = Load::begin("all", &daemons, &recorder);
-    for spike in 0..if is_long() { 10 } else { 4 } {
+    for spike in 0..if is_long_run() { 10 } else { 4 } {
         // Delay the links of one member in both directions; the next spike affects another member.
         let one = [spike % MACHINES];
         for (from, to) in [(&one[..], &ALL[..]), (&ALL[..], &one[..])] {
@@ -180,11 +180,11 @@ async fn no_member_is_declared_down_during_delay_spikes() {
         net.change_all(|link| link.delay = DELAY);
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    let history = load.end().await;
+    let history = load.stop_and_take_history().await;
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
     eprintln!("{} writes; equal {converged_after:?} after the last", history.count(Answer::Acknowledged));
-    assert_eq!(declared_down(&daemons), []);
+    assert_eq!(logged_down_declarations(&daemons), []);
 }
 
 /// A client that writes on one side of a cut and reads on the other with the write's token gets a timeout, and the

@@ -2,13 +2,13 @@
 
 use super::rng::Rng;
 use crate::full_disk::Disk;
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TestEnv, add, eventually, incr, register, set, wait_converged};
 use chinwag_api::{Bytes, Content, Count, Kind, MemberState, Wait, WriteRequest};
 use std::collections::BTreeSet;
 
 /// Writes values through each daemon, and waits until all members have them.
-async fn fill(daemons: &[&Daemon], round: usize) {
+async fn write_test_values(daemons: &[&Daemon], round: usize) {
     for daemon in daemons {
         let ops = vec![
             set(format!("k/{}/{round}", daemon.name), "a value"),
@@ -19,8 +19,8 @@ async fn fill(daemons: &[&Daemon], round: usize) {
     }
 }
 
-/// Checks that each daemon has the values of this many `fill` writes.
-async fn assert_filled(daemons: &[&Daemon], fills: usize) {
+/// Checks that each daemon has the values of this many writes by `write_test_values`.
+async fn assert_has_test_values(daemons: &[&Daemon], fills: usize) {
     wait_converged(daemons).await;
     for daemon in daemons {
         let Ok(Content::Set { elements }) = daemon.get("s").await else { panic!("a set") };
@@ -37,7 +37,7 @@ async fn assert_filled(daemons: &[&Daemon], fills: usize) {
 async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
-    fill(&[&alpha, &beta, &gamma], 0).await;
+    write_test_values(&[&alpha, &beta, &gamma], 0).await;
     let id = gamma.status().await.id;
 
     // The running daemon may create a file during the deletion, so retry.
@@ -58,19 +58,19 @@ async fn member_with_a_deleted_data_directory_rejoins_and_syncs() {
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.get("meanwhile").await, Ok(register("v")));
     alpha.write_everywhere(vec![chinwag_api::WriteOp::Del { key: "meanwhile".into(), kind: None }]).await;
-    assert_filled(&[&alpha, &beta, &gamma], 3).await;
+    assert_has_test_values(&[&alpha, &beta, &gamma], 3).await;
 }
 
 /// Values written through several members, one of which may stop at any time.
 #[derive(Default)]
-struct Written {
+struct WrittenValues {
     /// Values that all members have stored.
     durable: BTreeSet<Bytes>,
     /// Unacknowledged values.
     uncertain: BTreeSet<Bytes>,
 }
 
-impl Written {
+impl WrittenValues {
     /// Writes a register, a counter and a set element through `daemon`. Returns whether all members have stored them,
     /// which is false if a member has stopped.
     async fn write(&mut self, daemon: &Daemon, is_damaged: bool, round: usize) -> bool {
@@ -105,11 +105,11 @@ impl Written {
 /// error message says. The error may appear at the start, or later, when the daemon first reads a damaged page.
 #[tokio::test]
 async fn bit_flips_in_one_store_lose_no_replicated_write() {
-    let rounds = if is_long() { 20 } else { 3 };
+    let rounds = if is_long_run() { 20 } else { 3 };
     let mut rng = Rng::from_clock();
     let env = TestEnv::new();
     let [alpha, beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
-    let mut written = Written::default();
+    let mut written = WrittenValues::default();
     let (mut refused, mut stopped) = (0, 0);
     for round in 0..rounds {
         let (data, store) = (gamma.data.clone(), gamma.data.join("store.redb"));
@@ -119,15 +119,15 @@ async fn bit_flips_in_one_store_lose_no_replicated_write() {
             gamma.kill_9();
             let mut bytes = std::fs::read(&store).unwrap();
             for _ in 0..64 {
-                let at = rng.below(bytes.len() as u64) as usize;
-                bytes[at] ^= 1 << rng.below(8);
+                let at = rng.number_below(bytes.len() as u64) as usize;
+                bytes[at] ^= 1 << rng.number_below(8);
             }
             std::fs::write(&store, bytes).unwrap();
             // Also flip one bit in the used part of the journal.
             let journal = data.join("store.journal");
             let mut bytes = std::fs::read(&journal).unwrap();
             let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-            bytes[rng.below(used as u64) as usize] ^= 1 << rng.below(8);
+            bytes[rng.number_below(used as u64) as usize] ^= 1 << rng.number_below(8);
             std::fs::write(&journal, bytes).unwrap();
             // The other members still accept writes.
             alpha.write(vec![set("meanwhile", &round.to_string())]).await.unwrap();

@@ -4,7 +4,7 @@ use super::recorder::Recorder;
 use super::workload::{Load, check_converged};
 use crate::support::history::Answer;
 use crate::support::{TIMEOUT, TestEnv, ensure, eventually};
-use crate::unauthenticated::{noise, port, resident_kib};
+use crate::unauthenticated::{port, random_bytes, resident_kib};
 use chinwag_base::address::Transport;
 use chinwag_sim::observation::Host;
 use std::io::Write as _;
@@ -31,7 +31,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
         for seed in 0..CONNECTIONS {
             // The daemon may refuse or close the connection.
             let Ok(mut stream) = TcpStream::connect(at) else { continue };
-            let _ = stream.write_all(&noise(seed + 1, 1 << (seed % 13)));
+            let _ = stream.write_all(&random_bytes(seed + 1, 1 << (seed % 13)));
             // Every third connection stays open, so that the open connections exceed the daemon's limit.
             if seed % 3 == 0 {
                 held.push(stream);
@@ -44,7 +44,7 @@ async fn garbage_connections_do_not_disrupt_writes() {
     // On a fast machine the connections end after a few writes, but the checkers need some writes of each kind.
     let more = async || ensure(load.done() >= WRITES_MIN, || format!("{} writes", load.done()));
     eventually("the writers make progress", more).await;
-    let history = load.end().await;
+    let history = load.stop_and_take_history().await;
     check_converged(&history, &daemons).await;
     drop(held);
     eprintln!("{CONNECTIONS} connections in {took:?}, and {writes} writes meanwhile");

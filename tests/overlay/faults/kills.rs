@@ -8,7 +8,7 @@ use super::recorder::Recorder;
 use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};
 use crate::support::history::Answer;
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::writer::{Writer, state, state_filtered};
 use crate::support::{Daemon, TIMEOUT, TestEnv, wait_converged};
 use chinwag_sim::observation::Host;
@@ -29,8 +29,8 @@ struct KillPlan {
 
 impl KillPlan {
     fn random(rng: &mut Rng) -> Self {
-        let start = Duration::from_micros(rng.below(STARTUP_KILL_DELAY_MAX.as_micros() as u64));
-        KillPlan { uptime: Uptime::random(rng), start: (rng.below(2) == 0).then_some(start) }
+        let start = Duration::from_micros(rng.number_below(STARTUP_KILL_DELAY_MAX.as_micros() as u64));
+        KillPlan { uptime: Uptime::random(rng), start: (rng.number_below(2) == 0).then_some(start) }
     }
 
     fn kills(&self) -> usize {
@@ -71,7 +71,7 @@ async fn kill_and_restart(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn random_kills_of_all_members_lose_no_acknowledged_write() {
-    let rounds = if is_long() { 102 } else { 4 };
+    let rounds = if is_long_run() { 102 } else { 4 };
     let mut rng = Rng::from_clock();
     let (env, recorder, hosts) = (TestEnv::new(), Recorder::default(), [Host(0), Host(1), Host(2)]);
     hosts.iter().for_each(|host| recorder.record_start(*host));

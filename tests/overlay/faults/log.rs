@@ -102,7 +102,7 @@ impl Reader<'_> {
             "write.applied" => Fact::Applied {
                 host: self.host,
                 key: entry.field("key").parse().ok()?,
-                what: self.what(entry)?,
+                what: self.change_kind(entry)?,
                 local: entry.field("path") == "local",
             },
             _ => return None,
@@ -119,18 +119,18 @@ impl Reader<'_> {
             state,
             generation: generation.map(Generation::new),
             incarnation: incarnation.map(Incarnation::new),
-            unverified: flag(entry, "unverified"),
+            unverified: bool_field(entry, "unverified"),
         })
     }
 
-    fn what(&self, entry: &LogEvent) -> Option<ChangeKind> {
+    fn change_kind(&self, entry: &LogEvent) -> Option<ChangeKind> {
         let value = || Value::new(entry.field("value").as_bytes()).ok();
         Some(match entry.field("op") {
             "set" => ChangeKind::Set {
                 value: value()?,
                 was: self.previous_values(entry),
-                concurrent: flag(entry, "concurrent"),
-                shown: !flag(entry, "hidden"),
+                concurrent: bool_field(entry, "concurrent"),
+                shown: !bool_field(entry, "hidden"),
             },
             "del" => ChangeKind::Deleted {
                 kind: match entry.field("kind") {
@@ -140,10 +140,16 @@ impl Reader<'_> {
                     _ => Kind::Set,
                 },
                 was: self.previous_values(entry),
-                survives: flag(entry, "survives"),
+                survives: bool_field(entry, "survives"),
             },
-            "incr" => ChangeKind::Incremented { by: number(entry, "by")?, total: number(entry, "total")? },
-            "reset" => ChangeKind::Reset { taken: number(entry, "taken")?, total: number(entry, "total")? },
+            "incr" => ChangeKind::Incremented {
+                by: number_field(entry, "by")?,
+                total: number_field(entry, "total")?,
+            },
+            "reset" => ChangeKind::Reset {
+                taken: number_field(entry, "taken")?,
+                total: number_field(entry, "total")?,
+            },
             "add" => ChangeKind::Added { element: value()? },
             "rm" => ChangeKind::Removed { element: value()? },
             "enable" => ChangeKind::Enabled,
@@ -158,12 +164,12 @@ impl Reader<'_> {
     }
 }
 
-fn flag(entry: &LogEvent, field: &str) -> bool {
+fn bool_field(entry: &LogEvent, field: &str) -> bool {
     entry.fields.get(field).and_then(|value| value.as_bool()).unwrap_or_default()
 }
 
 /// Reads a numeric field of a log entry. A number that exceeds 64 bits is logged as a string of digits.
-fn number(entry: &LogEvent, field: &str) -> Option<i128> {
+fn number_field(entry: &LogEvent, field: &str) -> Option<i128> {
     let value = entry.fields.get(field)?;
     value.as_i64().map(i128::from).or_else(|| value.as_str()?.parse().ok())
 }
@@ -218,25 +224,28 @@ mod tests {
         checkers.violations().iter().map(|violation| violation.checker).collect()
     }
 
-    fn member(at: u64, event: &str, inc: u64) -> String {
+    fn member_log_line(at: u64, event: &str, inc: u64) -> String {
         let fields = format!(r#"{{"name":"alpha","incarnation":{inc},"generation":"7","unverified":false}}"#);
         format!(r#"{{"at_unix_ms":{at},"level":"info","event":"member.{event}","fields":{fields}}}"#)
     }
 
-    fn applied(at: u64, what: &str) -> String {
+    fn applied_log_line(at: u64, what: &str) -> String {
         let fields = format!(r#"{{"key":"set/a","path":"local","op":"{what}","value":"v"}}"#);
         format!(r#"{{"at_unix_ms":{at},"level":"info","event":"write.applied","fields":{fields}}}"#)
     }
 
     #[test]
     fn valid_log_has_no_violations() {
-        assert_eq!(failed_checkers(&[&member(3_000, "alive", 1), &applied(2_000, "add")]), [""; 0]);
+        assert_eq!(
+            failed_checkers(&[&member_log_line(3_000, "alive", 1), &applied_log_line(2_000, "add")]),
+            [""; 0]
+        );
     }
 
     #[test]
     fn declaring_a_running_member_down_is_detected() {
         assert_eq!(
-            failed_checkers(&[&member(3_000, "alive", 1), &member(50_000, "down", 1)]),
+            failed_checkers(&[&member_log_line(3_000, "alive", 1), &member_log_line(50_000, "down", 1)]),
             ["false-death"]
         );
     }
@@ -244,14 +253,15 @@ mod tests {
     #[test]
     fn decreasing_incarnation_is_detected() {
         assert_eq!(
-            failed_checkers(&[&member(3_000, "alive", 2), &member(4_000, "alive", 1)]),
+            failed_checkers(&[&member_log_line(3_000, "alive", 2), &member_log_line(4_000, "alive", 1)]),
             ["incarnations"]
         );
     }
 
     #[test]
     fn resurrected_element_is_detected() {
-        let entries = [applied(2_000, "add"), applied(3_000, "rm"), applied(4_000, "add")];
+        let entries =
+            [applied_log_line(2_000, "add"), applied_log_line(3_000, "rm"), applied_log_line(4_000, "add")];
         assert!(failed_checkers(&entries.each_ref().map(String::as_str)).contains(&"resurrection"));
     }
 

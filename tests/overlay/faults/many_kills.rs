@@ -5,7 +5,7 @@ use super::rng::Rng;
 use super::workload::{Load, Uptime, history_of};
 use crate::support::TestEnv;
 use crate::support::history::Answer;
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::writer::{Writer, state};
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ const KILLS_BETWEEN_CHECKS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_passes_check_after_each_of_many_kills() {
-    let kills = if is_long() { 1_000 } else { 10 };
+    let kills = if is_long_run() { 1_000 } else { 10 };
     let mut rng = Rng::from_clock();
     let env = TestEnv::new();
     // Frequent checkpoints, so that some kills interrupt them.

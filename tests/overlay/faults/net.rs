@@ -87,8 +87,8 @@ impl Net {
     }
 
     /// The command prefix that runs a program on a machine.
-    pub(crate) fn program(&self, machine: usize) -> [&str; 4] {
-        self.machines[machine].program()
+    pub(crate) fn command_prefix(&self, machine: usize) -> [&str; 4] {
+        self.machines[machine].command_prefix()
     }
 
     /// Starts the daemon of a machine.
@@ -100,7 +100,7 @@ impl Net {
             1 | 2 => format!("/ip4/{address}/tcp/7171"),
             _ => format!("/ip4/{address}/udp/7171/quic-v1"),
         };
-        let program = self.program(machine);
+        let program = self.command_prefix(machine);
         env.start_under(&program, NAMES[machine], &["--listen", &listen, "--mdns=off"], first_start_flags)
             .await
     }

@@ -64,7 +64,7 @@ async fn every_members_default_log_shows_a_partition_and_its_repair() {
             None => None,
         };
         flags.extend(invite.iter().flat_map(|token| ["--join", token]));
-        daemons.push(env.start_under(&net.program(machine), name, &flags, &[]).await);
+        daemons.push(env.start_under(&net.command_prefix(machine), name, &flags, &[]).await);
     }
     let all: Vec<&Daemon> = daemons.iter().collect();
     wait_converged(&all).await;

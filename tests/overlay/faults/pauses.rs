@@ -2,9 +2,9 @@
 
 use super::recorder::Recorder;
 use super::rng::Rng;
-use super::workload::{Load, check_converged, declared_down};
+use super::workload::{Load, check_converged, logged_down_declarations};
 use crate::support::history::Answer;
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::{TIMEOUT, TestEnv};
 use chinwag_sim::observation::Host;
 use std::time::{Duration, Instant};
@@ -22,23 +22,23 @@ async fn repeated_pauses_lose_no_write_and_no_running_member_is_declared_down() 
     (0..3).for_each(|host| recorder.record_start(Host(host)));
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
     let load = Load::begin("all", &daemons, &recorder);
-    let duration = Duration::from_secs(if is_long() { 40 } else { 8 });
+    let duration = Duration::from_secs(if is_long_run() { 40 } else { 8 });
     let (started, mut pauses) = (Instant::now(), 0);
     while started.elapsed() < duration {
         // Never pause the first daemon: it runs throughout, so no member may declare it down.
-        let one = 1 + rng.below(2) as usize;
+        let one = 1 + rng.number_below(2) as usize;
         recorder.record_pause(Host(one as u32));
         daemons[one].pause();
-        tokio::time::sleep(Duration::from_millis(rng.below(PAUSE_MS_MAX))).await;
+        tokio::time::sleep(Duration::from_millis(rng.number_below(PAUSE_MS_MAX))).await;
         recorder.record_resume(Host(one as u32));
         daemons[one].resume();
-        tokio::time::sleep(Duration::from_millis(rng.below(RUN_MS_MAX))).await;
+        tokio::time::sleep(Duration::from_millis(rng.number_below(RUN_MS_MAX))).await;
         pauses += 1;
     }
-    let history = load.end().await;
+    let history = load.stop_and_take_history().await;
     let converged_after = check_converged(&history, &daemons).await;
     recorder.check(&daemons.each_ref(), &[], TIMEOUT).await;
-    let (writes, dead) = (history.count(Answer::Acknowledged), declared_down(&daemons));
+    let (writes, dead) = (history.count(Answer::Acknowledged), logged_down_declarations(&daemons));
     eprintln!(
         "{writes} writes in {pauses} pauses, equal {converged_after:?} after the last; declared dead: {dead:?}"
     );

@@ -26,7 +26,7 @@ struct Recording {
 
 /// Returns generous time limits for the checkers, because a busy machine is slow. These tests check that events happen,
 /// not how fast.
-fn deadlines(crash_known: Duration) -> TimeLimits {
+fn generous_time_limits(crash_known: Duration) -> TimeLimits {
     TimeLimits { crash_known, meshed: TIMEOUT, converged: TIMEOUT, grace_period: Duration::from_secs(10) }
 }
 
@@ -123,7 +123,7 @@ impl Recorder {
         }
         let mut observations = log::sort_by_time(facts);
         let removed = log::remove_unlogged_answers(&mut observations);
-        let mut checkers = checkers::all(deadlines(crash_known));
+        let mut checkers = checkers::all(generous_time_limits(crash_known));
         observations.iter().for_each(|observation| checkers.observe(observation));
         let violations = checkers.violations();
         assert!(violations.is_empty(), "{violations:#?}");

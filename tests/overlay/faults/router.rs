@@ -70,7 +70,7 @@ impl LinkState {
             stats.cut += 1;
             return None;
         }
-        if self.rng.below(1_000) < self.link.loss_permille {
+        if self.rng.number_below(1_000) < self.link.loss_permille {
             stats.lost += 1;
             return None;
         }

@@ -3,7 +3,7 @@
 //!
 //! Only the log may grow, up to its limit, which is low here. Once the log is full, neither memory nor the store may grow.
 
-use crate::support::settings::is_long;
+use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TestEnv, del, set, wait_converged};
 use chinwag_api::{Client, WriteRequest};
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const GROWTH_PERCENT_MAX: u64 = 5;
 const SAMPLES: usize = 80;
 
 fn duration() -> Duration {
-    Duration::from_secs(if is_long() { 600 } else { 20 })
+    Duration::from_secs(if is_long_run() { 600 } else { 20 })
 }
 
 /// One sample of a daemon's resource use: resident memory and the size of the store's file, in bytes.
@@ -27,7 +27,7 @@ struct ResourceSample {
     disk: u64,
 }
 
-fn size(daemon: &Daemon) -> ResourceSample {
+fn sample_resources(daemon: &Daemon) -> ResourceSample {
     let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     let kib: u64 = line.trim().trim_end_matches("kB").trim().parse().unwrap();
@@ -102,7 +102,7 @@ impl<'a> Soak<'a> {
                 self.keys = churn(&self.daemons[turn].0.client, self.keys).await;
             }
             for (daemon, series) in &mut self.daemons {
-                series.0.push(size(daemon));
+                series.0.push(sample_resources(daemon));
             }
         }
     }
@@ -164,7 +164,7 @@ async fn key_churn_does_not_grow_an_overlay_with_a_member_down() {
 }
 
 #[test]
-fn growth_above_the_limit_is_detected() {
+fn resource_growth_above_the_limit_is_detected() {
     let series = |growth: u64| {
         ResourceSamples(
             (0..80)

@@ -25,8 +25,8 @@ pub(crate) struct Uptime {
 
 impl Uptime {
     pub(crate) fn random(rng: &mut Rng) -> Self {
-        let tail = Duration::from_micros(rng.below(KILL_JITTER_MAX.as_micros() as u64));
-        Uptime { writes: rng.below(UPTIME_WRITES_MAX) as usize, tail }
+        let tail = Duration::from_micros(rng.number_below(KILL_JITTER_MAX.as_micros() as u64));
+        Uptime { writes: rng.number_below(UPTIME_WRITES_MAX) as usize, tail }
     }
 }
 
@@ -89,7 +89,7 @@ impl Load {
     }
 
     /// Stops the writers, and returns their history.
-    pub(crate) async fn end(self) -> History {
+    pub(crate) async fn stop_and_take_history(self) -> History {
         history_of(&self.stop().await)
     }
 }
@@ -114,7 +114,7 @@ pub(crate) async fn check_converged(history: &History, daemons: &[Daemon]) -> Du
 }
 
 /// Returns a pair (declaring daemon, member) for each time that a daemon logged a member as down.
-pub(crate) fn declared_down(daemons: &[Daemon]) -> Vec<(String, String)> {
+pub(crate) fn logged_down_declarations(daemons: &[Daemon]) -> Vec<(String, String)> {
     let by = |daemon: &Daemon| {
         let rows = daemon.events("member.down").into_iter();
         rows.map(|row| (daemon.name.clone(), row.field("name").to_owned())).collect::<Vec<_>>()

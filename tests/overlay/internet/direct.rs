@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn members_behind_easy_nats_always_connect_directly() {
+async fn members_behind_port_preserving_nats_always_connect_directly() {
     let mut slowest = Duration::ZERO;
     for _ in 0..10 {
         let Some(net) = Internet::new(&[Server, EasyNat, EasyNat]) else { return };

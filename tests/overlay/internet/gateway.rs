@@ -26,7 +26,7 @@ impl Gateway {
     pub(super) fn start(router: &Arc<Namespace>, external: Ipv4Addr, protocol: &str) -> Arc<Self> {
         let gateway = Arc::new(Gateway { router: router.clone(), external, rules: Mutex::default() });
         let port = if protocol == "UPnP" { 1900 } else { 5351 };
-        let udp = router.within(|| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap());
+        let udp = router.call_inside(|| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).unwrap());
         udp.join_multicast_v4(&Ipv4Addr::new(239, 255, 255, 250), &LAN).unwrap();
         udp.set_nonblocking(true).unwrap();
         let answer = match protocol {
@@ -97,7 +97,7 @@ impl Gateway {
     }
 
     async fn serve_http(self: Arc<Self>) {
-        let listener = self.router.within(|| std::net::TcpListener::bind((LAN, 5000)).unwrap());
+        let listener = self.router.call_inside(|| std::net::TcpListener::bind((LAN, 5000)).unwrap());
         listener.set_nonblocking(true).unwrap();
         let listener = TcpListener::from_std(listener).unwrap();
         while let Ok((mut stream, from)) = listener.accept().await {

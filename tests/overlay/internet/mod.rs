@@ -23,7 +23,7 @@ use testbed::Host;
 const DIRECT: &str = "direct";
 
 /// The route to a peer, as in the VIA column of `members`.
-async fn via(host: &Host, peer: &Host) -> Option<String> {
+async fn route_to_peer(host: &Host, peer: &Host) -> Option<String> {
     let member = host.member(&peer.name).await?;
     if member.via? == Via::Direct { Some(DIRECT.into()) } else { member.relay }
 }
@@ -33,7 +33,7 @@ async fn wait_connected(hosts: &[&Host], routes: &[&str]) {
     for host in hosts {
         for peer in hosts.iter().filter(|peer| peer.name != host.name) {
             eventually(&format!("{} reaches {} by {routes:?}", host.name, peer.name), async || {
-                let via = via(host, peer).await;
+                let via = route_to_peer(host, peer).await;
                 ensure(via.as_deref().is_some_and(|via| routes.contains(&via)), || format!("{via:?}"))
             })
             .await;

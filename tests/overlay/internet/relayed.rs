@@ -3,9 +3,9 @@
 use super::testbed::Site::{EasyNat, HardNat, Server, UdpBlocked};
 use super::testbed::{Host, Internet};
 use super::{
-    DIRECT, report_time, under_load, via, wait_all_converged, wait_connected, wait_for_reach_status,
+    DIRECT, report_time, route_to_peer, under_load, wait_all_converged, wait_connected, wait_for_reach_status,
 };
-use crate::dht::noise;
+use crate::dht::random_bytes;
 use crate::support::{ensure, eventually_with_timeout};
 use chinwag_api::client::file;
 use chinwag_api::{DhtBlobQuery, MemberState};
@@ -47,7 +47,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
 
     bob.run("dht put colour blue --w 4").await.exits(0);
     assert_eq!(dan.run("dht get colour").await.exits(0).out.trim(), "blue");
-    let (bytes, started) = (noise(64 << 20, 1), Instant::now());
+    let (bytes, started) = (random_bytes(64 << 20, 1), Instant::now());
     let added = file::add(&bob.client, &mut &bytes[..], &DhtBlobQuery::default(), |_| {}).await.unwrap();
     let copy = dan.data.with_extension("copy");
     dan.run(&format!("dht cat {} -O {}", added.hash, copy.display())).await.exits(0);
@@ -67,7 +67,8 @@ async fn a_relayed_connection_becomes_direct_under_load() {
         // Waits until the first dials have timed out, so that only hole punching can connect bob and cyn.
         sleep(Duration::from_secs(13)).await;
         net.cut(1, 2, false);
-        let is_direct = async || ensure(via(&bob, &cyn).await.as_deref() == Some(DIRECT), String::new);
+        let is_direct =
+            async || ensure(route_to_peer(&bob, &cyn).await.as_deref() == Some(DIRECT), String::new);
         eventually_with_timeout(Duration::from_secs(60), "hole punching connects them", is_direct).await;
         sleep(Duration::from_secs(3)).await;
     };
@@ -142,7 +143,7 @@ async fn saturated_link_causes_no_suspicion() {
     let fill = async {
         while is_running() {
             sent += 4;
-            file::add(&bob.client, &mut &noise(4 << 20, sent)[..], &DhtBlobQuery::default(), |_| {})
+            file::add(&bob.client, &mut &random_bytes(4 << 20, sent)[..], &DhtBlobQuery::default(), |_| {})
                 .await
                 .unwrap();
         }

@@ -2,7 +2,7 @@
 
 use super::testbed::Internet;
 use super::testbed::Site::{EasyNat, Server};
-use super::{DIRECT, report_time, under_load, via, wait_connected};
+use super::{DIRECT, report_time, route_to_peer, under_load, wait_connected};
 use crate::support::eventually_with_timeout;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ async fn members_that_both_moved_reconnect_through_the_bittorrent_dht() {
     let Some(net) = Internet::new(&[Server, EasyNat, EasyNat, EasyNat]) else { return };
     let dht = net
         .site(0)
-        .within(|| mainline::Testnet::builder(5).bind_address(Internet::address(0)).build().unwrap());
+        .call_inside(|| mainline::Testnet::builder(5).bind_address(Internet::address(0)).build().unwrap());
     let flags = ["--rendezvous", &dht.bootstrap.join(",")];
     let mut bob = net.init("bob", 1, &flags).await;
     let mut cyn = net.join("cyn", 1, &bob, &flags).await;
@@ -27,7 +27,7 @@ async fn members_that_both_moved_reconnect_through_the_bittorrent_dht() {
     bob.restart().await;
     cyn.restart().await;
     let meet = async {
-        let has_met = async || via(&bob, &cyn).await.ok_or_else(String::new);
+        let has_met = async || route_to_peer(&bob, &cyn).await.ok_or_else(String::new);
         eventually_with_timeout(Duration::from_secs(180), "they meet", has_met).await;
         report_time("both have moved, through rendezvous", started.elapsed(), 90);
     };

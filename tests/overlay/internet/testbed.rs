@@ -119,7 +119,12 @@ impl Internet {
         };
         let env = TestEnv::with_lock(self.lock.clone());
         let daemon = env
-            .start_under(&machine.program(), name, &[flags, &["--mdns=off"]].concat(), first_start_flags)
+            .start_under(
+                &machine.command_prefix(),
+                name,
+                &[flags, &["--mdns=off"]].concat(),
+                first_start_flags,
+            )
             .await;
         Host { daemon, env, machine, number }
     }
@@ -134,7 +139,7 @@ impl Internet {
 fn make_router(router: &Namespace, kind: Site) -> Result<(), String> {
     router.run("ip link add lan up type bridge forward_delay 0 mcast_snooping 0")?;
     router.run("ip address add 192.168.1.1/24 dev lan")?;
-    router.within(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
+    router.call_inside(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")).map_err(|e| e.to_string())?;
     let ports = if kind == Site::HardNat { "fully-random" } else { "" };
     let udp = if kind == Site::UdpBlocked { "oifname wan meta l4proto udp drop;" } else { "" };
     // Unsolicited packets are dropped silently. With an ICMP error, the router would track their flow, and map the

@@ -93,7 +93,7 @@ impl History {
             violations.extend(check_element(
                 at,
                 set_ops,
-                read.entry(&at.0).or_insert_with(|| members(&at.0, state)),
+                read.entry(&at.0).or_insert_with(|| set_elements(&at.0, state)),
             ));
         }
         violations.extend(self.increments.iter().filter_map(|(key, by)| check_counter(key, by, state)));
@@ -132,7 +132,7 @@ fn check_register(
     (!possible.contains(&&read)).then(|| format!("{key}: read {read:?}, expected one of {possible:?}"))
 }
 
-fn members<'a>(key: &str, state: &'a BTreeMap<String, Content>) -> Result<BTreeSet<&'a str>, String> {
+fn set_elements<'a>(key: &str, state: &'a BTreeMap<String, Content>) -> Result<BTreeSet<&'a str>, String> {
     match state.get(key) {
         None => Ok(BTreeSet::new()),
         Some(Content::Set { elements }) => Ok(elements.iter().filter_map(|e| e.as_text()).collect()),
@@ -168,7 +168,7 @@ fn unexpected_elements(
     let sets: BTreeSet<&String> = elements.keys().map(|(key, _)| key).collect();
     let mut violations = Vec::new();
     for key in sets {
-        for element in members(key, state).unwrap_or_default() {
+        for element in set_elements(key, state).unwrap_or_default() {
             if !elements.contains_key(&(key.clone(), element.to_owned())) {
                 violations.push(format!("{key}: no client added {element}"));
             }

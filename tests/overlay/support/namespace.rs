@@ -39,7 +39,7 @@ impl Namespace {
 
     /// Calls `make` on a thread in this namespace. The sockets and threads that `make` creates stay in the namespace.
     #[cfg(target_os = "linux")]
-    pub(crate) fn within<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn call_inside<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
         use std::os::fd::AsFd;
         let namespace = std::fs::File::open(Path::new("/run/netns").join(&self.name)).unwrap();
         let enter = || rustix::thread::move_into_link_name_space(namespace.as_fd(), None).map(|()| make());
@@ -48,7 +48,7 @@ impl Namespace {
 
     /// The command prefix that runs a program in this namespace. `ip` execs the program, so the child's process id is
     /// the program's.
-    pub(crate) fn program(&self) -> [&str; 4] {
+    pub(crate) fn command_prefix(&self) -> [&str; 4] {
         [ip_program(), "netns", "exec", &self.name]
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 /// Whether `CHINWAG_LONG=1` selects the long versions.
-pub(crate) fn is_long() -> bool {
+pub(crate) fn is_long_run() -> bool {
     env_equals("CHINWAG_LONG", "1")
 }
 

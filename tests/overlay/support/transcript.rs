@@ -21,11 +21,11 @@ pub(crate) async fn assert_transcript(env: &TestEnv, session: &str) {
             actual.extend(render(&env.cli(words(args)).await));
         }
     }
-    snapbox::Assert::new().normalize_paths(false).eq(squeeze(&actual), squeeze(&expected));
+    snapbox::Assert::new().normalize_paths(false).eq(collapse_spaces(&actual), collapse_spaces(&expected));
 }
 
 /// The lines as one text, with each run of spaces reduced to one.
-fn squeeze(lines: &[String]) -> String {
+fn collapse_spaces(lines: &[String]) -> String {
     lines.iter().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()
 }
 

@@ -1,6 +1,6 @@
 //! Measurements of a run: dissemination time, detection time, and cost.
 
-use crate::checkers::{Checkers, Convergence, CrashKnown, FalseDeath};
+use crate::checkers::{Checkers, Convergence, CrashDetection, FalseDeath};
 use crate::observation::{Fact, Host, Observation};
 use crate::world::Traffic;
 use chinwag_base::{Key, Moment, Value};
@@ -95,12 +95,12 @@ struct Propagation {
 
 /// Measures how long each write takes to reach all hosts.
 #[derive(Debug, Default)]
-pub struct Recorder {
+pub struct PropagationRecorder {
     running: BTreeSet<Host>,
     propagations: BTreeMap<(Key, Value), Propagation>,
 }
 
-impl Recorder {
+impl PropagationRecorder {
     /// Handles the next observation.
     pub fn observe(&mut self, observation: &Observation) {
         match &observation.fact {
@@ -136,14 +136,15 @@ impl Recorder {
 impl Metrics {
     /// All measurements of one run, from the recorder and the checkers.
     pub(crate) fn of_run(
-        recorder: &Recorder,
+        recorder: &PropagationRecorder,
         checkers: &Checkers,
         traffic: &Traffic,
         hosts: u32,
         lasted: Duration,
     ) -> Metrics {
         let mut metrics = Metrics { spread_ms: recorder.spread_ms(), ..Metrics::default() };
-        for detection in checkers.get::<CrashKnown>().map(CrashKnown::detections).unwrap_or_default() {
+        for detection in checkers.get::<CrashDetection>().map(CrashDetection::detections).unwrap_or_default()
+        {
             metrics.first_suspect_ms.extend(detection.first_suspect.map(millis));
             metrics.first_down_ms.extend(detection.first_down.map(millis));
             metrics.all_down_ms.extend(detection.all_down.map(millis));
@@ -153,7 +154,7 @@ impl Metrics {
             metrics.converged_ms.extend(convergence.converged_ms());
         }
         if let Some(deaths) = checkers.get::<FalseDeath>() {
-            metrics.false_deaths = deaths.exempted() + deaths.unexplained();
+            metrics.false_deaths = deaths.excused_false_deaths() + deaths.unexcused_false_deaths();
             metrics.false_suspicions = deaths.false_suspicions();
         }
         let host_seconds = f64::from(hosts) * lasted.as_secs_f64();

@@ -1,7 +1,7 @@
 //! Runs a plan to its end with all checkers.
 
 use crate::checkers::{Checkers, TimeLimits, Violation};
-use crate::metrics::{Metrics, Recorder};
+use crate::metrics::{Metrics, PropagationRecorder};
 use crate::observation::Observation;
 use crate::plan::{Action, Plan, StatePlan, Transport};
 use crate::world::{Tally, Tracer, Traffic, World};
@@ -80,11 +80,11 @@ pub fn run_in(world: World) -> Outcome {
 /// Runs a world to its end, and calls `on_step` after each event with the resulting observations.
 pub fn run_observed(mut world: World, on_step: &mut dyn FnMut(&World, &[Observation])) -> Outcome {
     let mut checkers = crate::checkers::all(time_limits(world.plan()));
-    let mut recorder = Recorder::default();
+    let mut recorder = PropagationRecorder::default();
     let mut observations: Vec<Observation> = Vec::new();
     while world.step() {
         observations.clear();
-        observations.extend(world.observed());
+        observations.extend(world.drain_observations());
         for observation in &observations {
             checkers.observe(observation);
             recorder.observe(observation);
@@ -94,7 +94,7 @@ pub fn run_observed(mut world: World, on_step: &mut dyn FnMut(&World, &[Observat
     outcome(&world, &checkers, &recorder)
 }
 
-fn outcome(world: &World, checkers: &Checkers, recorder: &Recorder) -> Outcome {
+fn outcome(world: &World, checkers: &Checkers, recorder: &PropagationRecorder) -> Outcome {
     let lasted = world.now().since(chinwag_base::Moment::ZERO);
     let mut exercised = world.tally().clone();
     let traffic = world.traffic();

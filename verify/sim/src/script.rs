@@ -134,7 +134,7 @@ impl Player {
             ("run", [time, more @ ..]) => {
                 let wanted = |text: &str| more.iter().any(|word| *word == "frames" || text.contains(word));
                 world.run_until(world.now() + duration(time)?);
-                drop(world.observed());
+                drop(world.drain_observations());
                 let lines = std::mem::take(&mut *self.trace.borrow_mut());
                 let mut text = String::new();
                 for (at, line, words) in lines {
@@ -146,7 +146,7 @@ impl Player {
             }
             ("quietly", [time]) => {
                 world.run_until(world.now() + duration(time)?);
-                drop(world.observed());
+                drop(world.drain_observations());
                 self.trace.borrow_mut().clear();
             }
             ("hold", [host, kind]) => {

@@ -13,7 +13,7 @@ const TRIES_MAX: u64 = 600;
 /// The smallest plan found in which `checker` still reports a violation. `progress` receives the number of each run.
 pub fn shrink(plan: &Plan, checker: &str, progress: &mut dyn FnMut(u64)) -> Plan {
     let mut tries = 0;
-    smaller(plan, &mut |candidate| {
+    smallest_failing_plan(plan, &mut |candidate| {
         tries += 1;
         progress(tries);
         tries <= TRIES_MAX && run(candidate).failed.iter().any(|violation| violation.checker == checker)
@@ -21,7 +21,7 @@ pub fn shrink(plan: &Plan, checker: &str, progress: &mut dyn FnMut(u64)) -> Plan
 }
 
 /// The smallest plan found for which `fails` returns true.
-fn smaller(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
+fn smallest_failing_plan(plan: &Plan, fails: &mut dyn FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
     let attempt = |best: &mut Plan, candidate: Plan, fails: &mut dyn FnMut(&Plan) -> bool| {
         let better = candidate != *best && candidate.validation_error().is_none() && fails(&candidate);
@@ -93,7 +93,7 @@ mod tests {
             let part = plan.steps.iter().rposition(|s| matches!(s.action, Action::Partition { .. }));
             kill.zip(part).is_some_and(|(kill, part)| kill < part)
         };
-        let small = smaller(&plan, &mut fails);
+        let small = smallest_failing_plan(&plan, &mut fails);
         assert_eq!((small.steps.len(), small.hosts), (2, 3));
         assert_eq!(
             small.network,

@@ -42,7 +42,7 @@ pub struct Overrides {
 
 /// The kinds of fault that a seed may draw.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum FaultKind {
     Kills,
     PowerCuts,
     Damage,
@@ -57,19 +57,19 @@ enum Kind {
     Losses,
 }
 
-const KINDS: [Kind; 12] = [
-    Kind::Kills,
-    Kind::PowerCuts,
-    Kind::Damage,
-    Kind::Pauses,
-    Kind::OneWayCuts,
-    Kind::Partitions,
-    Kind::Resets,
-    Kind::Clocks,
-    Kind::SlowDisks,
-    Kind::FullDisks,
-    Kind::Departures,
-    Kind::Losses,
+const FAULT_KINDS: [FaultKind; 12] = [
+    FaultKind::Kills,
+    FaultKind::PowerCuts,
+    FaultKind::Damage,
+    FaultKind::Pauses,
+    FaultKind::OneWayCuts,
+    FaultKind::Partitions,
+    FaultKind::Resets,
+    FaultKind::Clocks,
+    FaultKind::SlowDisks,
+    FaultKind::FullDisks,
+    FaultKind::Departures,
+    FaultKind::Losses,
 ];
 
 /// Draws the plan of a seed.
@@ -83,7 +83,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let network = draw_network(&mut rng, overrides);
     let profile =
         *[Profile::Fast, Profile::Lan, Profile::Lan, Profile::Wan].choose(&mut rng).expect(NOT_EMPTY);
-    let mut kinds: BTreeSet<Kind> = KINDS.into_iter().filter(|_| rng.random_bool(0.35)).collect();
+    let mut kinds: BTreeSet<FaultKind> = FAULT_KINDS.into_iter().filter(|_| rng.random_bool(0.35)).collect();
     if overrides.quiet || overrides.partition_ms.is_some() {
         kinds.clear();
     }
@@ -91,7 +91,14 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     let has_single_crash = !kinds.is_empty() && hosts >= 3 && rng.random_bool(0.12);
     if has_single_crash {
         kinds.retain(|kind| {
-            matches!(kind, Kind::Resets | Kind::Clocks | Kind::SlowDisks | Kind::FullDisks | Kind::Losses)
+            matches!(
+                kind,
+                FaultKind::Resets
+                    | FaultKind::Clocks
+                    | FaultKind::SlowDisks
+                    | FaultKind::FullDisks
+                    | FaultKind::Losses
+            )
         });
     }
     let mut plan = Plan {
@@ -237,17 +244,19 @@ struct PlanBuilder<'a> {
 }
 
 impl PlanBuilder<'_> {
-    fn draw(&mut self, kind: Kind) {
+    fn draw(&mut self, kind: FaultKind) {
         let times = self.rng.random_range(1..=4);
         for _ in 0..times {
             let at = self.any_time();
             let duration_ms = self.rng.random_range(500..12_000);
             let host = self.any_host();
             match kind {
-                Kind::Kills => self.down(at, duration_ms, Action::Kill { host }, host, None),
-                Kind::PowerCuts => self.down(at, duration_ms, Action::PowerCut { host }, host, None),
-                Kind::Damage => self.damage(at, duration_ms, host),
-                Kind::Pauses => {
+                FaultKind::Kills => self.add_downtime(at, duration_ms, Action::Kill { host }, host, None),
+                FaultKind::PowerCuts => {
+                    self.add_downtime(at, duration_ms, Action::PowerCut { host }, host, None)
+                }
+                FaultKind::Damage => self.damage(at, duration_ms, host),
+                FaultKind::Pauses => {
                     // Pause the host a second time, once all members know its advertised stall time.
                     let spread_ms =
                         if self.plan.profile == Profile::Wan { 2 * STALL_SPREAD_MS } else { STALL_SPREAD_MS };
@@ -256,51 +265,51 @@ impl PlanBuilder<'_> {
                         self.push(at + duration_ms, Action::Resume { host });
                     }
                 }
-                Kind::OneWayCuts => {
+                FaultKind::OneWayCuts => {
                     let (from, to) = (host, self.any_host());
                     self.push(at, Action::Cut { from, to });
                     self.push(at + duration_ms, Action::Restore { from, to });
                 }
-                Kind::Partitions => {
-                    let side = self.side();
+                FaultKind::Partitions => {
+                    let side = self.draw_partition_side();
                     self.push(at, Action::Partition { side });
                     self.push(at + duration_ms, Action::RestoreAll);
                 }
-                Kind::Resets => {
+                FaultKind::Resets => {
                     let other = self.any_host();
                     self.push(at, Action::Reset { one: host, other });
                 }
-                Kind::Clocks => {
+                FaultKind::Clocks => {
                     let by_ms = *[-3_600_000, -700, 600, 5_000, 3_600_000].choose(self.rng).expect(NOT_EMPTY);
                     self.push(at, Action::Clock { host, by_ms });
                 }
-                Kind::SlowDisks => {
+                FaultKind::SlowDisks => {
                     let fsync_ms = self.rng.random_range(50..1_500);
                     self.push(at, Action::SlowDisk { host, fsync_ms });
                     self.push(at + duration_ms, Action::GoodDisk { host });
                 }
-                Kind::FullDisks => {
+                FaultKind::FullDisks => {
                     self.push(at, Action::FullDisk { host });
                     self.push(at + duration_ms, Action::GoodDisk { host });
                 }
-                Kind::Losses => {
+                FaultKind::Losses => {
                     let share = f64::from(self.rng.random_range(5..=40)) / 100.0;
                     self.push(at, Action::Loss { share });
                     self.push(at + duration_ms, Action::Loss { share: self.plan.network.loss });
                 }
-                Kind::Departures => {
+                FaultKind::Departures => {
                     self.push(at, Action::Stop { host });
                     self.plan.never_restarted.push(host);
                 }
             }
-            if matches!(kind, Kind::Departures | Kind::Damage | Kind::Partitions) {
+            if matches!(kind, FaultKind::Departures | FaultKind::Damage | FaultKind::Partitions) {
                 return;
             }
         }
     }
 
     /// Adds steps that stop the process of `host` and usually restart it after `duration_ms`.
-    fn down(&mut self, at: u64, duration_ms: u64, how: Action, host: Host, damage: Option<Damage>) {
+    fn add_downtime(&mut self, at: u64, duration_ms: u64, how: Action, host: Host, damage: Option<Damage>) {
         self.push(at, how);
         if self.plan.hosts >= 5
             && self.plan.never_restarted.is_empty()
@@ -327,7 +336,7 @@ impl PlanBuilder<'_> {
             let earlier = self.rng.random_range(self.begin_ms..=at);
             self.push(earlier, Action::Snapshot { host });
         }
-        self.down(at, duration_ms, Action::PowerCut { host }, host, Some(how));
+        self.add_downtime(at, duration_ms, Action::PowerCut { host }, host, Some(how));
     }
 
     /// Partitions the hosts into two halves.
@@ -372,7 +381,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    fn side(&mut self) -> Vec<Host> {
+    fn draw_partition_side(&mut self) -> Vec<Host> {
         let mut all: Vec<Host> = (0..self.plan.hosts).map(Host).collect();
         all.shuffle(self.rng);
         let len = self.rng.random_range(1..=(self.plan.hosts as usize).div_ceil(2));

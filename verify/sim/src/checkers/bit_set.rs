@@ -41,7 +41,7 @@ impl BitSet {
     }
 
     /// Returns the numbers that are in both sets.
-    pub(super) fn and(&self, other: &BitSet) -> BitSet {
+    pub(super) fn intersection(&self, other: &BitSet) -> BitSet {
         BitSet(self.0.iter().zip(&other.0).map(|(a, b)| a & b).collect())
     }
 
@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(bits.iter().collect::<Vec<_>>(), [3, 130]);
         let mut other = BitSet::default();
         other.insert(3);
-        assert_eq!(bits.and(&other).iter().collect::<Vec<_>>(), [3]);
+        assert_eq!(bits.intersection(&other).iter().collect::<Vec<_>>(), [3]);
         assert!(bits.remove(3) && !bits.remove(3) && !bits.remove(9_999));
         assert_eq!(bits.len(), 1);
     }

@@ -12,7 +12,7 @@
 //!
 //! There are no exceptions, because no fault happens after `Healed`.
 
-use super::reads::{LastReads, names};
+use super::reads::{LastReads, format_hosts};
 use super::{Checker, TimeLimits};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Digest, Moment};
@@ -93,13 +93,13 @@ impl Checker for Convergence {
         self.check_deadlines(now, is_end, violations);
         self.reads.observe(observation);
         match &observation.fact {
-            Fact::Started { host } => self.replace(*host, Some(Process::default()), now),
-            Fact::Stopped { host, .. } => self.replace(*host, None, now),
+            Fact::Started { host } => self.replace_process(*host, Some(Process::default()), now),
+            Fact::Stopped { host, .. } => self.replace_process(*host, None, now),
             Fact::Digests { host, state, clock } => {
                 self.digests_compared += 1;
                 // Ignore digests of a host that doesn't run.
                 if self.hosts.get(host.index()).is_some_and(Option::is_some) {
-                    self.replace(*host, Some(Process { sum: Some((*state, *clock)) }), now);
+                    self.replace_process(*host, Some(Process { sum: Some((*state, *clock)) }), now);
                 }
             }
             Fact::Applied { local: true, .. } => self.written = Some(now),
@@ -121,7 +121,7 @@ impl Checker for Convergence {
 }
 
 impl Convergence {
-    fn replace(&mut self, host: Host, process: Option<Process>, now: Moment) {
+    fn replace_process(&mut self, host: Host, process: Option<Process>, now: Moment) {
         if self.hosts.len() <= host.index() {
             self.hosts.resize_with(host.index() + 1, || None);
         }
@@ -195,7 +195,7 @@ impl Convergence {
             (unknown, "not examined"),
         ] {
             if !hosts.is_empty() {
-                parts.push(format!("{how} on {}", names(&hosts)));
+                parts.push(format!("{how} on {}", format_hosts(&hosts)));
             }
         }
         parts.join(", ")
@@ -234,7 +234,7 @@ mod tests {
     /// Runs the checker on `history` for three hosts whose faults end at 1000 ms. Each time limit is 1000 ms.
     fn check(history: Vec<(u64, Fact)>) -> (Convergence, Vec<String>) {
         let mut checker = Convergence::new(time_limits());
-        let before = [(0, started(0)), (0, started(1)), (0, started(2)), (1000, Fact::Healed)];
+        let before = [(0, host_started(0)), (0, host_started(1)), (0, host_started(2)), (1000, Fact::Healed)];
         let violations = run_checker(&mut checker, before.into_iter().chain(history));
         (checker, violations)
     }
@@ -248,29 +248,29 @@ mod tests {
         vec![(1500, Fact::Meshed), (1600, digests(0, "x", "c")), (1700, digests(1, "x", "c"))]
     }
 
-    fn then(more: impl IntoIterator<Item = (u64, Fact)>) -> Vec<(u64, Fact)> {
+    fn meshed_history_with(more: impl IntoIterator<Item = (u64, Fact)>) -> Vec<(u64, Fact)> {
         meshed_history().into_iter().chain(more).collect()
     }
 
     #[test]
-    fn meshing_and_converging_in_time_passes() {
+    fn connecting_all_hosts_and_converging_in_time_passes() {
         let later = [(1800, digests(2, "y", "c")), (2400, digests(2, "x", "c")), (9000, Fact::Ended)];
-        let (checker, violations) = check(then(later));
+        let (checker, violations) = check(meshed_history_with(later));
         assert!(violations.is_empty(), "{violations:?}");
         assert_eq!((checker.meshed_ms(), checker.converged_ms()), (Some(500), Some(1400)));
         assert_eq!(coverage(&checker, "digests compared"), 4);
     }
 
     #[test]
-    fn late_meshing_is_a_violation() {
+    fn connecting_all_hosts_too_late_is_a_violation() {
         assert_eq!(violations(vec![(2001, Fact::Meshed)]), 1);
         assert_eq!(violations(vec![(2000, Fact::Ended)]), 1);
         assert_eq!(violations(vec![(1999, Fact::Ended)]), 0, "their time was not over");
         let mut checker = Convergence::new(time_limits());
-        let before = [(0, started(0)), (10, Fact::Meshed), (1000, Fact::Healed), (3000, Fact::Ended)];
+        let before = [(0, host_started(0)), (10, Fact::Meshed), (1000, Fact::Healed), (3000, Fact::Ended)];
         assert_eq!(run_checker(&mut checker, before).len(), 1, "they had met before the faults only");
         assert_eq!(
-            violations(vec![(5000, started(0)), (6000, started(1)), (7000, Fact::Ended)]),
+            violations(vec![(5000, host_started(0)), (6000, host_started(1)), (7000, Fact::Ended)]),
             1,
             "reported once"
         );
@@ -278,15 +278,16 @@ mod tests {
 
     #[test]
     fn late_convergence_is_a_violation() {
-        let late = check(then([(2501, digests(2, "x", "c")), (9000, Fact::Ended)])).1;
+        let late = check(meshed_history_with([(2501, digests(2, "x", "c")), (9000, Fact::Ended)])).1;
         assert_eq!(late.len(), 1);
         assert!(late[0].ends_with("not examined on n2"), "{late:?}");
-        let (checker, never) = check(then([(1800, digests(2, "y", "c")), (2500, Fact::Ended)]));
+        let (checker, never) =
+            check(meshed_history_with([(1800, digests(2, "y", "c")), (2500, Fact::Ended)]));
         assert_eq!(never.len(), 1);
         assert!(never[0].ends_with("state differs from the majority on n2"), "{never:?}");
         assert_eq!(checker.converged_ms(), None);
         assert_eq!(
-            violations(then([(1800, digests(2, "y", "c")), (2499, Fact::Ended)])),
+            violations(meshed_history_with([(1800, digests(2, "y", "c")), (2499, Fact::Ended)])),
             0,
             "their time was not over"
         );
@@ -298,13 +299,13 @@ mod tests {
         let key = "flag/a".parse().unwrap();
         let written = (2400, Fact::Applied { host: Host(2), key, what, local: true });
         let later = |back| [(1800, digests(2, "y", "c")), written.clone(), (back, digests(2, "x", "c"))];
-        assert_eq!(violations(then(later(3400).into_iter().chain([(9000, Fact::Ended)]))), 0);
-        assert_eq!(violations(then(later(3401).into_iter().chain([(9000, Fact::Ended)]))), 1);
+        assert_eq!(violations(meshed_history_with(later(3400).into_iter().chain([(9000, Fact::Ended)]))), 0);
+        assert_eq!(violations(meshed_history_with(later(3401).into_iter().chain([(9000, Fact::Ended)]))), 1);
     }
 
     #[test]
     fn equal_states_with_different_clocks_are_a_violation() {
-        let violations = check(then([(1800, digests(2, "x", "d")), (9000, Fact::Ended)])).1;
+        let violations = check(meshed_history_with([(1800, digests(2, "x", "d")), (9000, Fact::Ended)])).1;
         assert_eq!(violations.len(), 1);
         assert!(violations[0].contains("clock differs"), "{violations:?}");
     }
@@ -312,7 +313,7 @@ mod tests {
     #[test]
     fn diverging_after_convergence_is_a_violation() {
         let part = |back| {
-            then([
+            meshed_history_with([
                 (1800, digests(2, "x", "c")),
                 (2600, digests(1, "y", "c")),
                 (back, digests(1, "x", "c")),
@@ -325,7 +326,8 @@ mod tests {
 
     #[test]
     fn a_stopped_host_need_not_converge() {
-        let history = then([(1800, digests(2, "y", "c")), (1900, stopped(2)), (9000, Fact::Ended)]);
+        let history =
+            meshed_history_with([(1800, digests(2, "y", "c")), (1900, host_killed(2)), (9000, Fact::Ended)]);
         let (checker, violations) = check(history);
         assert!(violations.is_empty(), "{violations:?}");
         assert_eq!(checker.converged_ms(), Some(900));
@@ -334,20 +336,20 @@ mod tests {
     #[test]
     fn equal_digests_with_different_reads_are_a_violation() {
         let later = |read| {
-            then([
+            meshed_history_with([
                 (1800, digests(2, "x", "c")),
-                (1900, shown(0, "tally/a", Some(Read::Counter(1)))),
-                (1900, shown(2, "tally/a", read)),
+                (1900, key_read(0, "tally/a", Some(Read::Counter(1)))),
+                (1900, key_read(2, "tally/a", read)),
                 (9000, Fact::Ended),
             ])
         };
         assert_eq!(violations(later(Some(Read::Counter(1)))), 0);
         assert_eq!(violations(later(Some(Read::Counter(2)))), 1);
         assert_eq!(violations(later(None)), 1);
-        let leased = then([
+        let leased = meshed_history_with([
             (1800, digests(2, "x", "c")),
-            (1900, shown(0, "lent/a", Some(Read::Counter(1)))),
-            (1900, shown(2, "lent/a", None)),
+            (1900, key_read(0, "lent/a", Some(Read::Counter(1)))),
+            (1900, key_read(2, "lent/a", None)),
             (9000, Fact::Ended),
         ]);
         assert_eq!(violations(leased), 0, "each shows it by its own clock");

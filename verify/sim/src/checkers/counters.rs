@@ -12,7 +12,7 @@
 
 use super::Checker;
 use super::ledger::{Ledger, RequestStatus};
-use super::reads::{LastReads, names};
+use super::reads::{LastReads, format_hosts};
 use crate::observation::{Answer, Fact, Host, Observation, Request};
 use chinwag_base::Key;
 use chinwag_crdt::{ChangeKind, Op, Read};
@@ -54,7 +54,7 @@ impl Checker for Counters {
 
     fn observe(&mut self, observation: &Observation, violations: &mut Vec<String>) {
         if let Fact::WriteAnswered { request, answer: Answer::Refused } = &observation.fact {
-            self.refuse(*request);
+            self.subtract_refused_request(*request);
         }
         self.ledger.observe(observation);
         self.reads.observe(observation);
@@ -67,7 +67,7 @@ impl Checker for Counters {
                 ..
             }
             | Fact::KeyRead { host, key, read: Some(Read::Counter(total)) } => {
-                self.bound(*host, key, *total, violations);
+                self.check_upper_bound(*host, key, *total, violations);
             }
             Fact::Ended => self.check_final_reads(violations),
             _ => {}
@@ -94,7 +94,7 @@ impl Counters {
         }
     }
 
-    fn refuse(&mut self, request: Request) {
+    fn subtract_refused_request(&mut self, request: Request) {
         let Some(entry) = self.ledger.get(request) else { return };
         if entry.status == RequestStatus::Open {
             let ops = entry.ops.clone();
@@ -102,7 +102,7 @@ impl Counters {
         }
     }
 
-    fn bound(&mut self, host: Host, key: &Key, total: i128, violations: &mut Vec<String>) {
+    fn check_upper_bound(&mut self, host: Host, key: &Key, total: i128, violations: &mut Vec<String>) {
         if key.namespace() != "count" {
             return;
         }
@@ -124,13 +124,14 @@ impl Counters {
                     None => 0,
                     Some(Read::Counter(total)) => *total,
                     Some(other) => {
-                        violations.push(format!("{key} is no counter at {}, but {other:?}", names(&hosts)));
+                        violations
+                            .push(format!("{key} is no counter at {}, but {other:?}", format_hosts(&hosts)));
                         continue;
                     }
                 };
                 if !expected.allows(total) {
                     let Expected { sure, maybe } = &expected;
-                    let hosts = names(&hosts);
+                    let hosts = format_hosts(&hosts);
                     violations
                         .push(format!("{key} is {total} at {hosts}, not {sure} plus a subset of {maybe:?}"));
                 }
@@ -186,16 +187,16 @@ mod tests {
     /// refused; then the facts in `more`, then `final_read`.
     fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
         let mut history = vec![
-            started(0),
-            asked(1, 0, [increment("count/a", 5), increment("count/a", 2)]),
-            written(1),
-            asked(2, 0, [increment("count/a", 10)]),
-            asked(3, 0, [increment("count/a", 100), increment("count/a", 1)]),
-            asked(4, 0, [increment("count/a", 1000)]),
-            refused(4),
+            host_started(0),
+            write_requested(1, 0, [increment("count/a", 5), increment("count/a", 2)]),
+            write_acknowledged(1),
+            write_requested(2, 0, [increment("count/a", 10)]),
+            write_requested(3, 0, [increment("count/a", 100), increment("count/a", 1)]),
+            write_requested(4, 0, [increment("count/a", 1000)]),
+            write_refused(4),
         ];
         history.extend(more);
-        history.extend([shown(0, "count/a", final_read), Fact::Ended]);
+        history.extend([key_read(0, "count/a", final_read), Fact::Ended]);
         let mut checker = Counters::default();
         let violations = run_checker_untimed(&mut checker, history);
         assert_eq!(coverage(&checker, "counters compared"), 1);
@@ -223,7 +224,8 @@ mod tests {
 
     #[test]
     fn a_counter_above_the_sum_of_all_requested_increments_is_reported_at_once() {
-        let more = |total| vec![applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
+        let more =
+            |total| vec![change_applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
         assert_eq!(violations(more(118), Some(Read::Counter(7))).len(), 0);
         assert_eq!(violations(more(119), Some(Read::Counter(7))).len(), 1);
         assert_eq!(
@@ -237,7 +239,7 @@ mod tests {
     fn a_lost_increment_may_or_may_not_count() {
         let lost = |total| {
             violations(
-                vec![damaged(0, [lost_request("count/a", 1)])],
+                vec![disk_damaged(0, [lost_request("count/a", 1)])],
                 (total > 0).then_some(Read::Counter(total)),
             )
         };
@@ -250,7 +252,7 @@ mod tests {
     #[test]
     fn with_many_unanswered_increments_only_the_counters_range_is_checked() {
         let many = |total| {
-            let all = (10..40).map(|n| asked(n, 0, [increment("count/a", 1)])).collect();
+            let all = (10..40).map(|n| write_requested(n, 0, [increment("count/a", 1)])).collect();
             violations(all, Some(Read::Counter(total)))
         };
         assert_eq!(many(7 + 30).len(), 0);

@@ -9,18 +9,18 @@
 //! having stored a write.
 
 use super::Checker;
-use super::reads::names;
+use super::reads::format_hosts;
 use crate::observation::{Fact, Observation, Request};
 use crate::plan::WaitFor;
 
 /// Checks each successful write wait and each report of convergence against the contents of the members' disks.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub struct HolderCounts {
     waits: u64,
     convergences: u64,
 }
 
-impl Checker for Counts {
+impl Checker for HolderCounts {
     fn name(&self) -> &'static str {
         "counts"
     }
@@ -35,7 +35,7 @@ impl Checker for Counts {
                     WaitFor::All => lacking.is_empty(),
                 };
                 if !is_true {
-                    let lacking = names(lacking);
+                    let lacking = format_hosts(lacking);
                     violations.push(format!(
                         "request {number} has met its wait ({wait:?}), but of {members} members {lacking} never stored it"
                     ));
@@ -46,7 +46,7 @@ impl Checker for Counts {
                 if !lacking.is_empty() {
                     violations.push(format!(
                         "{host} reports convergence, but {} never had its state",
-                        names(lacking)
+                        format_hosts(lacking)
                     ));
                 }
             }
@@ -66,10 +66,10 @@ mod tests {
     use crate::observation::Host;
 
     fn is_violation(fact: Fact) -> bool {
-        !run_checker_untimed(&mut Counts::default(), [fact]).is_empty()
+        !run_checker_untimed(&mut HolderCounts::default(), [fact]).is_empty()
     }
 
-    fn met(wait: WaitFor, holders: u32, members: u32) -> Fact {
+    fn wait_met_fact(wait: WaitFor, holders: u32, members: u32) -> Fact {
         let lacking = (holders..members).map(Host).collect();
         Fact::WaitMet {
             request: Request(1),
@@ -82,9 +82,15 @@ mod tests {
 
     #[test]
     fn a_write_wait_that_succeeds_without_counting_offline_members_is_a_violation() {
-        assert!(!is_violation(met(WaitFor::All, 3, 3)) && is_violation(met(WaitFor::All, 2, 3)));
-        assert!(!is_violation(met(WaitFor::Majority, 2, 3)) && is_violation(met(WaitFor::Majority, 2, 4)));
-        assert!(!is_violation(met(WaitFor::Online, 1, 3)));
+        assert!(
+            !is_violation(wait_met_fact(WaitFor::All, 3, 3))
+                && is_violation(wait_met_fact(WaitFor::All, 2, 3))
+        );
+        assert!(
+            !is_violation(wait_met_fact(WaitFor::Majority, 2, 3))
+                && is_violation(wait_met_fact(WaitFor::Majority, 2, 4))
+        );
+        assert!(!is_violation(wait_met_fact(WaitFor::Online, 1, 3)));
     }
 
     #[test]

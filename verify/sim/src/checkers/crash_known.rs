@@ -13,7 +13,7 @@
 
 use super::bit_set::BitSet;
 use super::faults::Faults;
-use super::reads::names;
+use super::reads::format_hosts;
 use super::{Checker, TimeLimits};
 use crate::observation::{Fact, Host, Observation, Stop};
 use chinwag_base::Moment;
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// Tracks which members detect each crash, and when.
 #[derive(Debug)]
-pub struct CrashKnown {
+pub struct CrashDetection {
     time_limits: TimeLimits,
     faults: Faults,
     /// For each member, the hosts that consider that member alive or suspect.
@@ -65,10 +65,10 @@ pub struct Detection {
     pub all_down: Option<Duration>,
 }
 
-impl CrashKnown {
+impl CrashDetection {
     /// Creates the checker with the given time limits.
     pub fn new(time_limits: TimeLimits) -> Self {
-        CrashKnown {
+        CrashDetection {
             time_limits,
             faults: Faults::default(),
             present: Vec::new(),
@@ -90,7 +90,7 @@ impl CrashKnown {
     }
 }
 
-impl Checker for CrashKnown {
+impl Checker for CrashDetection {
     fn name(&self) -> &'static str {
         "crash-known"
     }
@@ -102,16 +102,16 @@ impl Checker for CrashKnown {
         self.faults.observe(observation);
         match &observation.fact {
             Fact::Started { host } => {
-                self.close(*host);
+                self.stop_tracking_crash(*host);
                 self.forget_views_of(*host);
-                self.exempt(*host);
+                self.exempt_observer(*host);
             }
             Fact::Stopped { host, how } => {
                 self.forget_views_of(*host);
-                self.exempt(*host);
-                self.open(*host, *how, now);
+                self.exempt_observer(*host);
+                self.start_tracking_crash(*host, *how, now);
             }
-            Fact::Paused { host } => self.exempt(*host),
+            Fact::Paused { host } => self.exempt_observer(*host),
             Fact::TimeSkipped { .. } => {
                 self.crashes.values_mut().for_each(|crash| crash.is_undisturbed = false)
             }
@@ -130,7 +130,7 @@ impl Checker for CrashKnown {
             Fact::Ended => {
                 self.check_due(now + Duration::from_nanos(1), violations);
                 let hosts: Vec<Host> = self.crashes.keys().copied().collect();
-                hosts.into_iter().for_each(|host| self.close(host));
+                hosts.into_iter().for_each(|host| self.stop_tracking_crash(host));
             }
             _ => {}
         }
@@ -145,10 +145,10 @@ impl Checker for CrashKnown {
     }
 }
 
-impl CrashKnown {
-    fn open(&mut self, host: Host, how: Stop, now: Moment) {
+impl CrashDetection {
+    fn start_tracking_crash(&mut self, host: Host, how: Stop, now: Moment) {
         let present = self.present.get(host.index());
-        let waiting = present.map(|present| present.and(&self.faults.awake)).unwrap_or_default();
+        let waiting = present.map(|present| present.intersection(&self.faults.awake)).unwrap_or_default();
         let is_undisturbed = !self.faults.is_cut(now, self.time_limits.grace_period);
         let killed = how == Stop::Killed;
         let detection = Detection { killed, first_suspect: None, first_down: None, all_down: None };
@@ -159,7 +159,7 @@ impl CrashKnown {
     }
 
     /// Stops tracking the crash of `host`, because the host runs again or the run is over.
-    fn close(&mut self, host: Host) {
+    fn stop_tracking_crash(&mut self, host: Host) {
         if let Some(crash) = self.crashes.remove(&host)
             && crash.how != Stop::Clean
         {
@@ -174,7 +174,7 @@ impl CrashKnown {
     }
 
     /// Frees `observer` from having to detect the current crashes, because its own process was paused or ended.
-    fn exempt(&mut self, observer: Host) {
+    fn exempt_observer(&mut self, observer: Host) {
         self.crashes.values_mut().for_each(|crash| {
             crash.waiting.remove(observer.index());
         });
@@ -226,7 +226,7 @@ impl CrashKnown {
             let unaware: Vec<Host> = crash.waiting.iter().map(|it| Host(it as u32)).collect();
             if !unaware.is_empty() {
                 self.observers += unaware.len() as u64;
-                let (who, how) = (names(&unaware), crash.how);
+                let (who, how) = (format_hosts(&unaware), crash.how);
                 let after = deadline.since(crash.at);
                 violations
                     .push(format!("{host} stopped ({how:?}), and {after:?} later {who} had not detected it"));
@@ -257,8 +257,8 @@ impl CrashKnown {
             let time_limits = self.time_limits.crash_known;
             // A host that was cut off or has just started gets the full detection time, counted from that fault.
             let is_exempt = self.faults.is_cut(now, time_limits)
-                || self.faults.is_disturbed(host, now, time_limits)
-                || self.faults.is_disturbed(about, now, time_limits);
+                || self.faults.had_recent_fault(host, now, time_limits)
+                || self.faults.had_recent_fault(about, now, time_limits);
             if !is_exempt {
                 violations.push(format!("{host} considers {about} {shown}, but it stopped long ago"));
             }
@@ -273,9 +273,9 @@ mod tests {
 
     /// Runs the checker on `history` for three hosts that know each other. Host 2 is killed at 5000 ms and must be
     /// detected by 6000 ms.
-    fn check(history: Vec<(u64, Fact)>) -> (CrashKnown, Vec<String>) {
-        let mut checker = CrashKnown::new(time_limits());
-        let mut all: Vec<(u64, Fact)> = (0..3).map(|host| (0, started(host))).collect();
+    fn check(history: Vec<(u64, Fact)>) -> (CrashDetection, Vec<String>) {
+        let mut checker = CrashDetection::new(time_limits());
+        let mut all: Vec<(u64, Fact)> = (0..3).map(|host| (0, host_started(host))).collect();
         for host in 0..3 {
             let others = (0..3).filter(|&about| about != host);
             all.extend(others.map(|about| (100, member_changed(host, about, State::Alive))));
@@ -286,12 +286,12 @@ mod tests {
         (checker, violations)
     }
 
-    fn down(host: u32) -> Fact {
+    fn declared_down_fact(host: u32) -> Fact {
         member_changed(host, 2, State::Down)
     }
 
     fn crash_and(more: impl IntoIterator<Item = (u64, Fact)>) -> Vec<(u64, Fact)> {
-        [(5000, stopped(2)), (20_000, Fact::Ended)].into_iter().chain(more).collect()
+        [(5000, host_killed(2)), (20_000, Fact::Ended)].into_iter().chain(more).collect()
     }
 
     fn violations(more: impl IntoIterator<Item = (u64, Fact)>) -> usize {
@@ -301,7 +301,8 @@ mod tests {
     #[test]
     fn a_crash_detected_by_all_members_in_time_passes() {
         let suspect = member_changed(0, 2, State::Suspect);
-        let (checker, violations) = check(crash_and([(5300, suspect), (5500, down(0)), (6000, down(1))]));
+        let (checker, violations) =
+            check(crash_and([(5300, suspect), (5500, declared_down_fact(0)), (6000, declared_down_fact(1))]));
         assert!(violations.is_empty(), "{violations:?}");
         let ms = |ms| Some(Duration::from_millis(ms));
         let detection =
@@ -313,17 +314,18 @@ mod tests {
 
     #[test]
     fn a_missed_or_late_detection_is_a_violation() {
-        assert_eq!(violations([(5500, down(0))]), 1);
+        assert_eq!(violations([(5500, declared_down_fact(0))]), 1);
         assert_eq!(
-            violations([(5500, down(0)), (5500, member_changed(1, 2, State::Suspect))]),
+            violations([(5500, declared_down_fact(0)), (5500, member_changed(1, 2, State::Suspect))]),
             1,
             "suspects it forever"
         );
-        let (checker, late) = check(crash_and([(5500, down(0)), (6001, down(1))]));
+        let (checker, late) =
+            check(crash_and([(5500, declared_down_fact(0)), (6001, declared_down_fact(1))]));
         assert_eq!(late.len(), 1);
         assert!(late[0].contains("n1 had not detected it"), "{late:?}");
         assert_eq!(checker.detections()[0].all_down, Some(Duration::from_millis(1001)));
-        let ended_at_the_deadline = vec![(5000, stopped(2)), (6000, Fact::Ended)];
+        let ended_at_the_deadline = vec![(5000, host_killed(2)), (6000, Fact::Ended)];
         assert_eq!(check(ended_at_the_deadline).1.len(), 1);
     }
 
@@ -343,10 +345,10 @@ mod tests {
 
     #[test]
     fn a_member_that_already_considered_the_host_down_need_not_detect_its_crash() {
-        assert_eq!(violations([(4000, down(0)), (5500, down(1))]), 0);
+        assert_eq!(violations([(4000, declared_down_fact(0)), (5500, declared_down_fact(1))]), 0);
         let suspect = (4500, member_changed(0, 2, State::Suspect));
         assert_eq!(
-            violations([(4000, down(0)), suspect, (5500, down(1))]),
+            violations([(4000, declared_down_fact(0)), suspect, (5500, declared_down_fact(1))]),
             0,
             "down by silence, and then a rumour"
         );
@@ -354,33 +356,57 @@ mod tests {
 
     #[test]
     fn a_paused_or_restarted_member_need_not_detect_a_crash() {
-        assert_eq!(violations([(5500, down(0)), (5900, paused(1)), (5901, resumed(1))]), 0);
-        assert_eq!(violations([(5500, down(0)), (4000, paused(1)), (5100, resumed(1))]), 0);
-        assert_eq!(violations([(5500, down(0)), (5900, stopped(1)), (5901, started(1))]), 0);
-        assert_eq!(violations([(5500, down(0)), (4000, paused(1)), (4001, resumed(1))]), 1);
-        assert_eq!(violations([(5500, down(0)), (5900, started(1))]), 0, "its end was not seen");
-        assert_eq!(violations([(5500, down(0)), (6001, paused(1))]), 1);
+        assert_eq!(
+            violations([(5500, declared_down_fact(0)), (5900, host_paused(1)), (5901, host_resumed(1))]),
+            0
+        );
+        assert_eq!(
+            violations([(5500, declared_down_fact(0)), (4000, host_paused(1)), (5100, host_resumed(1))]),
+            0
+        );
+        assert_eq!(
+            violations([(5500, declared_down_fact(0)), (5900, host_killed(1)), (5901, host_started(1))]),
+            0
+        );
+        assert_eq!(
+            violations([(5500, declared_down_fact(0)), (4000, host_paused(1)), (4001, host_resumed(1))]),
+            1
+        );
+        assert_eq!(
+            violations([(5500, declared_down_fact(0)), (5900, host_started(1))]),
+            0,
+            "its end was not seen"
+        );
+        assert_eq!(violations([(5500, declared_down_fact(0)), (6001, host_paused(1))]), 1);
     }
 
     #[test]
     fn a_crash_need_not_be_detected_after_a_recent_link_cut() {
-        assert_eq!(violations([(4000, cut(0, 1)), (4500, restored(0, 1))]), 0);
-        assert_eq!(violations([(4000, cut(0, 1)), (4499, restored(0, 1))]), 1);
+        assert_eq!(violations([(4000, cut(0, 1)), (4500, link_restored(0, 1))]), 0);
+        assert_eq!(violations([(4000, cut(0, 1)), (4499, link_restored(0, 1))]), 1);
         assert_eq!(violations([(6000, cut(0, 1))]), 0);
         assert_eq!(violations([(6001, cut(0, 1))]), 1);
     }
 
     #[test]
     fn a_crash_with_a_quick_restart_need_not_be_detected() {
-        assert_eq!(violations([(5900, started(2))]), 0);
-        assert_eq!(violations([(6001, started(2))]), 1);
-        let again = [(5900, started(2)), (5950, member_changed(0, 2, State::Alive)), (5990, stopped(2))];
+        assert_eq!(violations([(5900, host_started(2))]), 0);
+        assert_eq!(violations([(6001, host_started(2))]), 1);
+        let again =
+            [(5900, host_started(2)), (5950, member_changed(0, 2, State::Alive)), (5990, host_killed(2))];
         assert_eq!(violations(again), 1, "and crashes again: host 0 must learn of that");
     }
 
     #[test]
     fn final_views_must_match_the_running_hosts() {
-        let known = || [(5500, down(0)), (5500, down(1)), (7500, Fact::Healed), (8000, Fact::Meshed)];
+        let known = || {
+            [
+                (5500, declared_down_fact(0)),
+                (5500, declared_down_fact(1)),
+                (7500, Fact::Healed),
+                (8000, Fact::Meshed),
+            ]
+        };
         let check_belief = |ms, host, about, state| {
             violations(known().into_iter().chain([(ms, member_snapshot(host, about, state))]))
         };

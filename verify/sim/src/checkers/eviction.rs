@@ -58,28 +58,28 @@ mod tests {
     use super::*;
     use crate::checkers::history::*;
 
-    fn evicted(host: u32) -> Fact {
+    fn eviction_fact(host: u32) -> Fact {
         Fact::Evicted { host: Host(host), about: Host(2) }
     }
 
     fn violations<const N: usize>(facts: [Fact; N]) -> usize {
-        let history = [started(0), started(1), evicted(0)].into_iter().chain(facts);
+        let history = [host_started(0), host_started(1), eviction_fact(0)].into_iter().chain(facts);
         let (mut checker, mut violations) = (Eviction::default(), Vec::new());
-        history.for_each(|fact| checker.observe(&at(0, fact), &mut violations));
+        history.for_each(|fact| checker.observe(&observation_at(0, fact), &mut violations));
         violations.len()
     }
 
     #[test]
     fn accepting_an_evicted_node_is_a_violation() {
         let frame_at = |host| Fact::HostileFrame { host: Host(host), from: Host(2) };
-        assert_eq!(violations([frame_at(1), damaged(0, []), frame_at(0)]), 0);
-        assert_eq!(violations([stopped(0), started(0), frame_at(0)]), 1);
+        assert_eq!(violations([frame_at(1), disk_damaged(0, []), frame_at(0)]), 0);
+        assert_eq!(violations([host_killed(0), host_started(0), frame_at(0)]), 1);
         assert_eq!(violations([member_changed(0, 2, State::Alive)]), 1);
     }
 
     #[test]
     fn every_running_member_must_know_an_eviction_at_the_end() {
-        assert_eq!(violations([evicted(1), Fact::Ended]), 0);
+        assert_eq!(violations([eviction_fact(1), Fact::Ended]), 0);
         assert_eq!(violations([Fact::Ended]), 1);
     }
 }

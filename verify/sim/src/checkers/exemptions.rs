@@ -74,7 +74,7 @@ impl Exemptions {
             // A host that was paused or restarted just before a cut may be suspected for that reason, and the cut can
             // delay the update.
             let (faults, grace_period) = (&self.faults, self.grace_period);
-            self.disturbed.retain(|host| faults.is_disturbed(*host, now, grace_period));
+            self.disturbed.retain(|host| faults.had_recent_fault(*host, now, grace_period));
         }
         match &observation.fact {
             Fact::Started { host } | Fact::Stopped { host, .. } => {
@@ -115,7 +115,7 @@ impl Exemptions {
     /// Whether a fault excuses `host` for declaring the running host `about` down. `alone` means that `host` decided by
     /// silence, without NACKs from other members.
     pub(super) fn exempts(&self, now: Moment, host: Host, about: Host, alone: bool) -> bool {
-        let is_disturbed = |it| self.faults.is_disturbed(it, now, self.grace_period);
+        let is_disturbed = |it| self.faults.had_recent_fault(it, now, self.grace_period);
         is_disturbed(host)
             || is_disturbed(about) && !self.is_tolerated(about, now)
             || self.faults.is_cut(now, self.grace_period) && self.may_be_cut_off(host, about, alone)
@@ -168,53 +168,63 @@ mod tests {
     use super::*;
 
     /// Whether `history` excuses host 0 for declaring host 1 down at `ms`. The grace period is 500 ms.
-    fn exempted(history: &[(u64, Fact)], ms: u64, alone: bool) -> bool {
+    fn is_excused(history: &[(u64, Fact)], ms: u64, alone: bool) -> bool {
         let mut exemptions = Exemptions::new(time_limits().grace_period);
-        (0..5).for_each(|host| exemptions.observe(&at(0, started(host))));
-        history.iter().for_each(|(ms, fact)| exemptions.observe(&at(*ms, fact.clone())));
-        exemptions.observe(&at(ms, member_changed(0, 1, chinwag_membership::State::Down)));
+        (0..5).for_each(|host| exemptions.observe(&observation_at(0, host_started(host))));
+        history.iter().for_each(|(ms, fact)| exemptions.observe(&observation_at(*ms, fact.clone())));
+        exemptions.observe(&observation_at(ms, member_changed(0, 1, chinwag_membership::State::Down)));
         exemptions.exempts(Moment::from_millis(ms), Host(0), Host(1), alone)
     }
 
     #[test]
     fn a_single_link_cut_does_not_excuse_a_confirmed_false_death() {
         for cut in [(2_000, cut(1, 2)), (2_000, cut(0, 1)), (2_000, cut(2, 3))] {
-            assert!(!exempted(&[cut], 9_000, false));
+            assert!(!is_excused(&[cut], 9_000, false));
         }
-        assert!(exempted(&[(2_000, cut(1, 0))], 40_000, true), "by silence, for itself");
-        assert!(!exempted(&[(2_000, cut(1, 2))], 40_000, true), "but it hears it");
+        assert!(is_excused(&[(2_000, cut(1, 0))], 40_000, true), "by silence, for itself");
+        assert!(!is_excused(&[(2_000, cut(1, 2))], 40_000, true), "but it hears it");
     }
 
     #[test]
     fn a_false_death_is_allowed_during_the_grace_period_after_two_link_cuts() {
-        let cuts = [(2_000, cut(1, 2)), (2_000, cut(3, 1)), (3_000, restored(1, 2)), (4_000, restored(3, 1))];
-        assert!(exempted(&cuts, 4_500, false));
-        assert!(!exempted(&cuts, 4_501, false));
+        let cuts = [
+            (2_000, cut(1, 2)),
+            (2_000, cut(3, 1)),
+            (3_000, link_restored(1, 2)),
+            (4_000, link_restored(3, 1)),
+        ];
+        assert!(is_excused(&cuts, 4_500, false));
+        assert!(!is_excused(&cuts, 4_501, false));
         let later = [&cuts[..], &[(5_000, cut(1, 2))]].concat();
-        assert!(!exempted(&later, 5_100, false), "the other cut is forgotten");
+        assert!(!is_excused(&later, 5_100, false), "the other cut is forgotten");
     }
 
     #[test]
     fn a_recently_paused_host_may_be_declared_down_while_link_cuts_delay_updates() {
-        let before = [(1_800, paused(1)), (1_900, resumed(1)), (2_000, cut(2, 3))];
-        assert!(exempted(&before, 9_000, false));
-        let long_before = [(1_400, paused(1)), (1_499, resumed(1)), (2_000, cut(2, 3))];
-        assert!(!exempted(&long_before, 9_000, false));
+        let before = [(1_800, host_paused(1)), (1_900, host_resumed(1)), (2_000, cut(2, 3))];
+        assert!(is_excused(&before, 9_000, false));
+        let long_before = [(1_400, host_paused(1)), (1_499, host_resumed(1)), (2_000, cut(2, 3))];
+        assert!(!is_excused(&long_before, 9_000, false));
     }
 
     #[test]
     fn a_pause_within_the_advertised_stall_time_does_not_excuse_a_false_death() {
         let stalls = |second: u64| {
-            vec![(1_000, paused(1)), (4_000, resumed(1)), (10_000, paused(1)), (10_000 + second, resumed(1))]
+            vec![
+                (1_000, host_paused(1)),
+                (4_000, host_resumed(1)),
+                (10_000, host_paused(1)),
+                (10_000 + second, host_resumed(1)),
+            ]
         };
-        assert!(exempted(&stalls(3_000)[..1], 3_000, false), "the first time");
-        assert!(!exempted(&stalls(3_000)[..3], 12_900, false), "the second");
-        assert!(!exempted(&stalls(3_000), 13_100, false), "and just after it");
-        assert!(exempted(&stalls(3_001)[..3], 13_001, false), "it lasts longer");
+        assert!(is_excused(&stalls(3_000)[..1], 3_000, false), "the first time");
+        assert!(!is_excused(&stalls(3_000)[..3], 12_900, false), "the second");
+        assert!(!is_excused(&stalls(3_000), 13_100, false), "and just after it");
+        assert!(is_excused(&stalls(3_001)[..3], 13_001, false), "it lasts longer");
         let with = |ms, fact| [&stalls(3_000)[..2], &[(ms, fact)], &stalls(3_000)[2..]].concat();
-        assert!(exempted(&with(5_000, stopped(1)), 12_900, false), "another process");
-        assert!(exempted(&with(5_000, cut(3, 4)), 12_900, false), "not all may know");
-        let too_soon = [(1_000, paused(1)), (4_000, resumed(1)), (4_100, paused(1))];
-        assert!(exempted(&too_soon, 5_000, false), "not all may know yet");
+        assert!(is_excused(&with(5_000, host_killed(1)), 12_900, false), "another process");
+        assert!(is_excused(&with(5_000, cut(3, 4)), 12_900, false), "not all may know");
+        let too_soon = [(1_000, host_paused(1)), (4_000, host_resumed(1)), (4_100, host_paused(1))];
+        assert!(is_excused(&too_soon, 5_000, false), "not all may know yet");
     }
 }

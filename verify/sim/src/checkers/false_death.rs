@@ -36,12 +36,12 @@ impl FalseDeath {
     }
 
     /// Number of times that a host declared a running member down, and a fault excused it.
-    pub fn exempted(&self) -> u64 {
+    pub fn excused_false_deaths(&self) -> u64 {
         self.exempted
     }
 
     /// Number of times that a host declared a running member down without an excuse. Each is a violation.
-    pub fn unexplained(&self) -> u64 {
+    pub fn unexcused_false_deaths(&self) -> u64 {
         self.unexplained
     }
 
@@ -96,16 +96,16 @@ mod tests {
     use super::super::history::*;
     use super::*;
 
-    fn down() -> Fact {
+    fn declared_down_fact() -> Fact {
         member_changed(0, 1, State::Down)
     }
 
     /// Runs the checker on `history` for two hosts that have run since 0 ms. The grace period is 500 ms.
     fn check(history: Vec<(u64, Fact)>) -> (FalseDeath, usize) {
         let mut checker = FalseDeath::new(time_limits().grace_period);
-        let started = [(0, started(0)), (0, started(1)), (0, started(2))];
+        let started = [(0, host_started(0)), (0, host_started(1)), (0, host_started(2))];
         let violations = run_checker(&mut checker, started.into_iter().chain(history));
-        assert_eq!(violations.len() as u64, checker.unexplained());
+        assert_eq!(violations.len() as u64, checker.unexcused_false_deaths());
         (checker, violations.len())
     }
 
@@ -116,17 +116,22 @@ mod tests {
     #[test]
     fn declaring_a_stopped_host_down_passes_and_false_suspicions_are_only_counted() {
         let suspect = member_changed(0, 1, State::Suspect);
-        let history = vec![(600, suspect.clone()), (700, stopped(1)), (2000, suspect), (3000, down())];
+        let history = vec![
+            (600, suspect.clone()),
+            (700, host_killed(1)),
+            (2000, suspect),
+            (3000, declared_down_fact()),
+        ];
         let (checker, violations) = check(history);
-        assert_eq!((violations, checker.false_suspicions(), checker.exempted()), (0, 1, 0));
+        assert_eq!((violations, checker.false_suspicions(), checker.excused_false_deaths()), (0, 1, 0));
         assert_eq!(coverage(&checker, "death verdicts"), 1);
     }
 
     #[test]
     fn declaring_a_running_host_down_is_a_violation() {
-        assert_eq!(violations(vec![(501, down())]), 1);
+        assert_eq!(violations(vec![(501, declared_down_fact())]), 1);
         assert_eq!(
-            violations(vec![(501, paused(2)), (502, down())]),
+            violations(vec![(501, host_paused(2)), (502, declared_down_fact())]),
             1,
             "a third one's pause is no exemption"
         );
@@ -135,24 +140,34 @@ mod tests {
     #[test]
     fn a_host_cut_off_from_two_peers_may_be_declared_down_during_the_grace_period() {
         let cuts = |ms| {
-            let history =
-                vec![(600, cut(1, 2)), (600, cut(0, 1)), (9000, restored(1, 2)), (9000, restored(0, 1))];
-            violations(history.into_iter().chain([(ms, down())]).collect())
+            let history = vec![
+                (600, cut(1, 2)),
+                (600, cut(0, 1)),
+                (9000, link_restored(1, 2)),
+                (9000, link_restored(0, 1)),
+            ];
+            violations(history.into_iter().chain([(ms, declared_down_fact())]).collect())
         };
         assert_eq!(cuts(8000), 0);
         assert_eq!(cuts(9500), 0);
         assert_eq!(cuts(9501), 1);
-        assert_eq!(violations(vec![(600, cut(1, 2)), (9000, down())]), 1, "all but one can reach it");
+        assert_eq!(
+            violations(vec![(600, cut(1, 2)), (9000, declared_down_fact())]),
+            1,
+            "all but one can reach it"
+        );
     }
 
     #[test]
     fn a_false_death_is_allowed_during_the_grace_period_after_a_pause_or_restart() {
         for host in [0, 1] {
-            assert_eq!(violations(vec![(600, paused(host)), (9000, down())]), 0);
-            let resumed = |ms| vec![(600, paused(host)), (9000, resumed(host)), (ms, down())];
+            assert_eq!(violations(vec![(600, host_paused(host)), (9000, declared_down_fact())]), 0);
+            let resumed =
+                |ms| vec![(600, host_paused(host)), (9000, host_resumed(host)), (ms, declared_down_fact())];
             assert_eq!(violations(resumed(9500)), 0);
             assert_eq!(violations(resumed(9501)), 1);
-            let restarted = |ms| vec![(600, stopped(host)), (9000, started(host)), (ms, down())];
+            let restarted =
+                |ms| vec![(600, host_killed(host)), (9000, host_started(host)), (ms, declared_down_fact())];
             assert_eq!(violations(restarted(9500)), 0);
             assert_eq!(violations(restarted(9501)), 1);
         }

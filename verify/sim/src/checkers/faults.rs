@@ -35,29 +35,29 @@ impl Faults {
                 if self.begun.insert(host.index()) {
                     return;
                 }
-                self.change(*host, now);
+                self.record_process_change(*host, now);
             }
             Fact::Stopped { host, .. } => {
                 self.running.remove(host.index());
                 self.awake.remove(host.index());
-                self.change(*host, now);
+                self.record_process_change(*host, now);
             }
             Fact::Paused { host } => {
                 self.awake.remove(host.index());
-                self.change(*host, now);
+                self.record_process_change(*host, now);
             }
             Fact::Resumed { host } => {
                 if self.is_running(*host) {
                     self.awake.insert(host.index());
                 }
-                self.change(*host, now);
+                self.record_process_change(*host, now);
             }
             Fact::TimeSkipped { .. } => {
                 let sleepers: Vec<usize> = self.running.iter().collect();
-                sleepers.into_iter().for_each(|index| self.change(Host(index as u32), now));
+                sleepers.into_iter().for_each(|index| self.record_process_change(Host(index as u32), now));
             }
             // Once members refuse an expired guest, the guest sees them as if the links were cut.
-            Fact::GuestEnded { about, .. } => self.change(*about, now),
+            Fact::GuestEnded { about, .. } => self.record_process_change(*about, now),
             Fact::Evicted { about, .. } if self.is_running(*about) => {
                 self.evicted.insert(*about);
             }
@@ -69,7 +69,7 @@ impl Faults {
         }
     }
 
-    fn change(&mut self, host: Host, now: Moment) {
+    fn record_process_change(&mut self, host: Host, now: Moment) {
         if self.changed.len() <= host.index() {
             self.changed.resize(host.index() + 1, None);
         }
@@ -85,7 +85,7 @@ impl Faults {
     }
 
     /// When this host's process last restarted, ended, was paused or resumed.
-    fn changed(&self, host: Host) -> Option<Moment> {
+    fn last_process_change(&self, host: Host) -> Option<Moment> {
         self.changed.get(host.index()).copied().flatten()
     }
 
@@ -95,10 +95,10 @@ impl Faults {
     }
 
     /// Whether this host is paused, was evicted while it ran, or was restarted, stopped or paused within `grace_period` before `now`.
-    pub(super) fn is_disturbed(&self, host: Host, now: Moment, grace_period: Duration) -> bool {
+    pub(super) fn had_recent_fault(&self, host: Host, now: Moment, grace_period: Duration) -> bool {
         self.is_paused(host)
             || self.evicted.contains(&host)
-            || self.changed(host).is_some_and(|changed| now.since(changed) <= grace_period)
+            || self.last_process_change(host).is_some_and(|changed| now.since(changed) <= grace_period)
     }
 }
 
@@ -110,22 +110,22 @@ mod tests {
     #[test]
     fn a_fault_is_considered_recent_until_its_grace_period_ends() {
         let mut faults = Faults::default();
-        let mut feed = |ms, fact| faults.observe(&at(ms, fact));
-        feed(0, started(0));
+        let mut feed = |ms, fact| faults.observe(&observation_at(ms, fact));
+        feed(0, host_started(0));
         feed(10, cut(0, 1));
         feed(10, cut(1, 0));
-        feed(20, restored(0, 1));
+        feed(20, link_restored(0, 1));
         let (ms, grace_period) = (Moment::from_millis, Duration::from_millis(5));
         assert!(faults.is_cut(ms(99), grace_period), "one way is still cut");
-        faults.observe(&at(100, restored(1, 0)));
+        faults.observe(&observation_at(100, link_restored(1, 0)));
         assert!(faults.is_cut(ms(105), grace_period) && !faults.is_cut(ms(106), grace_period));
-        assert!(!faults.is_disturbed(Host(0), ms(1), grace_period), "its first process");
-        assert!(!faults.is_disturbed(Host(9), ms(0), grace_period));
-        faults.observe(&at(200, paused(0)));
-        assert!(faults.is_disturbed(Host(0), ms(999), grace_period) && faults.is_running(Host(0)));
-        faults.observe(&at(300, stopped(0)));
+        assert!(!faults.had_recent_fault(Host(0), ms(1), grace_period), "its first process");
+        assert!(!faults.had_recent_fault(Host(9), ms(0), grace_period));
+        faults.observe(&observation_at(200, host_paused(0)));
+        assert!(faults.had_recent_fault(Host(0), ms(999), grace_period) && faults.is_running(Host(0)));
+        faults.observe(&observation_at(300, host_killed(0)));
         assert!(!faults.is_paused(Host(0)) && !faults.is_running(Host(0)));
-        faults.observe(&at(301, resumed(0)));
+        faults.observe(&observation_at(301, host_resumed(0)));
         assert!(faults.awake.is_empty(), "nothing runs there");
     }
 }

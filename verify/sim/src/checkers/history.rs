@@ -13,7 +13,7 @@ pub(crate) fn time_limits() -> TimeLimits {
     TimeLimits { crash_known: second, meshed: second, converged: second, grace_period: second / 2 }
 }
 
-pub(crate) fn at(ms: u64, fact: Fact) -> Observation {
+pub(crate) fn observation_at(ms: u64, fact: Fact) -> Observation {
     Observation { at: Moment::from_millis(ms), fact }
 }
 
@@ -23,7 +23,7 @@ pub(crate) fn run_checker(
     history: impl IntoIterator<Item = (u64, Fact)>,
 ) -> Vec<String> {
     let mut violations = Vec::new();
-    history.into_iter().for_each(|(ms, fact)| checker.observe(&at(ms, fact), &mut violations));
+    history.into_iter().for_each(|(ms, fact)| checker.observe(&observation_at(ms, fact), &mut violations));
     violations
 }
 
@@ -73,19 +73,19 @@ pub(crate) fn increment(k: &str, by: i64) -> Op {
     Op::Increment { key: key(k), by }
 }
 
-pub(crate) fn started(host: u32) -> Fact {
+pub(crate) fn host_started(host: u32) -> Fact {
     Fact::Started { host: Host(host) }
 }
 
-pub(crate) fn stopped(host: u32) -> Fact {
+pub(crate) fn host_killed(host: u32) -> Fact {
     Fact::Stopped { host: Host(host), how: Stop::Killed }
 }
 
-pub(crate) fn paused(host: u32) -> Fact {
+pub(crate) fn host_paused(host: u32) -> Fact {
     Fact::Paused { host: Host(host) }
 }
 
-pub(crate) fn resumed(host: u32) -> Fact {
+pub(crate) fn host_resumed(host: u32) -> Fact {
     Fact::Resumed { host: Host(host) }
 }
 
@@ -93,15 +93,15 @@ pub(crate) fn cut(from: u32, to: u32) -> Fact {
     Fact::Cut { from: Host(from), to: Host(to) }
 }
 
-pub(crate) fn restored(from: u32, to: u32) -> Fact {
+pub(crate) fn link_restored(from: u32, to: u32) -> Fact {
     Fact::Restored { from: Host(from), to: Host(to) }
 }
 
-pub(crate) fn damaged(host: u32, lost: impl Into<Vec<LostWrite>>) -> Fact {
+pub(crate) fn disk_damaged(host: u32, lost: impl Into<Vec<LostWrite>>) -> Fact {
     Fact::Damaged { host: Host(host), how: Some(Damage::Wiped), lost: lost.into() }
 }
 
-pub(crate) fn lost(k: &str, v: &str, request: Option<u64>) -> LostWrite {
+pub(crate) fn lost_write(k: &str, v: &str, request: Option<u64>) -> LostWrite {
     LostWrite { key: key(k), value: Some(value(v)), request: request.map(Request) }
 }
 
@@ -109,20 +109,20 @@ pub(crate) fn lost_request(k: &str, request: u64) -> LostWrite {
     LostWrite { key: key(k), value: None, request: Some(Request(request)) }
 }
 
-pub(crate) fn asked<const N: usize>(request: u64, host: u32, ops: [Op; N]) -> Fact {
+pub(crate) fn write_requested<const N: usize>(request: u64, host: u32, ops: [Op; N]) -> Fact {
     Fact::WriteRequested { request: Request(request), host: Host(host), ops: ops.into() }
 }
 
-pub(crate) fn written(request: u64) -> Fact {
+pub(crate) fn write_acknowledged(request: u64) -> Fact {
     let answer = Answer::Written { holders: 1, durable_on: 1, met: true };
     Fact::WriteAnswered { request: Request(request), answer }
 }
 
-pub(crate) fn refused(request: u64) -> Fact {
+pub(crate) fn write_refused(request: u64) -> Fact {
     Fact::WriteAnswered { request: Request(request), answer: Answer::Refused }
 }
 
-pub(crate) fn applied(host: u32, k: &str, what: ChangeKind, local: bool) -> Fact {
+pub(crate) fn change_applied(host: u32, k: &str, what: ChangeKind, local: bool) -> Fact {
     Fact::Applied { host: Host(host), key: key(k), what, local }
 }
 
@@ -142,7 +142,7 @@ pub(crate) fn remove_change(v: &str) -> ChangeKind {
     ChangeKind::Removed { element: value(v) }
 }
 
-pub(crate) fn shown(host: u32, k: &str, read: Option<Read>) -> Fact {
+pub(crate) fn key_read(host: u32, k: &str, read: Option<Read>) -> Fact {
     Fact::KeyRead { host: Host(host), key: key(k), read }
 }
 

@@ -48,9 +48,9 @@ impl Checker for Incarnations {
                 }
             }
             // A guest that is admitted again is restored from its last record, as at a start.
-            Fact::GuestEnded { host, about } => *self.slot(*host, *about) = None,
+            Fact::GuestEnded { host, about } => *self.belief_mut(*host, *about) = None,
             Fact::MemberChanged { host, about, state, generation, incarnation, unverified } => {
-                let slot = self.slot(*host, *about);
+                let slot = self.belief_mut(*host, *about);
                 let Some(last) = *slot else {
                     // Without an incarnation there is nothing to compare yet.
                     *slot = incarnation.map(|incarnation| Belief {
@@ -67,7 +67,7 @@ impl Checker for Incarnations {
                     state: *state,
                     unverified: *unverified,
                 };
-                *slot = Some(next.after(&last));
+                *slot = Some(next.merged_with_previous(&last));
                 self.compared += 1;
                 if !next.may_follow(&last) {
                     violations.push(format!("{host}'s belief about {about} went from {last} back to {next}"));
@@ -83,7 +83,7 @@ impl Checker for Incarnations {
 }
 
 impl Incarnations {
-    fn slot(&mut self, host: Host, about: Host) -> &mut Option<Belief> {
+    fn belief_mut(&mut self, host: Host, about: Host) -> &mut Option<Belief> {
         if self.beliefs.len() <= host.index() {
             self.beliefs.resize_with(host.index() + 1, Vec::new);
         }
@@ -109,7 +109,7 @@ impl Belief {
     }
 
     /// Returns the belief to store when `self` is reported after `last`.
-    fn after(mut self, last: &Belief) -> Belief {
+    fn merged_with_previous(mut self, last: &Belief) -> Belief {
         let is_settled = matches!(self.state, State::Down | State::Stopped);
         if self.version() == last.version() && last.unverified && !is_settled {
             self.unverified = true;
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_restarted_host_may_report_older_incarnations_of_its_peers() {
-        assert_eq!(violations([belief(State::Alive, 2, 0), started(0), belief(State::Alive, 1, 0)]), 0);
-        assert_eq!(violations([belief(State::Alive, 2, 0), started(1), belief(State::Alive, 1, 0)]), 1);
+        assert_eq!(violations([belief(State::Alive, 2, 0), host_started(0), belief(State::Alive, 1, 0)]), 0);
+        assert_eq!(violations([belief(State::Alive, 2, 0), host_started(1), belief(State::Alive, 1, 0)]), 1);
     }
 }

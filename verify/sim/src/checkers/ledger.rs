@@ -150,18 +150,18 @@ mod tests {
     #[test]
     fn an_unanswered_or_lost_write_is_uncertain() {
         let mut ledger = Ledger::new("reg");
-        let feed = |ledger: &mut Ledger, fact| ledger.observe(&at(0, fact));
-        feed(&mut ledger, asked(1, 0, [set("reg/a", "x"), add("set/a", "y"), set("reg/b", "z")]));
-        feed(&mut ledger, asked(2, 0, [add("set/a", "w")]));
+        let feed = |ledger: &mut Ledger, fact| ledger.observe(&observation_at(0, fact));
+        feed(&mut ledger, write_requested(1, 0, [set("reg/a", "x"), add("set/a", "y"), set("reg/b", "z")]));
+        feed(&mut ledger, write_requested(2, 0, [add("set/a", "w")]));
         assert!(ledger.get(Request(2)).is_none(), "no key of the namespace");
         let id = (Request(1), 0);
         assert_eq!(ledger.certainty(id), Certainty::Maybe);
-        feed(&mut ledger, written(1));
+        feed(&mut ledger, write_acknowledged(1));
         assert_eq!(ledger.certainty(id), Certainty::Sure);
-        feed(&mut ledger, damaged(0, [lost("reg/a", "x", None)]));
+        feed(&mut ledger, disk_damaged(0, [lost_write("reg/a", "x", None)]));
         assert_eq!(ledger.certainty(id), Certainty::Maybe);
         assert_eq!(ledger.certainty((Request(1), 2)), Certainty::Sure, "another key");
-        feed(&mut ledger, refused(1));
+        feed(&mut ledger, write_refused(1));
         assert_eq!(ledger.certainty(id), Certainty::Not);
     }
 }

@@ -32,13 +32,13 @@ pub mod ttl;
 #[cfg(test)]
 mod history;
 
-pub use acknowledged::Acknowledged;
+pub use acknowledged::AcknowledgedWrites;
 pub use authorship::Authorship;
 pub use bounds::Bounds;
 pub use convergence::Convergence;
 pub use counters::Counters;
-pub use counts::Counts;
-pub use crash_known::{CrashKnown, Detection};
+pub use counts::HolderCounts;
+pub use crash_known::{CrashDetection, Detection};
 pub use erasure::Erasure;
 pub use eviction::Eviction;
 pub use false_death::FalseDeath;
@@ -96,7 +96,7 @@ pub struct TimeLimits {
 /// Creates one checker of every kind.
 pub fn all(time_limits: TimeLimits) -> Checkers {
     Checkers::new(vec![
-        Box::new(Acknowledged::default()),
+        Box::new(AcknowledgedWrites::default()),
         Box::new(Authorship::default()),
         Box::new(Erasure::default()),
         Box::new(Eviction::default()),
@@ -107,11 +107,11 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(Tokens::default()),
         Box::new(Incarnations::default()),
         Box::new(FalseDeath::new(time_limits.grace_period)),
-        Box::new(CrashKnown::new(time_limits)),
+        Box::new(CrashDetection::new(time_limits)),
         Box::new(Bounds::default()),
         Box::new(Records::default()),
         Box::new(Reach::default()),
-        Box::new(Counts::default()),
+        Box::new(HolderCounts::default()),
         Box::new(Ttl::default()),
         Box::new(LastingDifference::default()),
     ])
@@ -175,7 +175,7 @@ mod tests {
         for value in 0..200 {
             let measured =
                 Fact::Measured { host: Host(value), bound: "QUEUE_MAX", value: value.into(), max: 50 };
-            checkers.observe(&at(7, measured));
+            checkers.observe(&observation_at(7, measured));
         }
         assert_eq!(checkers.violations().len(), VIOLATIONS_MAX);
         assert_eq!((checkers.violations()[0].checker, checkers.violations()[0].at_ms), ("bounds", 7));
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_checker_is_found_by_its_type() {
         let checkers = all(time_limits());
-        assert_eq!(checkers.get::<CrashKnown>().map(|it| it.detections().len()), Some(0));
+        assert_eq!(checkers.get::<CrashDetection>().map(|it| it.detections().len()), Some(0));
         assert_eq!(checkers.get::<Convergence>().and_then(|it| it.converged_ms()), None);
         assert!(Checkers::new(Vec::new()).get::<FalseDeath>().is_none());
     }

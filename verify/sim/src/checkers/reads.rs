@@ -82,7 +82,7 @@ impl KeyReads {
 }
 
 /// Formats hosts for a message: the first few by name, the rest as a count.
-pub(super) fn names(hosts: &[Host]) -> String {
+pub(super) fn format_hosts(hosts: &[Host]) -> String {
     const NAMED_MAX: usize = 5;
     let named: Vec<String> = hosts.iter().take(NAMED_MAX).map(Host::to_string).collect();
     match hosts.len().saturating_sub(NAMED_MAX) {
@@ -100,24 +100,24 @@ mod tests {
     fn only_the_last_read_counts_and_equal_reads_are_grouped() {
         let mut reads = LastReads::of_namespace("count");
         for fact in [
-            started(0),
-            started(1),
-            started(2),
-            shown(0, "count/a", Some(Read::Counter(1))),
-            shown(1, "count/b", Some(Read::Counter(1))),
+            host_started(0),
+            host_started(1),
+            host_started(2),
+            key_read(0, "count/a", Some(Read::Counter(1))),
+            key_read(1, "count/b", Some(Read::Counter(1))),
             Fact::Healed,
-            shown(0, "count/a", Some(Read::Counter(2))),
-            shown(0, "count/a", Some(Read::Counter(3))),
-            shown(1, "count/a", Some(Read::Counter(3))),
-            shown(2, "count/a", None),
-            shown(2, "tally/a", None),
-            stopped(2),
+            key_read(0, "count/a", Some(Read::Counter(2))),
+            key_read(0, "count/a", Some(Read::Counter(3))),
+            key_read(1, "count/a", Some(Read::Counter(3))),
+            key_read(2, "count/a", None),
+            key_read(2, "tally/a", None),
+            host_killed(2),
         ] {
-            reads.observe(&at(0, fact));
+            reads.observe(&observation_at(0, fact));
         }
         let all: Vec<_> = reads.iter().collect();
         assert_eq!(all.len(), 1);
         assert_eq!(all[0].1, [(Some(&Read::Counter(3)), vec![Host(0), Host(1)])]);
-        assert_eq!(names(&(0..7).map(Host).collect::<Vec<_>>()), "n0, n1, n2, n3, n4 and 2 more");
+        assert_eq!(format_hosts(&(0..7).map(Host).collect::<Vec<_>>()), "n0, n1, n2, n3, n4 and 2 more");
     }
 }

@@ -146,7 +146,7 @@ mod tests {
         }
     }
 
-    fn stored(request: u64, stored: bool) -> Fact {
+    fn put_answered(request: u64, stored: bool) -> Fact {
         Fact::RecordAnswered { request: Request(request), stored }
     }
 
@@ -157,7 +157,7 @@ mod tests {
     /// Returns the violations after three puts and the facts in `more`. The put of `a` is stored, `b` isn't, and `c`
     /// gets no answer.
     fn violations(more: impl IntoIterator<Item = Fact>) -> Vec<String> {
-        let history = [put(1, "a"), put(2, "b"), put(3, "c"), stored(1, true), stored(2, false)];
+        let history = [put(1, "a"), put(2, "b"), put(3, "c"), put_answered(1, true), put_answered(2, false)];
         run_checker_untimed(&mut Records::default(), history.into_iter().chain(more))
     }
 
@@ -165,7 +165,7 @@ mod tests {
     fn reading_all_stored_elements_passes() {
         let mut records = Records::default();
         let history =
-            [put(1, "a"), stored(1, true), Fact::Healed, read(0, Some(&["a"])), read(1, Some(&["a"]))];
+            [put(1, "a"), put_answered(1, true), Fact::Healed, read(0, Some(&["a"])), read(1, Some(&["a"]))];
         assert!(run_checker_untimed(&mut records, history).is_empty());
         assert_eq!(coverage(&records, "stored elements of records compared"), 2);
         assert_eq!(
@@ -197,11 +197,11 @@ mod tests {
 
     #[test]
     fn an_element_lost_with_a_damaged_disk_may_be_missing() {
-        let then = |lost| violations([damaged(0, [lost]), Fact::Healed, read(0, Some(&[]))]).len();
-        assert_eq!(then(lost("rec", "a", None)), 0);
-        assert_eq!(then(lost("rec", "a", Some(1))), 0);
-        assert_eq!(then(lost("rec", "b", Some(2))), 1);
-        assert_eq!(then(lost("other", "a", None)), 1);
+        let then = |lost| violations([disk_damaged(0, [lost]), Fact::Healed, read(0, Some(&[]))]).len();
+        assert_eq!(then(lost_write("rec", "a", None)), 0);
+        assert_eq!(then(lost_write("rec", "a", Some(1))), 0);
+        assert_eq!(then(lost_write("rec", "b", Some(2))), 1);
+        assert_eq!(then(lost_write("other", "a", None)), 1);
     }
 
     #[test]
@@ -218,8 +218,8 @@ mod tests {
             ];
             run_checker_untimed(&mut Records::default(), history).len()
         };
-        assert_eq!(violations(true, started(1)), 1);
-        assert_eq!(violations(false, started(1)), 0, "the delete may have had no effect");
-        assert_eq!(violations(true, damaged(1, [lost("rec/1", "a", None)])), 0);
+        assert_eq!(violations(true, host_started(1)), 1);
+        assert_eq!(violations(false, host_started(1)), 0, "the delete may have had no effect");
+        assert_eq!(violations(true, disk_damaged(1, [lost_write("rec/1", "a", None)])), 0);
     }
 }

@@ -142,7 +142,7 @@ impl Registers {
     }
 
     /// How certain it is that a later write or delete replaced `value`.
-    pub(super) fn replaced(&self, key: &Key, value: &Value) -> Certainty {
+    pub(super) fn certainty_of_replacement(&self, key: &Key, value: &Value) -> Certainty {
         let Some(write) = self.writes.get(value) else { return Certainty::Not };
         let by = write.replaced_by.iter().map(|replacer| match replacer {
             Replacer::Write(by) => self.certainty(key, by),
@@ -153,7 +153,7 @@ impl Registers {
     }
 
     /// The writes to a key whose replaced values are unknown.
-    pub(super) fn unobserved(&self, key: &Key) -> Vec<UnobservedWrite> {
+    pub(super) fn unobserved_writes(&self, key: &Key) -> Vec<UnobservedWrite> {
         let mut unobserved = Vec::new();
         for &id in self.ledger.of_key(key) {
             let Some((op, entry)) = self.ledger.op(id) else { continue };
@@ -170,7 +170,7 @@ impl Registers {
                 Op::Delete { .. } => None,
                 _ => continue,
             };
-            unobserved.push(UnobservedWrite { value, until: self.end_of(entry) });
+            unobserved.push(UnobservedWrite { value, until: self.process_end_time(entry) });
         }
         unobserved
     }
@@ -195,7 +195,7 @@ impl Registers {
     }
 
     /// When the process that received this request ended, if it did.
-    fn end_of(&self, entry: &Entry) -> Option<Moment> {
+    fn process_end_time(&self, entry: &Entry) -> Option<Moment> {
         let ends = self.ends.get(entry.host.index())?;
         ends.get(ends.partition_point(|&end| end < entry.at)).copied()
     }

@@ -12,7 +12,7 @@
 use super::Checker;
 use super::bit_set::BitSet;
 use super::ledger::{Certainty, Ledger};
-use super::reads::{LastReads, names};
+use super::reads::{LastReads, format_hosts};
 use super::registers::Registers;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
@@ -140,12 +140,12 @@ impl Resurrection {
 
     fn check_final_reads(&mut self, violations: &mut Vec<String>) {
         for (key, groups) in self.set_reads.iter() {
-            let removed = removed(&self.sets, key);
+            let removed = surely_removed_elements(&self.sets, key);
             for (read, hosts) in groups {
                 self.compared += (removed.len() * hosts.len()) as u64;
                 let Some(Read::Set(elements)) = read else { continue };
                 for element in elements.iter().filter(|element| removed.contains(element)) {
-                    let hosts = names(&hosts);
+                    let hosts = format_hosts(&hosts);
                     violations.push(format!(
                         "{key} has {element:?} at {hosts}, although its removal was acknowledged"
                     ));
@@ -153,13 +153,14 @@ impl Resurrection {
             }
         }
         for (key, groups) in self.register_reads.iter() {
-            let is_replaced = |value: &&Value| self.registers.replaced(key, value) == Certainty::Sure;
+            let is_replaced =
+                |value: &&Value| self.registers.certainty_of_replacement(key, value) == Certainty::Sure;
             let replaced: BTreeSet<&Value> = self.registers.values(key).filter(is_replaced).collect();
             for (read, hosts) in groups {
                 self.compared += (replaced.len() * hosts.len()) as u64;
                 let Some(Read::Register { siblings, .. }) = read else { continue };
                 for value in siblings.iter().map(|it| &it.value).filter(|value| replaced.contains(value)) {
-                    let hosts = names(&hosts);
+                    let hosts = format_hosts(&hosts);
                     violations
                         .push(format!("{key} is {value:?} at {hosts}, although it was deleted or replaced"));
                 }
@@ -169,7 +170,7 @@ impl Resurrection {
 }
 
 /// The elements whose removal was acknowledged and isn't lost.
-fn removed<'a>(sets: &'a Ledger, key: &Key) -> BTreeSet<&'a Value> {
+fn surely_removed_elements<'a>(sets: &'a Ledger, key: &Key) -> BTreeSet<&'a Value> {
     let sure = sets.of_key(key).iter().filter(|&&id| sets.certainty(id) == Certainty::Sure);
     let removed = sure.filter_map(|&id| match sets.op(id)?.0 {
         Op::Remove { element, .. } => Some(element),
@@ -187,88 +188,129 @@ mod tests {
 
     fn violations(history: Vec<Fact>) -> Vec<String> {
         let mut checker = Resurrection::default();
-        let violations = run_checker_untimed(&mut checker, [vec![started(0), started(1)], history].concat());
+        let violations =
+            run_checker_untimed(&mut checker, [vec![host_started(0), host_started(1)], history].concat());
         assert!(coverage(&checker, "removals observed") > 0);
         violations
     }
 
     /// A history in which host 0 adds a set element and removes it.
-    fn element() -> Vec<Fact> {
+    fn removed_element_history() -> Vec<Fact> {
         vec![
-            asked(1, 0, [add("set/a", "x")]),
-            applied(0, "set/a", add_change("x"), true),
-            written(1),
-            asked(2, 0, [remove("set/a", "x")]),
-            applied(0, "set/a", remove_change("x"), true),
-            written(2),
+            write_requested(1, 0, [add("set/a", "x")]),
+            change_applied(0, "set/a", add_change("x"), true),
+            write_acknowledged(1),
+            write_requested(2, 0, [remove("set/a", "x")]),
+            change_applied(0, "set/a", remove_change("x"), true),
+            write_acknowledged(2),
         ]
     }
 
     /// A history in which host 0 writes `a` to a register, replaces it with `b`, and deletes `b`.
-    fn values() -> Vec<Fact> {
+    fn deleted_register_history() -> Vec<Fact> {
         vec![
-            asked(1, 0, [set("reg/a", "a")]),
-            applied(0, "reg/a", set_change("a", &[]), true),
-            written(1),
-            asked(2, 0, [set("reg/a", "b")]),
-            applied(0, "reg/a", set_change("b", &["a"]), true),
-            written(2),
-            asked(3, 0, [delete("reg/a")]),
-            applied(0, "reg/a", delete_change(&["b"]), true),
-            written(3),
+            write_requested(1, 0, [set("reg/a", "a")]),
+            change_applied(0, "reg/a", set_change("a", &[]), true),
+            write_acknowledged(1),
+            write_requested(2, 0, [set("reg/a", "b")]),
+            change_applied(0, "reg/a", set_change("b", &["a"]), true),
+            write_acknowledged(2),
+            write_requested(3, 0, [delete("reg/a")]),
+            change_applied(0, "reg/a", delete_change(&["b"]), true),
+            write_acknowledged(3),
         ]
     }
 
-    fn then(before: Vec<Fact>, more: impl IntoIterator<Item = Fact>) -> Vec<String> {
+    fn violations_after(before: Vec<Fact>, more: impl IntoIterator<Item = Fact>) -> Vec<String> {
         violations(before.into_iter().chain(more).collect())
     }
 
     #[test]
     fn removed_values_stay_removed() {
-        let end = |k: &'static str| [shown(0, k, None), shown(1, k, None), Fact::Ended];
-        assert_eq!(then(element(), end("set/a")), NONE);
-        assert_eq!(then(values(), end("reg/a")), NONE);
+        let end = |k: &'static str| [key_read(0, k, None), key_read(1, k, None), Fact::Ended];
+        assert_eq!(violations_after(removed_element_history(), end("set/a")), NONE);
+        assert_eq!(violations_after(deleted_register_history(), end("reg/a")), NONE);
         // Another host may still add a value whose removal it hasn't seen, and the same value under another key is
         // unrelated.
-        assert_eq!(then(element(), [applied(1, "set/a", add_change("x"), false)]), NONE);
-        assert_eq!(then(element(), [applied(0, "set/b", add_change("x"), false)]), NONE);
+        assert_eq!(
+            violations_after(removed_element_history(), [change_applied(1, "set/a", add_change("x"), false)]),
+            NONE
+        );
+        assert_eq!(
+            violations_after(removed_element_history(), [change_applied(0, "set/b", add_change("x"), false)]),
+            NONE
+        );
     }
 
     #[test]
     fn a_reappearing_removed_value_is_a_violation() {
-        assert_eq!(then(element(), [applied(0, "set/a", add_change("x"), false)]).len(), 1);
-        assert_eq!(then(element(), [shown(0, "set/a", elements(&["x"]))]).len(), 1);
+        assert_eq!(
+            violations_after(removed_element_history(), [change_applied(0, "set/a", add_change("x"), false)])
+                .len(),
+            1
+        );
+        assert_eq!(
+            violations_after(removed_element_history(), [key_read(0, "set/a", elements(&["x"]))]).len(),
+            1
+        );
         for v in ["a", "b"] {
-            assert_eq!(then(values(), [applied(0, "reg/a", set_change(v, &[]), false)]).len(), 1);
-            assert_eq!(then(values(), [shown(0, "reg/a", register(&[v]))]).len(), 1);
+            assert_eq!(
+                violations_after(
+                    deleted_register_history(),
+                    [change_applied(0, "reg/a", set_change(v, &[]), false)]
+                )
+                .len(),
+                1
+            );
+            assert_eq!(
+                violations_after(deleted_register_history(), [key_read(0, "reg/a", register(&[v]))]).len(),
+                1
+            );
         }
     }
 
     #[test]
     fn a_removed_value_may_reappear_after_disk_damage_but_not_after_a_restart() {
-        let again = || applied(0, "set/a", add_change("x"), false);
-        assert_eq!(then(element(), [stopped(0), started(0), again()]).len(), 1);
-        assert_eq!(then(element(), [stopped(0), damaged(0, []), started(0), again()]), NONE);
-        assert_eq!(then(element(), [damaged(1, []), again()]).len(), 1, "another one's disk");
+        let again = || change_applied(0, "set/a", add_change("x"), false);
+        assert_eq!(
+            violations_after(removed_element_history(), [host_killed(0), host_started(0), again()]).len(),
+            1
+        );
+        assert_eq!(
+            violations_after(
+                removed_element_history(),
+                [host_killed(0), disk_damaged(0, []), host_started(0), again()]
+            ),
+            NONE
+        );
+        assert_eq!(
+            violations_after(removed_element_history(), [disk_damaged(1, []), again()]).len(),
+            1,
+            "another one's disk"
+        );
     }
 
     #[test]
     fn a_removed_value_in_a_final_read_is_a_violation() {
-        let end = |k: &'static str, read| [shown(1, k, read), Fact::Ended];
-        assert_eq!(then(element(), end("set/a", elements(&["x"]))).len(), 1);
-        assert_eq!(then(values(), end("reg/a", register(&["a"]))).len(), 1);
-        assert_eq!(then(values(), end("reg/a", register(&["b"]))).len(), 1);
+        let end = |k: &'static str, read| [key_read(1, k, read), Fact::Ended];
+        assert_eq!(violations_after(removed_element_history(), end("set/a", elements(&["x"]))).len(), 1);
+        assert_eq!(violations_after(deleted_register_history(), end("reg/a", register(&["a"]))).len(), 1);
+        assert_eq!(violations_after(deleted_register_history(), end("reg/a", register(&["b"]))).len(), 1);
     }
 
     #[test]
     fn a_value_may_reappear_if_its_removal_was_lost_with_a_disk() {
-        let end = |k: &'static str, read| [shown(1, k, read), Fact::Ended].to_vec();
-        let lost = |k, request| vec![damaged(0, [lost_request(k, request)])];
+        let end = |k: &'static str, read| [key_read(1, k, read), Fact::Ended].to_vec();
+        let lost = |k, request| vec![disk_damaged(0, [lost_request(k, request)])];
         let history = [lost("set/a", 2), end("set/a", elements(&["x"]))].concat();
-        assert_eq!(then(element(), history), NONE);
+        assert_eq!(violations_after(removed_element_history(), history), NONE);
         let history = [lost("reg/a", 3), end("reg/a", register(&["b"]))].concat();
-        assert_eq!(then(values(), history), NONE);
+        assert_eq!(violations_after(deleted_register_history(), history), NONE);
         let history = [lost("reg/a", 2), end("reg/a", register(&["b"]))].concat();
-        assert_eq!(then(values(), history).len(), 1, "b came back, although its delete is not lost");
+        assert_eq!(
+            violations_after(deleted_register_history(), history).len(),
+            1,
+            "b came back, although its delete is not lost"
+        );
     }
 }

@@ -9,7 +9,7 @@
 
 use super::Checker;
 use super::ledger::{Ledger, RequestStatus};
-use super::reads::{LastReads, names};
+use super::reads::{LastReads, format_hosts};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{ChangeKind, Op, Read};
@@ -139,15 +139,17 @@ fn check_read(
     let shown: BTreeSet<&Value> = match read {
         None => BTreeSet::new(),
         Some(Read::Set(shown)) => shown.iter().collect(),
-        Some(other) => return violations.push(format!("{key} is no set at {}, but {other:?}", names(hosts))),
+        Some(other) => {
+            return violations.push(format!("{key} is no set at {}, but {other:?}", format_hosts(hosts)));
+        }
     };
     for element in required.iter().filter(|element| !shown.contains(*element)) {
-        violations.push(format!("{key} has lost its element {element:?} at {}", names(hosts)));
+        violations.push(format!("{key} has lost its element {element:?} at {}", format_hosts(hosts)));
     }
     for element in shown {
         if !elements.get(element).is_some_and(|it| it.may_exist) {
             let what = "which was never requested, or was refused";
-            violations.push(format!("{key} has the element {element:?} at {}, {what}", names(hosts)));
+            violations.push(format!("{key} has the element {element:?} at {}, {what}", format_hosts(hosts)));
         }
     }
 }
@@ -161,19 +163,19 @@ mod tests {
     /// in `more`, and `final_read` on one host.
     fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
         let mut history = vec![
-            started(0),
-            started(1),
-            asked(1, 0, [add("set/a", "acked"), add("set/a", "other")]),
-            written(1),
-            asked(2, 0, [add("set/a", "open")]),
-            asked(3, 0, [add("set/a", "refused")]),
-            refused(3),
-            asked(4, 1, [add("set/a", "removed")]),
-            written(4),
-            asked(5, 1, [remove("set/a", "removed")]),
+            host_started(0),
+            host_started(1),
+            write_requested(1, 0, [add("set/a", "acked"), add("set/a", "other")]),
+            write_acknowledged(1),
+            write_requested(2, 0, [add("set/a", "open")]),
+            write_requested(3, 0, [add("set/a", "refused")]),
+            write_refused(3),
+            write_requested(4, 1, [add("set/a", "removed")]),
+            write_acknowledged(4),
+            write_requested(5, 1, [remove("set/a", "removed")]),
         ];
         history.extend(more);
-        history.extend([shown(0, "set/a", final_read), Fact::Ended]);
+        history.extend([key_read(0, "set/a", final_read), Fact::Ended]);
         let mut checker = SetFull::default();
         let violations = run_checker_untimed(&mut checker, history);
         assert!(coverage(&checker, "elements compared") >= 1);
@@ -181,11 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn showing_all_known_elements_passes() {
+    fn reading_all_acknowledged_and_observed_elements_passes() {
         let none: [String; 0] = [];
         assert_eq!(violations(vec![], elements(&["acked", "other"])), none);
         assert_eq!(violations(vec![], elements(&["acked", "open", "other", "removed"])), none);
-        let seen = || vec![applied(1, "set/a", add_change("open"), false)];
+        let seen = || vec![change_applied(1, "set/a", add_change("open"), false)];
         assert_eq!(violations(seen(), elements(&["acked", "open", "other"])), none);
     }
 
@@ -197,17 +199,17 @@ mod tests {
 
     #[test]
     fn a_missing_observed_element_is_a_violation() {
-        let seen = vec![applied(1, "set/a", add_change("open"), false)];
+        let seen = vec![change_applied(1, "set/a", add_change("open"), false)];
         assert_eq!(violations(seen, elements(&["acked", "other"])).len(), 1);
-        let seen = vec![shown(1, "set/a", elements(&["acked", "open", "other"])), stopped(1)];
+        let seen = vec![key_read(1, "set/a", elements(&["acked", "open", "other"])), host_killed(1)];
         assert_eq!(violations(seen, elements(&["acked", "other"])).len(), 1);
     }
 
     #[test]
     fn an_element_may_be_missing_after_a_removal_or_disk_loss_but_not_after_a_refused_removal() {
-        let lost = vec![damaged(0, [lost("set/a", "acked", None)])];
+        let lost = vec![disk_damaged(0, [lost_write("set/a", "acked", None)])];
         assert_eq!(violations(lost, elements(&["other"])).len(), 0);
-        assert_eq!(violations(vec![refused(5)], elements(&["acked", "other"])).len(), 1);
+        assert_eq!(violations(vec![write_refused(5)], elements(&["acked", "other"])).len(), 1);
     }
 
     #[test]

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
     use crate::observation::Host;
 
-    fn answered(request: u64, holders: usize, durable_on: usize, met: bool) -> Fact {
+    fn write_answered(request: u64, holders: usize, durable_on: usize, met: bool) -> Fact {
         let answer = Answer::Written { holders, durable_on, met };
         Fact::WriteAnswered { request: Request(request), answer }
     }
@@ -80,34 +80,44 @@ mod tests {
         run_checker_untimed(&mut Tokens::default(), history).len()
     }
 
-    fn ask() -> Fact {
-        asked(1, 0, [set("reg/a", "x")])
+    fn first_write_requested() -> Fact {
+        write_requested(1, 0, [set("reg/a", "x")])
     }
 
     #[test]
     fn an_acknowledgement_backed_by_enough_disks_passes() {
-        assert_eq!(violations([ask(), answered(1, 3, 3, true)]), 0);
-        assert_eq!(violations([ask(), answered(1, 3, 5, true)]), 0);
+        assert_eq!(violations([first_write_requested(), write_answered(1, 3, 3, true)]), 0);
+        assert_eq!(violations([first_write_requested(), write_answered(1, 3, 5, true)]), 0);
         assert_eq!(
-            violations([ask(), answered(1, 3, 1, false)]),
+            violations([first_write_requested(), write_answered(1, 3, 1, false)]),
             0,
             "an unsuccessful wait is reported as such"
         );
-        assert_eq!(violations([ask(), refused(1)]), 0);
+        assert_eq!(violations([first_write_requested(), write_refused(1)]), 0);
     }
 
     #[test]
     fn reporting_more_copies_of_a_write_than_the_disks_contain_is_a_violation() {
-        assert_eq!(violations([ask(), answered(1, 3, 2, true)]), 1);
-        assert_eq!(violations([ask(), answered(1, 0, 0, true)]), 1);
-        assert_eq!(violations([ask(), answered(1, 3, 0, false)]), 1);
+        assert_eq!(violations([first_write_requested(), write_answered(1, 3, 2, true)]), 1);
+        assert_eq!(violations([first_write_requested(), write_answered(1, 0, 0, true)]), 1);
+        assert_eq!(violations([first_write_requested(), write_answered(1, 3, 0, false)]), 1);
     }
 
     #[test]
     fn a_disk_damaged_during_a_write_wait_counts_as_having_stored_the_write() {
-        assert_eq!(violations([ask(), damaged(1, []), answered(1, 3, 2, true)]), 0);
-        assert_eq!(violations([ask(), damaged(1, []), answered(1, 3, 1, true)]), 1);
-        assert_eq!(violations([damaged(1, []), ask(), answered(1, 3, 2, true)]), 1, "before it was asked");
+        assert_eq!(
+            violations([first_write_requested(), disk_damaged(1, []), write_answered(1, 3, 2, true)]),
+            0
+        );
+        assert_eq!(
+            violations([first_write_requested(), disk_damaged(1, []), write_answered(1, 3, 1, true)]),
+            1
+        );
+        assert_eq!(
+            violations([disk_damaged(1, []), first_write_requested(), write_answered(1, 3, 2, true)]),
+            1,
+            "before it was asked"
+        );
     }
 
     #[test]
@@ -121,7 +131,10 @@ mod tests {
         assert_eq!(violations([awaited(true, true), awaited(false, false), awaited(false, true)]), 0);
         assert_eq!(violations([awaited(true, false)]), 1);
         let mut tokens = Tokens::default();
-        run_checker_untimed(&mut tokens, [ask(), answered(1, 2, 2, true), awaited(true, true)]);
+        run_checker_untimed(
+            &mut tokens,
+            [first_write_requested(), write_answered(1, 2, 2, true), awaited(true, true)],
+        );
         assert_eq!(tokens.coverage().iter().map(|it| it.1).collect::<Vec<_>>(), [1, 1, 1]);
     }
 }

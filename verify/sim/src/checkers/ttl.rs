@@ -68,19 +68,20 @@ mod tests {
 
     fn violations<const N: usize>(history: [(u64, Fact); N]) -> usize {
         let lend = Op::Leased { term: Term::Ms(5_000), op: Box::new(set("ttl/1", "v")) };
-        run_checker(&mut Ttl::default(), [(1_000, asked(1, 0, [lend]))].into_iter().chain(history)).len()
+        run_checker(&mut Ttl::default(), [(1_000, write_requested(1, 0, [lend]))].into_iter().chain(history))
+            .len()
     }
 
-    fn expired() -> Fact {
+    fn expiry_fact() -> Fact {
         Fact::Expired { host: Host(1), key: key("ttl/1") }
     }
 
     #[test]
     fn a_value_is_deleted_only_after_its_ttl() {
-        assert_eq!(violations([(6_000, expired())]), 0);
-        assert_eq!(violations([(5_900, expired())]), 1);
+        assert_eq!(violations([(6_000, expiry_fact())]), 0);
+        assert_eq!(violations([(5_900, expiry_fact())]), 1);
         assert_eq!(
-            violations([(2_000, Fact::TimeSkipped { time: Duration::from_secs(4) }), (2_000, expired())]),
+            violations([(2_000, Fact::TimeSkipped { time: Duration::from_secs(4) }), (2_000, expiry_fact())]),
             0
         );
     }

@@ -29,17 +29,17 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     // Newcomers are drawn first, so that they take part in the steps drawn afterwards.
     type AddSteps = fn(&mut PlanBuilder<'_>);
     let kinds: [(f64, AddSteps); 11] = [
-        (0.3, |builder| builder.newcomer(None)),
-        (0.3, |builder| builder.rejoin()),
-        (0.6, |builder| builder.shutdown()),
-        (0.3, |builder| builder.sleep()),
-        (0.5, |builder| builder.ttls()),
-        (0.3, |builder| builder.backup()),
-        (0.5, |builder| builder.deleted_records()),
-        (0.3, |builder| builder.promotion()),
-        (0.3, |builder| builder.guest()),
-        (0.5, |builder| builder.slow_starts()),
-        (0.05, |builder| builder.lasting_full_disk()),
+        (0.3, |builder| builder.add_newcomer(None)),
+        (0.3, |builder| builder.add_rejoin()),
+        (0.6, |builder| builder.add_mass_shutdown()),
+        (0.3, |builder| builder.add_sleep()),
+        (0.5, |builder| builder.add_ttl_writes()),
+        (0.3, |builder| builder.add_backup_restore()),
+        (0.5, |builder| builder.add_deleted_records()),
+        (0.3, |builder| builder.add_reader_promotion()),
+        (0.3, |builder| builder.add_guest()),
+        (0.5, |builder| builder.add_slow_starts()),
+        (0.05, |builder| builder.add_lasting_full_disk()),
     ];
     for (probability, draw) in kinds {
         if builder.rng.random_bool(probability) {
@@ -50,14 +50,14 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
 
 impl PlanBuilder<'_> {
     /// Adds steps in which most hosts shut down, sometimes for weeks, and return one by one.
-    fn shutdown(&mut self) {
-        let mut hosts = self.laptops();
+    fn add_mass_shutdown(&mut self) {
+        let mut hosts = self.shuffled_laptops();
         let left_running = self.rng.random_range(0..=hosts.len() / 3);
         hosts.truncate(hosts.len() - left_running);
         let at = self.any_time();
         let all_off = at + self.rng.random_range(500..5_000);
         if self.rng.random_bool(0.6) {
-            self.absence(all_off);
+            self.add_time_skip(all_off);
         }
         for host in hosts {
             let (off, on) = (self.rng.random_range(at..all_off), self.rng.random_range(500..15_000));
@@ -66,27 +66,27 @@ impl PlanBuilder<'_> {
         }
     }
 
-    fn sleep(&mut self) {
+    fn add_sleep(&mut self) {
         let at = self.any_time();
-        self.absence(at);
+        self.add_time_skip(at);
     }
 
-    fn absence(&mut self, at: u64) {
+    fn add_time_skip(&mut self, at: u64) {
         let ms = *[HOUR_MS, 4 * DAY_MS, 35 * DAY_MS, 60 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
         self.push(at, Action::Skip { ms });
     }
 
     /// Adds writes with a ttl, and steps that set wall clocks wrong for a while.
-    fn ttls(&mut self) {
+    fn add_ttl_writes(&mut self) {
         for _ in 0..self.rng.random_range(3..15) {
             let ttl_ms = *[1_000, 4_000, 15_000, HOUR_MS, 20 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
-            let (at, host) = (self.any_time(), self.laptop());
+            let (at, host) = (self.any_time(), self.any_laptop());
             self.push(at, Action::Write { host, ops: vec![PlannedOp::Ttl(ttl_ms)], wait: WaitFor::Local });
         }
         for _ in 0..self.rng.random_range(0..4) {
             let by_ms = *[10_000, 2 * HOUR_MS, 40 * DAY_MS, 400 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
             let by_ms = if self.rng.random_bool(0.5) { by_ms as i64 } else { -(by_ms as i64) };
-            let (at, host) = (self.any_time(), self.laptop());
+            let (at, host) = (self.any_time(), self.any_laptop());
             let corrected_at = (at + self.rng.random_range(500..20_000)).min(self.plan.heal_ms - 1);
             self.push(at, Action::Clock { host, by_ms });
             self.push(corrected_at, Action::Clock { host, by_ms: -by_ms });
@@ -94,26 +94,26 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds steps that restore a host's data directory from an earlier backup.
-    fn backup(&mut self) {
-        let (host, at) = (self.laptop(), self.any_time());
+    fn add_backup_restore(&mut self) {
+        let (host, at) = (self.any_laptop(), self.any_time());
         let (earlier, off) = (self.rng.random_range(self.begin_ms..=at), self.rng.random_range(1_000..8_000));
         self.push(earlier, Action::Snapshot { host });
         self.push(at, Action::Stop { host });
         self.push(at + off, Action::Start { host, damage: Some(Damage::RolledBack) });
     }
 
-    fn deleted_records(&mut self) {
+    fn add_deleted_records(&mut self) {
         for record in FIRST_DELETED_RECORD..FIRST_DELETED_RECORD + 6 {
             let (one, other) = (self.any_time(), self.any_time());
-            let (put_at, host) = (self.begin_ms + (one.min(other) - self.begin_ms) / 2, self.laptop());
+            let (put_at, host) = (self.begin_ms + (one.min(other) - self.begin_ms) / 2, self.any_laptop());
             self.push(put_at, Action::Put { host, record });
-            let host = self.laptop();
+            let host = self.any_laptop();
             self.push(one.max(other), Action::DeleteRecord { host, record });
         }
     }
 
     /// Adds steps in which a reader becomes a member, permanently or for a while.
-    fn promotion(&mut self) {
+    fn add_reader_promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
         self.plan.laptops.readers.push(host);
@@ -124,7 +124,7 @@ impl PlanBuilder<'_> {
 
     /// Gives one host a temporary grant that expires during the run or during skipped time. The grant may be extended
     /// before or after it expires.
-    fn guest(&mut self) {
+    fn add_guest(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         let until_ms = if self.rng.random_bool(0.7) { self.any_time() } else { 2 * DAY_MS };
         self.plan.laptops.guests.push(Guest { host, until_ms });
@@ -135,7 +135,7 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds steps in which a member leaves or is evicted, and its machine joins again with a new key.
-    fn rejoin(&mut self) {
+    fn add_rejoin(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         let at = self.any_time();
         let removal = match self.rng.random_range(0..4) {
@@ -143,11 +143,11 @@ impl PlanBuilder<'_> {
             how => Action::Leave { host, force: how == 1 },
         };
         self.push(at, removal);
-        self.newcomer(Some((host, at)));
+        self.add_newcomer(Some((host, at)));
     }
 
     /// Adds a host that joins at a random time, or after the removal of the member whose name it takes.
-    fn newcomer(&mut self, after: Option<(Host, u64)>) {
+    fn add_newcomer(&mut self, after: Option<(Host, u64)>) {
         let host = Host(self.plan.hosts);
         self.plan.hosts += 1;
         self.plan.laptops.newcomers.push(Newcomer { host, name_of: after.map(|(former, _)| former) });
@@ -160,19 +160,19 @@ impl PlanBuilder<'_> {
         }
     }
 
-    fn slow_starts(&mut self) {
+    fn add_slow_starts(&mut self) {
         self.plan.laptops.read_ms = *[20, 500, 4_000].choose(self.rng).expect(NOT_EMPTY);
     }
 
     /// Adds steps that keep a disk full after the last write, so that its replica stays behind.
-    fn lasting_full_disk(&mut self) {
-        let (at, host) = (self.any_time(), self.laptop());
+    fn add_lasting_full_disk(&mut self) {
+        let (at, host) = (self.any_time(), self.any_laptop());
         self.push(at, Action::FullDisk { host });
         self.plan.heal_ms += LASTING_FULL_DISK_MS;
     }
 
     /// Returns the hosts that are neither hostile nor permanently gone, in random order.
-    fn laptops(&mut self) -> Vec<Host> {
+    fn shuffled_laptops(&mut self) -> Vec<Host> {
         let plan = &*self.plan;
         let is_laptop = |host: &Host| !plan.is_hostile(*host) && !plan.never_restarted.contains(host);
         let mut hosts: Vec<Host> = (0..plan.hosts).map(Host).filter(is_laptop).collect();
@@ -180,13 +180,13 @@ impl PlanBuilder<'_> {
         hosts
     }
 
-    fn laptop(&mut self) -> Host {
-        self.laptops().pop().unwrap_or(Host(0))
+    fn any_laptop(&mut self) -> Host {
+        self.shuffled_laptops().pop().unwrap_or(Host(0))
     }
 
     /// Picks a host other than the founder that has been a plain member from the start.
     fn ordinary_member(&mut self) -> Option<Host> {
-        let hosts = self.laptops();
+        let hosts = self.shuffled_laptops();
         let laptops = &self.plan.laptops;
         hosts.into_iter().find(|host| {
             host.0 > 0

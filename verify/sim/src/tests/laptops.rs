@@ -18,7 +18,7 @@ const BOB: Host = Host(1);
 const CLEO: Host = Host(2);
 
 /// A plan for three hosts on a good network, with these steps. All faults end five seconds after the last step.
-fn three(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
+fn three_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     steps.sort_by_key(|step| step.at_ms);
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 5_000;
@@ -76,7 +76,7 @@ fn two_of_three_members_return_after_a_year_offline_and_converge() {
     let mut steps = a_year_alone();
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Start { host, damage: None })));
     steps.push((YEAR_IS_OVER_MS + 5_000, write(CLEO, PlannedOp::Add(0), WaitFor::All)));
-    let (outcome, facts, members) = play(three(steps), 8_000);
+    let (outcome, facts, members) = play(three_host_plan(steps), 8_000);
     assert_eq!(members, [3, 3]);
     assert_eq!(wait_outcomes(&facts), [false, false, true]);
     assert!(outcome.checked["deleted records compared"] > 0);
@@ -93,7 +93,7 @@ fn two_of_three_members_are_evicted_after_a_year_offline() {
     steps.extend([BOB, CLEO].map(|host| (YEAR_IS_OVER_MS, Action::Evict { host })));
     steps.push((YEAR_IS_OVER_MS + 1_000, Action::Start { host: BOB, damage: None }));
     steps.push((YEAR_IS_OVER_MS + 5_000, write(ADA, PlannedOp::Add(0), WaitFor::All)));
-    let (outcome, facts, members) = play(three(steps), 8_000);
+    let (outcome, facts, members) = play(three_host_plan(steps), 8_000);
     assert_eq!(members, [3, 1]);
     assert_eq!(wait_outcomes(&facts), [false, false, true]);
     assert!(outcome.exercised["evicted_refused"] > 0, "Bob is refused");
@@ -112,16 +112,16 @@ impl Interceptor for WaitsOnlyForOnlineMembers {
 }
 
 /// A plan in which Ada writes while Bob and Cleo are shut down.
-fn alone(wait: WaitFor) -> [Plan; 1] {
+fn plan_with_ada_alone(wait: WaitFor) -> [Plan; 1] {
     let stops = [BOB, CLEO].map(|host| (6_000, Action::Stop { host }));
-    [three(stops.into_iter().chain([(8_000, write(ADA, PlannedOp::Add(0), wait))]))]
+    [three_host_plan(stops.into_iter().chain([(8_000, write(ADA, PlannedOp::Add(0), wait))]))]
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_write_wait_that_ignores_stopped_members_is_detected() {
-    assert_mutant_detected("counts", &alone(WaitFor::Majority), || WaitsOnlyForOnlineMembers);
-    assert_mutant_detected("counts", &alone(WaitFor::All), || WaitsOnlyForOnlineMembers);
+    assert_mutant_detected("counts", &plan_with_ada_alone(WaitFor::Majority), || WaitsOnlyForOnlineMembers);
+    assert_mutant_detected("counts", &plan_with_ada_alone(WaitFor::All), || WaitsOnlyForOnlineMembers);
 }
 
 /// A mutant that reports convergence as soon as the online members agree.
@@ -138,7 +138,7 @@ impl Interceptor for ConvergesWithoutOfflineMembers {
 
 #[test]
 fn a_convergence_report_that_ignores_stopped_members_is_detected() {
-    assert_mutant_detected("counts", &alone(WaitFor::Local), || ConvergesWithoutOfflineMembers);
+    assert_mutant_detected("counts", &plan_with_ada_alone(WaitFor::Local), || ConvergesWithoutOfflineMembers);
 }
 
 /// A mutant that replaces every ttl with this many milliseconds.
@@ -159,7 +159,7 @@ impl Interceptor for ReplacesTtl {
 #[ignore = "slow"]
 fn an_early_or_missing_expiry_is_detected() {
     let by_ms = 400 * DAY_MS as i64;
-    let plans = [three([
+    let plans = [three_host_plan([
         (5_000, write(BOB, PlannedOp::Ttl(20_000), WaitFor::Local)),
         (7_000, Action::Clock { host: BOB, by_ms }),
         (17_000, Action::Clock { host: BOB, by_ms: -by_ms }),
@@ -180,7 +180,7 @@ impl Interceptor for DropsTombstones {
 
 #[test]
 fn a_deleted_record_that_returns_is_detected() {
-    let plan = three([
+    let plan = three_host_plan([
         (5_000, Action::Put { host: ADA, record: 0 }),
         (6_000, Action::Stop { host: CLEO }),
         (8_000, Action::DeleteRecord { host: ADA, record: 0 }),
@@ -204,7 +204,7 @@ impl Interceptor for HidesStuckSync {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_never_reports_a_stuck_sync_is_detected() {
-    let plan = three([
+    let plan = three_host_plan([
         (5_000, Action::FullDisk { host: CLEO }),
         (6_000, write(ADA, PlannedOp::Add(0), WaitFor::Local)),
         (80_000, Action::GoodDisk { host: CLEO }),

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A plan for six hosts over TCP, with constant client writes and all kinds of process faults.
-fn busy(seed: u64) -> Plan {
+fn busy_plan(seed: u64) -> Plan {
     let mut steps = Vec::new();
     let mut push = |at_ms: u64, action: Action| steps.push(Step { at_ms, action });
     for n in 0..240u64 {
@@ -62,9 +62,9 @@ fn busy(seed: u64) -> Plan {
     }
 }
 
-/// The plan [`busy`] with additional steps.
-fn with(seed: u64, more: &[(u64, Action)]) -> Plan {
-    let mut plan = busy(seed);
+/// The plan [`busy_plan`] with additional steps.
+fn busy_plan_with(seed: u64, more: &[(u64, Action)]) -> Plan {
+    let mut plan = busy_plan(seed);
     plan.steps.extend(more.iter().map(|(at_ms, action)| Step { at_ms: *at_ms, action: action.clone() }));
     plan.steps.sort_by_key(|step| step.at_ms);
     plan
@@ -97,8 +97,8 @@ pub(super) fn assert_mutant_detected<S: Interceptor + 'static>(
     panic!("the mutant survived; only {caught:?} noticed anything");
 }
 
-fn seeds() -> Vec<Plan> {
-    (1..=4).map(busy).collect()
+fn busy_plans() -> Vec<Plan> {
+    (1..=4).map(busy_plan).collect()
 }
 
 /// Changes the message in a gossip frame.
@@ -117,9 +117,9 @@ fn bundles_of(message: &mut Gossip) -> Option<&mut Vec<Arc<Bundle>>> {
 }
 
 /// A mutant that reports an fsync of the log as done without writing.
-struct DiskLies;
+struct SkipsLogFsync;
 
-impl Interceptor for DiskLies {
+impl Interceptor for SkipsLogFsync {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
             Output::Persist { batch, first, replaced, .. } => {
@@ -135,27 +135,27 @@ impl Interceptor for DiskLies {
 }
 
 /// Plans in which all hosts lose power at once, so that unwritten state is lost.
-fn blackout() -> Vec<Plan> {
+fn power_cut_plans() -> Vec<Plan> {
     let mut more = Vec::new();
     for n in 0..6 {
         more.push((30_000, Action::PowerCut { host: Host(n) }));
         more.push((30_500, Action::Start { host: Host(n), damage: None }));
     }
-    vec![with(1, &more), with(2, &more)]
+    vec![busy_plan_with(1, &more), busy_plan_with(2, &more)]
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_skipped_fsync_of_the_log_is_detected() {
-    assert_mutant_detected("acknowledged", &blackout(), || DiskLies);
-    assert_mutant_detected("set-full", &blackout(), || DiskLies);
-    assert_mutant_detected("counters", &blackout(), || DiskLies);
+    assert_mutant_detected("acknowledged", &power_cut_plans(), || SkipsLogFsync);
+    assert_mutant_detected("set-full", &power_cut_plans(), || SkipsLogFsync);
+    assert_mutant_detected("counters", &power_cut_plans(), || SkipsLogFsync);
 }
 
 /// A mutant that reports an fsync of DHT records as done without writing.
-struct RecordDiskLies;
+struct SkipsRecordFsync;
 
-impl Interceptor for RecordDiskLies {
+impl Interceptor for SkipsRecordFsync {
     fn output(&mut self, _: Host, output: Output) -> Vec<Output> {
         vec![match output {
             Output::PersistRecords { batch, .. } => Output::PersistRecords { batch, changes: Vec::new() },
@@ -167,7 +167,7 @@ impl Interceptor for RecordDiskLies {
 #[test]
 #[ignore = "slow"]
 fn a_skipped_fsync_of_dht_records_is_detected() {
-    assert_mutant_detected("records", &blackout(), || RecordDiskLies);
+    assert_mutant_detected("records", &power_cut_plans(), || SkipsRecordFsync);
 }
 
 /// A mutant that acknowledges entries on arrival instead of after the commit.
@@ -211,7 +211,11 @@ fn a_premature_acknowledgement_is_detected() {
     let mut more: Vec<(u64, Action)> = (0..200).map(|n| (10_000 + 5 * n, write())).collect();
     more.extend((0..5).map(|n| (9_900, Action::SlowDisk { host: Host(n), fsync_ms: 300 })));
     more.extend((0..5).map(|n| (12_000, Action::GoodDisk { host: Host(n) })));
-    assert_mutant_detected("tokens", &[with(1, &more), with(2, &more)], AcksOnArrival::default);
+    assert_mutant_detected(
+        "tokens",
+        &[busy_plan_with(1, &more), busy_plan_with(2, &more)],
+        AcksOnArrival::default,
+    );
 }
 
 /// A mutant that tells every client waiting with a token that the write has been applied.
@@ -233,7 +237,11 @@ impl Interceptor for ConfirmsEveryToken {
 fn a_node_that_confirms_a_token_before_applying_its_write_is_detected() {
     let side = vec![Host(0), Host(1), Host(2)];
     let partitioned = [(9_000, Action::Partition { side }), (24_000, Action::RestoreAll)];
-    assert_mutant_detected("tokens", &[with(1, &partitioned), with(2, &partitioned)], || ConfirmsEveryToken);
+    assert_mutant_detected(
+        "tokens",
+        &[busy_plan_with(1, &partitioned), busy_plan_with(2, &partitioned)],
+        || ConfirmsEveryToken,
+    );
 }
 
 /// A mutant that ignores the removals in peers' writes. It also never serves a state transfer, which would repair the damage.
@@ -263,7 +271,7 @@ impl Interceptor for IgnoresRemovals {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_ignores_its_peers_removals_is_detected() {
-    assert_mutant_detected("resurrection", &seeds(), || IgnoresRemovals);
+    assert_mutant_detected("resurrection", &busy_plans(), || IgnoresRemovals);
 }
 
 /// A mutant that never starts an anti-entropy exchange.
@@ -283,7 +291,7 @@ impl Interceptor for NoAntiEntropy {
 #[test]
 #[ignore = "slow"]
 fn without_anti_entropy_replicas_stay_different() {
-    assert_mutant_detected("convergence", &seeds(), || NoAntiEntropy);
+    assert_mutant_detected("convergence", &busy_plans(), || NoAntiEntropy);
 }
 
 /// A mutant that applies each increment twice, like a retry with a new dot.
@@ -305,7 +313,7 @@ impl Interceptor for CountsTwice {
 #[test]
 #[ignore = "slow"]
 fn a_duplicate_increment_is_detected() {
-    assert_mutant_detected("counters", &seeds(), || CountsTwice);
+    assert_mutant_detected("counters", &busy_plans(), || CountsTwice);
 }
 
 /// A mutant that reuses dots: every process starts with the host's first generation, on a disk that lost its last rows.
@@ -325,7 +333,7 @@ impl Interceptor for ReusesGeneration {
 #[test]
 #[ignore = "slow"]
 fn a_reused_dot_is_detected() {
-    assert_mutant_detected("set-full", &seeds(), ReusesGeneration::default);
+    assert_mutant_detected("set-full", &busy_plans(), ReusesGeneration::default);
 }
 
 /// A mutant that follows each `Alive` event with the previous one for the same member, which has an older incarnation.
@@ -348,7 +356,7 @@ impl Interceptor for ReportsOldIncarnation {
 #[test]
 #[ignore = "slow"]
 fn a_decreasing_incarnation_is_detected() {
-    assert_mutant_detected("incarnations", &seeds(), ReportsOldIncarnation::default);
+    assert_mutant_detected("incarnations", &busy_plans(), ReportsOldIncarnation::default);
 }
 
 /// A mutant whose indirect probes always report a refused connection, and whose threshold for declaring a member down is low.
@@ -376,8 +384,8 @@ fn replace_probe_results(found: ProbeResult, mut output: Output) -> Vec<Output> 
 }
 
 /// A plan over datagrams with some loss and few writes, in which no host is cut off or stopped.
-pub(super) fn without_faults(seed: u64, loss: f64) -> Plan {
-    let mut plan = busy(seed);
+pub(super) fn fault_free_plan(seed: u64, loss: f64) -> Plan {
+    let mut plan = busy_plan(seed);
     plan.network = NetworkPlan { loss, transport: Transport::Datagrams, ..plan.network };
     plan.steps.retain(|step| step.action.is_client_op() && step.at_ms < 8_000);
     plan
@@ -386,7 +394,7 @@ pub(super) fn without_faults(seed: u64, loss: f64) -> Plan {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_declares_members_down_too_early_is_detected() {
-    assert_mutant_detected("false-death", &[without_faults(1, 0.35), without_faults(2, 0.35)], || {
+    assert_mutant_detected("false-death", &[fault_free_plan(1, 0.35), fault_free_plan(2, 0.35)], || {
         DeclaresDownEarly
     });
 }
@@ -401,8 +409,8 @@ impl Interceptor for NeverDeclaresDown {
 }
 
 /// A plan with one crash, and a minute for its detection.
-fn crash(seed: u64) -> Plan {
-    let mut plan = without_faults(seed, 0.0);
+fn crash_plan(seed: u64) -> Plan {
+    let mut plan = fault_free_plan(seed, 0.0);
     plan.steps.push(Step { at_ms: 30_000, action: Action::PowerCut { host: Host(3) } });
     (plan.heal_ms, plan.never_restarted) = (90_000, vec![Host(3)]);
     plan
@@ -411,7 +419,7 @@ fn crash(seed: u64) -> Plan {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_never_declares_a_crashed_member_down_is_detected() {
-    assert_mutant_detected("crash-known", &[crash(1), crash(2)], || NeverDeclaresDown);
+    assert_mutant_detected("crash-known", &[crash_plan(1), crash_plan(2)], || NeverDeclaresDown);
 }
 
 /// A mutant that declares members down without asking other members: each indirect probe request is answered at once
@@ -444,8 +452,8 @@ impl Interceptor for SkipsIndirectProbes {
 }
 
 /// A plan in which two hosts can't reach each other, while all other hosts reach both.
-fn one_broken_link(seed: u64) -> Plan {
-    let mut plan = without_faults(seed, 0.0);
+fn broken_link_plan(seed: u64) -> Plan {
+    let mut plan = fault_free_plan(seed, 0.0);
     let (one, other) = (Host(1), Host(2));
     for (from, to) in [(one, other), (other, one)] {
         plan.steps.push(Step { at_ms: 10_000, action: Action::Cut { from, to } });
@@ -459,7 +467,7 @@ fn one_broken_link(seed: u64) -> Plan {
 fn a_node_that_declares_a_member_down_without_indirect_probes_is_detected() {
     assert_mutant_detected(
         "false-death",
-        &[one_broken_link(1), one_broken_link(2)],
+        &[broken_link_plan(1), broken_link_plan(2)],
         SkipsIndirectProbes::default,
     );
 }
@@ -495,8 +503,8 @@ impl Interceptor for HidesItsStalls {
 }
 
 /// A plan in which one member is paused twice.
-fn stalls(seed: u64) -> Plan {
-    let mut plan = without_faults(seed, 0.0);
+fn two_pauses_plan(seed: u64) -> Plan {
+    let mut plan = fault_free_plan(seed, 0.0);
     let host = Host(2);
     for at_ms in [10_000, 45_000] {
         plan.steps.push(Step { at_ms, action: Action::Pause { host } });
@@ -509,7 +517,7 @@ fn stalls(seed: u64) -> Plan {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_does_not_advertise_its_stalls_is_detected() {
-    assert_mutant_detected("false-death", &[stalls(1), stalls(2)], || HidesItsStalls);
+    assert_mutant_detected("false-death", &[two_pauses_plan(1), two_pauses_plan(2)], || HidesItsStalls);
 }
 
 /// A mutant that never dials a member that it considers down.
@@ -535,8 +543,8 @@ impl Interceptor for NeverRedials {
 }
 
 /// A plan with a partition that lasts until the two halves consider each other down.
-fn partitioned(seed: u64) -> Plan {
-    let mut plan = without_faults(seed, 0.0);
+fn partition_plan(seed: u64) -> Plan {
+    let mut plan = fault_free_plan(seed, 0.0);
     let side = vec![Host(0), Host(1), Host(2)];
     plan.steps.push(Step { at_ms: 10_000, action: Action::Partition { side } });
     plan.steps.push(Step { at_ms: 55_000, action: Action::RestoreAll });
@@ -547,7 +555,7 @@ fn partitioned(seed: u64) -> Plan {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_never_redials_down_members_is_detected() {
-    assert_mutant_detected("convergence", &[partitioned(1), partitioned(2)], NeverRedials::default);
+    assert_mutant_detected("convergence", &[partition_plan(1), partition_plan(2)], NeverRedials::default);
 }
 
 /// A mutant that pads pushed frames beyond the size limit.
@@ -565,15 +573,17 @@ impl Interceptor for SendsOversizedFrames {
 #[test]
 #[ignore = "slow"]
 fn an_oversized_frame_is_detected() {
-    assert_mutant_detected("bounds", &seeds()[..1], || SendsOversizedFrames);
+    assert_mutant_detected("bounds", &busy_plans()[..1], || SendsOversizedFrames);
 }
 
 /// Plans with short logs and a hostile member that is evicted while it runs. Then a correct member restarts.
-fn attacked(role: HostileRole, attack: Attack) -> [Plan; 2] {
+fn plans_with_attack(role: HostileRole, attack: Attack) -> [Plan; 2] {
     [1, 3].map(|seed| {
         let host = Host(1);
-        let mut plan =
-            with(seed, &[(33_000, Action::Kill { host }), (33_500, Action::Start { host, damage: None })]);
+        let mut plan = busy_plan_with(
+            seed,
+            &[(33_000, Action::Kill { host }), (33_500, Action::Start { host, damage: None })],
+        );
         (plan.state.log_bytes, plan.heal_ms) = (500, 48_000);
         plan.hostile = vec![Hostile { host: Host(5), role, attacks: vec![attack] }];
         plan.steps.retain(|step| !step.action.hosts().contains(&Host(5)));
@@ -601,7 +611,7 @@ impl Interceptor for AcceptsAnySignature {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_accepts_forged_entries_is_detected() {
-    assert_mutant_detected("authorship", &attacked(HostileRole::Reader, Attack::Forge), || {
+    assert_mutant_detected("authorship", &plans_with_attack(HostileRole::Reader, Attack::Forge), || {
         AcceptsAnySignature
     });
 }
@@ -621,7 +631,7 @@ impl Interceptor for DiscardsReplacedValues {
 #[test]
 #[ignore = "slow"]
 fn a_state_transfer_that_drops_values_without_saving_them_is_detected() {
-    assert_mutant_detected("erasure", &attacked(HostileRole::Member, Attack::Erase), || {
+    assert_mutant_detected("erasure", &plans_with_attack(HostileRole::Member, Attack::Erase), || {
         DiscardsReplacedValues
     });
 }
@@ -650,7 +660,7 @@ impl Interceptor for ForgetsEvictions {
 fn a_node_that_forgets_an_eviction_after_a_restart_is_detected() {
     assert_mutant_detected(
         "eviction",
-        &attacked(HostileRole::Member, Attack::Write),
+        &plans_with_attack(HostileRole::Member, Attack::Write),
         ForgetsEvictions::default,
     );
 }

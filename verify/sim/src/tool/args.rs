@@ -97,7 +97,7 @@ impl Args {
     }
 
     /// The flags that repeat the run of a seed.
-    pub(crate) fn replay(&self, seed: u64) -> String {
+    pub(crate) fn replay_flags(&self, seed: u64) -> String {
         let mut words = vec![format!("--seed {seed}")];
         words.extend(self.nodes.map(|n| format!("--nodes {n}")));
         words.extend(self.loss.map(|share| format!("--loss {share}")));
@@ -186,7 +186,7 @@ mod tests {
             "30s",
             "--quiet",
         ]);
-        let words = args.replay(7);
+        let words = args.replay_flags(7);
         let again: Vec<&str> = words.split_once("-- ").unwrap().1.split(' ').collect();
         let parsed = Args::parse_from(["chinwag-sim"].into_iter().chain(again));
         assert_eq!((parsed.overrides(), parsed.seed), (args.overrides(), 7));

@@ -69,7 +69,7 @@ fn run_plan(args: &Args, plan: &Plan) -> Result<bool, String> {
         )
     } else if let Some(dir) = &args.plot {
         let mut plots = plot::Plots::new(plan);
-        let bar = report::bar(plan.heal_ms, "virtual ms");
+        let bar = report::progress_bar(plan.heal_ms, "virtual ms");
         let outcome = run_observed(World::new(plan.clone()), &mut |world, seen| {
             plots.on_step(world, seen);
             bar.set_position(world.now().as_millis());
@@ -97,10 +97,10 @@ fn run_plan(args: &Args, plan: &Plan) -> Result<bool, String> {
 /// Prints how to repeat a failed seed, and shrinks its plan if `--shrink` is given.
 fn report_failure(args: &Args, plan: &Plan, outcome: &Outcome) -> Result<(), String> {
     if args.scenario.is_none() {
-        report::print_stderr(&format!("replay: {}", args.replay(outcome.seed)));
+        report::print_stderr(&format!("replay: {}", args.replay_flags(outcome.seed)));
     }
     if args.shrink {
-        let bar = report::bar(0, "runs");
+        let bar = report::progress_bar(0, "runs");
         let small = shrink::shrink(plan, outcome.failed[0].checker, &mut |tries| bar.set_position(tries));
         bar.finish_and_clear();
         let path = format!("shrunk-{}.toml", plan.seed);

@@ -109,7 +109,7 @@ impl Plots {
     fn sample(&mut self, world: &World) {
         let at = seconds(world.now());
         let subject = world.id_of(self.subject);
-        for host in world.running() {
+        for host in world.running_hosts() {
             let Some(node) = world.node(host) else { continue };
             let phi = node.membership().member(world.moment_of(host), &subject).map_or(0.0, |m| m.phi);
             if phi > 0.0 && host != self.subject {
@@ -241,7 +241,7 @@ impl Plots {
             for part in marks.chunk_by(|a, b| a.1 == b.1) {
                 let ((from, kind), next) = (part[0], at + part.len());
                 let until = marks.get(next).map_or(end, |(until, _)| *until);
-                let (height, fill) = bar(kind);
+                let (height, fill) = bar_height_and_colour(kind);
                 let (bottom, top) = (row as f64, row as f64 + BAR_HEIGHT * height);
                 chart.draw_series([Rectangle::new([(from, bottom), (until, top)], fill.filled())])?;
                 if kind == HealthKind::InSync {
@@ -265,7 +265,7 @@ impl Plots {
 const IN_SYNC_EDGE: RGBColor = RGBColor(0x3f, 0x9d, 0x84);
 
 /// The relative height and the colour of a host's bar.
-fn bar(kind: HealthKind) -> (f64, RGBColor) {
+fn bar_height_and_colour(kind: HealthKind) -> (f64, RGBColor) {
     match kind {
         HealthKind::InSync => (1.0, RGBColor(0xcf, 0xea, 0xe1)),
         HealthKind::Behind => (0.78, RGBColor(0x3a, 0x78, 0xd4)),

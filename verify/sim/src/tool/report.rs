@@ -28,7 +28,7 @@ pub(crate) fn print_stderr(text: &str) {
 }
 
 /// A progress bar on stderr, if that is a terminal.
-pub(crate) fn bar(len: u64, unit: &str) -> ProgressBar {
+pub(crate) fn progress_bar(len: u64, unit: &str) -> ProgressBar {
     let style = format!("{{bar:40}} {{pos}}/{{len}} {unit}, {{eta}} to go");
     let style = ProgressStyle::with_template(&style).unwrap_or_else(|_| ProgressStyle::default_bar());
     ProgressBar::new(len).with_style(style)
@@ -37,12 +37,12 @@ pub(crate) fn bar(len: u64, unit: &str) -> ProgressBar {
 /// Describes a failed seed in a few lines.
 pub(crate) fn describe_failure(outcome: &Outcome, replay: &str) -> String {
     let mut text = format!("seed {} failed:\n", outcome.seed);
-    violations(&mut text, &outcome.failed);
+    append_violations(&mut text, &outcome.failed);
     let _ = writeln!(text, "  replay: {replay}");
     text
 }
 
-fn violations(text: &mut String, failed: &[Violation]) {
+fn append_violations(text: &mut String, failed: &[Violation]) {
     for Violation { checker, at_ms, what } in failed.iter().take(VIOLATIONS_SHOWN_MAX) {
         let _ = writeln!(text, "  {checker}, at {:.3} s: {what}", *at_ms as f64 / 1e3);
     }
@@ -66,14 +66,14 @@ pub(crate) fn describe_run(plan: &Plan, outcome: &Outcome, took: Duration) -> St
         (outcome.events as f64 / took.as_secs_f64().max(1e-6)) as u64,
         outcome.trace_hash
     );
-    violations(&mut text, &outcome.failed);
-    metrics(&mut text, &outcome.metrics);
-    tally(&mut text, "exercised", &outcome.exercised);
-    tally(&mut text, "checked", &outcome.checked);
+    append_violations(&mut text, &outcome.failed);
+    append_metrics(&mut text, &outcome.metrics);
+    append_tally(&mut text, "exercised", &outcome.exercised);
+    append_tally(&mut text, "checked", &outcome.checked);
     text
 }
 
-fn metrics(text: &mut String, metrics: &Metrics) {
+fn append_metrics(text: &mut String, metrics: &Metrics) {
     let _ = writeln!(text, "\n  {:<26} {:>8} {:>8} {:>8} {:>8}", "", "median", "p99", "max", "of");
     for (name, values) in metrics.rows() {
         match Percentiles::of(values) {
@@ -92,7 +92,7 @@ fn metrics(text: &mut String, metrics: &Metrics) {
     );
 }
 
-fn tally(text: &mut String, title: &str, tally: &Tally) {
+fn append_tally(text: &mut String, title: &str, tally: &Tally) {
     let _ = write!(text, "\n  {title}:");
     for (at, (name, count)) in tally.iter().enumerate() {
         let _ = write!(text, "{} {name} {count}", if at % 4 == 0 { "\n   " } else { " ·" });
@@ -228,9 +228,9 @@ impl Summary {
         for seed in &self.differing {
             let _ = writeln!(text, "seed {seed}: two runs differed");
         }
-        metrics(&mut text, &self.metrics);
-        tally(&mut text, "exercised", &self.exercised);
-        tally(&mut text, "checked", &self.checked);
+        append_metrics(&mut text, &self.metrics);
+        append_tally(&mut text, "exercised", &self.exercised);
+        append_tally(&mut text, "checked", &self.checked);
         text
     }
 
@@ -238,7 +238,7 @@ impl Summary {
         let failed: Vec<Value> = self
             .failed
             .iter()
-            .map(|(seed, failed)| json!({ "seed": seed, "violations": failed, "replay": args.replay(*seed) }))
+            .map(|(seed, failed)| json!({ "seed": seed, "violations": failed, "replay": args.replay_flags(*seed) }))
             .collect();
         json!({
             "schema": "chinwag-sim/seeds/1",

@@ -27,7 +27,7 @@ pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
     let end = args.seed.checked_add(seeds).ok_or("the last seed would be above 2^64")?;
     let all = Mutex::new(Vec::new());
     let stop = AtomicBool::new(false);
-    let bar = report::bar(seeds, "seeds");
+    let bar = report::progress_bar(seeds, "seeds");
     let began = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..threads.max(1) {
@@ -40,7 +40,10 @@ pub(crate) fn run_seeds(args: &Args, seeds: u64) -> Result<bool, String> {
                     let done = run_seed(args, seed);
                     if !done.outcome.failed.is_empty() {
                         bar.suspend(|| {
-                            report::print_stderr(&report::describe_failure(&done.outcome, &args.replay(seed)))
+                            report::print_stderr(&report::describe_failure(
+                                &done.outcome,
+                                &args.replay_flags(seed),
+                            ))
                         });
                         stop.store(args.shrink, Ordering::Relaxed);
                     }

@@ -34,7 +34,7 @@ impl World {
 
     /// Performs a client's write, if it is possible at this time.
     pub(crate) fn write(&mut self, host: Host, planned_ops: &[PlannedOp], wait: WaitFor) {
-        if self.serving(host).is_none() {
+        if self.serving_node(host).is_none() {
             return self.count("clients_without_a_daemon");
         }
         let number = self.next_request();
@@ -58,7 +58,7 @@ impl World {
     /// Performs the given operations as one write.
     pub(crate) fn write_ops(&mut self, host: Host, ops: Vec<Op>, wait: WaitFor) {
         let number = self.next_request();
-        if self.serving(host).is_some() {
+        if self.serving_node(host).is_some() {
             self.submit_write(host, number, ops, wait);
         }
     }
@@ -87,7 +87,7 @@ impl World {
         match (open, reply) {
             (OpenRequest::Write(request, wait), Reply::Gossip(Written(Ok(written)))) => {
                 if written.met {
-                    self.wait_met(host, request, wait, &written.token);
+                    self.on_wait_met(host, request, wait, &written.token);
                 }
                 self.on_acknowledged(request, &written)
             }
@@ -95,7 +95,9 @@ impl World {
                 self.count("writes_refused");
                 self.observe(Fact::WriteAnswered { request, answer: Answer::Refused });
             }
-            (OpenRequest::Leave(leaving), Reply::Left(result)) => self.leave_answered(host, leaving, result),
+            (OpenRequest::Leave(leaving), Reply::Left(result)) => {
+                self.on_leave_answered(host, leaving, result)
+            }
             (OpenRequest::Reach { running }, Reply::Membership(Reach(Some(reached)))) => {
                 self.on_reach_result(host, running, &reached)
             }
@@ -123,7 +125,7 @@ impl World {
     }
 
     fn on_acknowledged(&mut self, request: Request, written: &chinwag_gossip::Written) {
-        let disks = self.honest().map(|machine| &machine.disk);
+        let disks = self.honest_machines().map(|machine| &machine.disk);
         // Count every hostile member as having stored the write, because it may claim so.
         let durable_on =
             disks.filter(|disk| disk.holds_all(&written.token)).count() + self.plan.hostile.len();
@@ -187,7 +189,7 @@ impl World {
 
     /// Runs `reach` on a running host, which asks every member to ping its peers.
     pub(crate) fn check_reach(&mut self) {
-        let running = self.running();
+        let running = self.running_hosts();
         if running.is_empty() {
             return;
         }

@@ -124,7 +124,7 @@ impl World {
             E::ExchangeAbandoned { .. } => self.count("exchanges_abandoned"),
             E::Converged { .. } => {
                 self.count("converged");
-                self.converged(host, node);
+                self.on_convergence_report(host, node);
             }
             E::Partial { .. } => self.count("partial"),
             E::Stuck { peer, .. } => {

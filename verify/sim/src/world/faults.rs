@@ -307,7 +307,7 @@ impl World {
     pub(crate) fn writes_only_on_disk(&self, before: &Disk) -> Vec<LostWrite> {
         let is_gone = |entry: &&Arc<Entry>| {
             before.may_hold(entry.dot)
-                && !self.honest().any(|machine| machine.disk.holds(entry.dot, &entry.key))
+                && !self.honest_machines().any(|machine| machine.disk.holds(entry.dot, &entry.key))
         };
         let records = &before.records;
         let mut lost: Vec<LostWrite> =
@@ -315,12 +315,12 @@ impl World {
         for (id, entry) in records {
             let here = elements_of(entry);
             let elsewhere: BTreeSet<Value> = self
-                .honest()
+                .honest_machines()
                 .filter_map(|machine| machine.disk.records.get(id))
                 .flat_map(elements_of)
                 .collect();
             let chinwag_dht::RecordKey::Cell(key) = &entry.key else { continue };
-            let mut copies = self.honest().filter_map(|machine| machine.disk.records.get(id));
+            let mut copies = self.honest_machines().filter_map(|machine| machine.disk.records.get(id));
             if entry.is_tombstone() && !copies.any(IndexEntry::is_tombstone) {
                 lost.push(LostWrite { key: key.clone(), value: None, request: None });
             }
@@ -373,7 +373,7 @@ impl World {
             let disk = &mut self.machines[host.index()].disk;
             (disk.full, disk.slow_us) = (false, None);
         }
-        let retired: Vec<Host> = self.hosts().filter(|host| self.is_retired(*host)).collect();
+        let retired: Vec<Host> = self.hosts().filter(|host| self.must_stop_at_healing(*host)).collect();
         retired.iter().for_each(|host| self.stop(*host, Stop::Killed));
         for host in self.hosts() {
             if !self.machines[host.index()].is_up() {
@@ -388,7 +388,7 @@ impl World {
 
     /// Starts the process of a host after the faults, unless the host is gone permanently.
     pub(super) fn restart_or_abandon(&mut self, host: Host) {
-        if self.plan.never_restarted.contains(&host) || self.is_retired(host) {
+        if self.plan.never_restarted.contains(&host) || self.must_stop_at_healing(host) {
             self.abandon_host(host);
         } else {
             self.start(host, None);

@@ -64,7 +64,7 @@ impl World {
         match self.stage {
             Stage::Faults | Stage::Over => return,
             Stage::Mesh => {
-                if self.is_meshed() {
+                if self.is_fully_connected() {
                     self.observe(Fact::Meshed);
                     self.enter(Stage::Converge);
                 } else if in_stage > MESH_TIMEOUT {
@@ -134,14 +134,14 @@ impl World {
     }
 
     /// Whether every running host considers exactly the running hosts alive, and has a working connection to each of these hosts.
-    fn is_meshed(&self) -> bool {
+    fn is_fully_connected(&self) -> bool {
         /// With more hosts than this, only the digests of the views are compared, and no full mesh is required.
         const FULL_MESH_HOSTS_MAX: usize = 64;
-        let running = self.running();
+        let running = self.running_hosts();
         let mut digests = BTreeSet::new();
         for host in &running {
             let machine = &self.machines[host.index()];
-            let Some(node) = self.serving(*host) else { return false };
+            let Some(node) = self.serving_node(*host) else { return false };
             digests.insert(node.membership().digest());
             if node.membership().alive_peers().count() + 1 != running.len() || digests.len() > 1 {
                 return false;
@@ -169,7 +169,7 @@ impl World {
     /// Emits an observation for each host whose digests changed. Returns whether all hosts have equal digests.
     fn report_digests(&mut self) -> bool {
         let mut all = BTreeSet::new();
-        for host in self.running() {
+        for host in self.running_hosts() {
             let Some(node) = self.node(host) else { continue };
             let replica = node.gossip().replica();
             let digests = (replica.digest(), replica.clock_digest());
@@ -183,7 +183,7 @@ impl World {
 
     /// Whether all nodes have finished handing DHT records over to their owners.
     fn is_handed_over(&self) -> bool {
-        self.running().iter().all(|host| {
+        self.running_hosts().iter().all(|host| {
             self.node(*host)
                 .is_none_or(|node| node.dht().pending_hand_offs() == 0 && node.dht().open_requests() == 0)
         })
@@ -207,7 +207,7 @@ impl World {
                 _ => None,
             })
             .collect();
-        let running = self.running();
+        let running = self.running_hosts();
         for record in records {
             let first = if running.is_empty() { 0 } else { self.rng.random_range(0..running.len()) };
             for n in 0..FINAL_READ_HOSTS.min(running.len()) {
@@ -227,7 +227,7 @@ impl World {
 
     /// Emits observations of every node's final state and membership view.
     fn report_final_state(&mut self) {
-        let running = self.running();
+        let running = self.running_hosts();
         let keys = std::mem::take(&mut self.keys);
         for host in &running {
             for key in &keys {

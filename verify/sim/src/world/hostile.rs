@@ -158,12 +158,14 @@ impl Hostile {
                 let others = self.clock.replicas().filter(|replica| replica.node != own.id());
                 let Some(author) = others.choose(&mut self.rng) else { return Vec::new() };
                 let dot = Dot::new(author, self.clock.last(author) + 1);
-                vec![relay(self.entry(dot).into_iter().map(|entry| signed(&own, entry)).collect())]
+                vec![relay_message(
+                    self.entry(dot).into_iter().map(|entry| signed_bundle(&own, entry)).collect(),
+                )]
             }
             Attack::Write => {
                 let replica = ReplicaId { node: own.id(), generation: Generation::new(u64::MAX - 1) };
                 let entry = self.entry(Dot::new(replica, self.last));
-                vec![relay(entry.into_iter().map(|entry| signed(&own, entry)).collect())]
+                vec![relay_message(entry.into_iter().map(|entry| signed_bundle(&own, entry)).collect())]
             }
             Attack::Invent => {
                 let invented = Keypair::from_secret([100 + self.rng.random_range(0..4); 32]);
@@ -171,7 +173,9 @@ impl Hostile {
                 // Invent only a few generations: every clock keeps every generation forever.
                 let generation = Generation::new(self.rng.random_range(1..9));
                 let dot = Dot::new(ReplicaId { node: author.id(), generation }, self.last);
-                vec![relay(self.entry(dot).into_iter().map(|entry| signed(&author, entry)).collect())]
+                vec![relay_message(
+                    self.entry(dot).into_iter().map(|entry| signed_bundle(&author, entry)).collect(),
+                )]
             }
             Attack::Flood => {
                 let mut spans = Spans::default();
@@ -211,11 +215,11 @@ impl Hostile {
     }
 }
 
-fn relay(bundles: Vec<Arc<Bundle>>) -> Message {
+fn relay_message(bundles: Vec<Arc<Bundle>>) -> Message {
     Message::Relay { bundles }
 }
 
-fn signed(author: &Keypair, entry: Entry) -> Arc<Bundle> {
+fn signed_bundle(author: &Keypair, entry: Entry) -> Arc<Bundle> {
     Signer::new(author.clone(), overlay()).sign(&[Arc::new(entry)]).remove(0)
 }
 
@@ -236,7 +240,7 @@ pub(super) fn role(plan: &crate::plan::Plan, host: Host) -> Role {
 /// Tracks the writes and removals of hostile members, for the checkers.
 impl World {
     /// The machines of correct members.
-    pub(crate) fn honest(&self) -> impl Iterator<Item = &Machine> {
+    pub(crate) fn honest_machines(&self) -> impl Iterator<Item = &Machine> {
         let hosts = self.hosts().filter(|host| !self.plan.is_hostile(*host));
         hosts.map(|host| &self.machines[host.index()])
     }
@@ -392,8 +396,8 @@ mod tests {
             let effect = Effect::Set { value: Value::new(b"v".as_slice()).unwrap() };
             let (dot, key) = (Dot::new(replica, 1), "reg/0".parse().unwrap());
             let entry = Entry { dot, hlc: Hlc::ZERO, key, effect, removed: Dots::new() };
-            world.archive_durable(Host(2), &[Row::Bundle(signed(&keypair(author), entry))]);
-            world.observed().filter(|seen| matches!(seen.fact, Fact::WriteRequested { .. })).count()
+            world.archive_durable(Host(2), &[Row::Bundle(signed_bundle(&keypair(author), entry))]);
+            world.drain_observations().filter(|seen| matches!(seen.fact, Fact::WriteRequested { .. })).count()
         };
         assert_eq!(requests_after_write_of(Host(1)), 1);
         assert_eq!(

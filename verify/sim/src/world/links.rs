@@ -28,7 +28,7 @@ const TCP_IDLE: Duration = Duration::from_secs(60);
 
 impl World {
     /// Returns the host at end `to` of a connection and its peer; `None` if the process at `to` no longer uses the connection.
-    pub(crate) fn ends(&self, id: ConnectionId, to: u8) -> Option<(Host, Host)> {
+    pub(crate) fn hosts_at_ends(&self, id: ConnectionId, to: u8) -> Option<(Host, Host)> {
         let connection = self.network.get(id)?;
         let (host, peer) = (connection.hosts[to as usize], connection.hosts[1 - to as usize]);
         let machine = &self.machines[host.index()];
@@ -210,7 +210,7 @@ impl World {
     }
 
     pub(crate) fn on_lost(&mut self, id: ConnectionId, to: u8, reason: DisconnectCause) {
-        let Some((host, peer)) = self.ends(id, to) else { return };
+        let Some((host, peer)) = self.hosts_at_ends(id, to) else { return };
         if self.machines[host.index()].links.get(&peer).is_none_or(|link| link.connection != id) {
             return;
         }

@@ -23,9 +23,13 @@ impl World {
     pub(super) fn inviters(&self, joiner: Host) -> Vec<Host> {
         let has_joined =
             |host: Host| host == FOUNDER || !self.machines[host.index()].disk.members.members.is_empty();
-        let may_invite = |host: &Host| *host != joiner && has_joined(*host) && !self.is_retired(*host);
-        let (informed, others): (Vec<Host>, _) =
-            self.running().into_iter().filter(may_invite).partition(|host| self.knows_all_members(*host));
+        let may_invite =
+            |host: &Host| *host != joiner && has_joined(*host) && !self.must_stop_at_healing(*host);
+        let (informed, others): (Vec<Host>, _) = self
+            .running_hosts()
+            .into_iter()
+            .filter(may_invite)
+            .partition(|host| self.knows_all_members(*host));
         if informed.is_empty() { others } else { informed }
     }
 
@@ -52,7 +56,7 @@ impl World {
     }
 
     /// Whether a host has to stop permanently at healing.
-    pub(super) fn is_retired(&self, host: Host) -> bool {
+    pub(super) fn must_stop_at_healing(&self, host: Host) -> bool {
         let is_extended = self.plan.seed.is_multiple_of(2) && !self.plan.never_restarted.contains(&FOUNDER);
         self.plan.is_hostile(host)
             || self.removed.contains(&host)
@@ -73,7 +77,10 @@ impl World {
                 if is_alone {
                     self.give_seed_address(host);
                 }
-            } else if host != FOUNDER && machine.left.is_none() && (is_gone || self.is_retired(host)) {
+            } else if host != FOUNDER
+                && machine.left.is_none()
+                && (is_gone || self.must_stop_at_healing(host))
+            {
                 self.evict(host);
             }
         }
@@ -81,7 +88,7 @@ impl World {
 
     /// A client asks a node to leave.
     pub(super) fn leave(&mut self, host: Host, force: bool) {
-        if self.serving(host).is_none() || !self.removed.insert(host) {
+        if self.serving_node(host).is_none() || !self.removed.insert(host) {
             return self.count("clients_without_a_daemon");
         }
         let (number, leaving) =
@@ -90,7 +97,12 @@ impl World {
         self.feed(host, Input::Leave { request: RequestId(number), force, until: None });
     }
 
-    pub(super) fn leave_answered(&mut self, host: Host, leaving: Leaving, result: Result<Left, LeaveError>) {
+    pub(super) fn on_leave_answered(
+        &mut self,
+        host: Host,
+        leaving: Leaving,
+        result: Result<Left, LeaveError>,
+    ) {
         match result {
             Ok(_) => {
                 self.count("leaves");

@@ -198,7 +198,7 @@ impl World {
     }
 
     /// The observations since the last call.
-    pub fn observed(&mut self) -> impl Iterator<Item = Observation> + '_ {
+    pub fn drain_observations(&mut self) -> impl Iterator<Item = Observation> + '_ {
         self.observations.drain(..)
     }
 
@@ -238,7 +238,7 @@ impl World {
     }
 
     /// The node of a host, if its process runs, isn't paused, and has loaded its replicated state.
-    pub(crate) fn serving(&self, host: Host) -> Option<&Node> {
+    pub(crate) fn serving_node(&self, host: Host) -> Option<&Node> {
         self.node(host).filter(|_| self.machines[host.index()].is_serving())
     }
 
@@ -258,7 +258,7 @@ impl World {
     }
 
     /// The hosts with a running process.
-    pub fn running(&self) -> Vec<Host> {
+    pub fn running_hosts(&self) -> Vec<Host> {
         self.hosts().filter(|host| self.machines[host.index()].is_running()).collect()
     }
 
@@ -418,7 +418,7 @@ impl World {
     }
 
     fn frame(&mut self, connection: ConnectionId, to: u8, lane: chinwag_base::Lane, bytes: Vec<u8>) {
-        let Some((host, peer)) = self.ends(connection, to) else { return };
+        let Some((host, peer)) = self.hosts_at_ends(connection, to) else { return };
         let machine = &mut self.machines[host.index()];
         if matches!(machine.state, ProcessState::Paused(_)) {
             return machine.inbox.push(SimEvent::Frame { connection, to, lane, bytes });
@@ -601,28 +601,28 @@ impl World {
             Output::Close { peer } => self.close(host, peer),
             Output::Persist { batch, first, rows, replaced } => {
                 self.track_replaced(host, &replaced);
-                let at = self.now + self.fsync(host);
+                let at = self.now + self.draw_fsync_duration(host);
                 self.machines[host.index()].unsynced = Some((first, rows.clone()));
                 self.queue.put(at, SimEvent::LogWritten { host, process, batch, first, rows });
             }
             Output::Checkpoint { checkpoint, cut } => {
-                let at = self.now + self.fsync(host);
+                let at = self.now + self.draw_fsync_duration(host);
                 self.queue.put(at, SimEvent::CheckpointWritten { host, process, checkpoint, cut });
             }
             Output::PersistRecords { batch, changes } => {
-                let at = self.now + self.fsync(host);
+                let at = self.now + self.draw_fsync_duration(host);
                 self.machines[host.index()].unsynced_records = changes.clone();
                 self.queue.put(at, SimEvent::RecordsWritten { host, process, batch, changes });
             }
             Output::LoadBlob { load, id } => {
-                let at = self.now + self.fsync(host);
+                let at = self.now + self.draw_fsync_duration(host);
                 self.queue.put(at, SimEvent::Loaded { host, process, load, id });
             }
             Output::Store { serial, members } => {
                 let stored = members.members.iter().filter_map(|member| self.index.get(&member.record.id()));
                 self.machines[host.index()].disk.known_members.extend(stored);
                 self.machines[host.index()].disk.members = members;
-                let at = self.now + self.fsync(host);
+                let at = self.now + self.draw_fsync_duration(host);
                 self.queue.put(at, SimEvent::MembersStored { host, process, serial });
             }
             Output::AccessChanged(_) => self.apply_access_list(host, node.membership().access_list()),
@@ -636,7 +636,7 @@ impl World {
         }
     }
 
-    fn fsync(&mut self, host: Host) -> Duration {
+    fn draw_fsync_duration(&mut self, host: Host) -> Duration {
         let (min, max) = self.plan.disk.fsync_us;
         let drawn = if min < max { self.rng.random_range(min..max) } else { min };
         Duration::from_micros(self.machines[host.index()].disk.slow_us.unwrap_or(drawn))

@@ -24,7 +24,7 @@ impl World {
     }
 
     /// Handles a node's answer that a write's wait succeeded, by reporting which members' disks really have the write.
-    pub(super) fn wait_met(&mut self, host: Host, request: Request, wait: WaitFor, token: &[Dot]) {
+    pub(super) fn on_wait_met(&mut self, host: Host, request: Request, wait: WaitFor, token: &[Dot]) {
         let mut writes = Clock::new();
         token.iter().for_each(|dot| _ = writes.insert(*dot));
         let holders = self.hosts().filter(|host| self.has_stored(*host, &writes)).count();
@@ -35,7 +35,7 @@ impl World {
     }
 
     /// Handles a node's report of convergence, by reporting the members whose disks lack any of the node's writes.
-    pub(super) fn converged(&mut self, host: Host, node: &Node) {
+    pub(super) fn on_convergence_report(&mut self, host: Host, node: &Node) {
         if !self.plan.is_hostile(host) {
             let writes = node.gossip().replica().clock();
             let lacking =
@@ -47,7 +47,7 @@ impl World {
     /// Reports the correct peers with which a host can exchange frames, and whose state differs from the host's state.
     pub(super) fn compare_with_peers(&mut self, host: Host) {
         let digests = |host: Host| {
-            let replica = self.serving(host).filter(|_| !self.plan.is_hostile(host))?.gossip().replica();
+            let replica = self.serving_node(host).filter(|_| !self.plan.is_hostile(host))?.gossip().replica();
             Some([replica.digest().to_bytes(), replica.clock_digest().to_bytes()])
         };
         let Some(ours) = digests(host) else { return };

@@ -15,7 +15,7 @@ impl World {
     pub(crate) fn skip(&mut self, time: Duration) {
         self.count("absences");
         self.observe(Fact::TimeSkipped { time });
-        let sleepers = self.running();
+        let sleepers = self.running_hosts();
         for host in &sleepers {
             self.suspend(*host);
         }
