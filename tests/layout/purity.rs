@@ -1,5 +1,5 @@
-//! Names forbidden in pure crates: sockets, files, threads, clocks, entropy, hash tables with a random order, and the
-//! terminal. Two runs of one seed must have equal trace hashes.
+//! Names forbidden in pure (deterministic, I/O-free) crates: sockets, files, threads, clocks, entropy, hash tables with a
+//! random order, and the terminal. Two runs of one seed must have equal trace hashes.
 
 use crate::dependencies::PURE_CRATES;
 use crate::scan::{Aliases, Source};

@@ -14,7 +14,7 @@ enum Token {
     Other,
 }
 
-/// A path and its position.
+/// A Rust path (`a::b::c`) and where the source uses it.
 #[derive(Debug)]
 pub(crate) struct Usage {
     pub(crate) path: Vec<String>,
@@ -26,7 +26,7 @@ pub(crate) struct Usage {
     pub(crate) depth: usize,
 }
 
-/// One leaf of a `use`.
+/// One imported name or glob of a `use` declaration.
 #[derive(Debug)]
 pub(crate) struct Import {
     pub(crate) path: Vec<String>,
@@ -124,7 +124,7 @@ impl Source {
         self.test_modules.iter().map(|module| folder.join(module)).collect()
     }
 
-    /// Reads one tree of a `use` from `at`, under `prefix`. Returns the position after it.
+    /// Reads one tree of a `use` from `at`, under `prefix`. Returns the index of the next token.
     fn read_use(
         &mut self,
         tokens: &[(Token, usize)],
@@ -252,7 +252,7 @@ fn flatten_tokens(stream: TokenStream, tokens: &mut Vec<(Token, usize)>) {
     }
 }
 
-/// The path that starts with the word at `at`, and the position after it.
+/// The path that starts with the token at index `at`, and the index of the token after the path.
 fn read_path(tokens: &[(Token, usize)], mut at: usize) -> (Vec<String>, usize) {
     let mut path = Vec::new();
     while let Some((Token::Word(word), _)) = tokens.get(at) {
@@ -291,7 +291,7 @@ fn inline_modules(tokens: &[(Token, usize)]) -> Vec<(usize, usize)> {
     starts.map(|(start, _)| (start, end_of_item(tokens, start))).collect()
 }
 
-/// The position after the item that starts at `at`: after its `;`, or after the `}` of its body.
+/// The token index after the item that starts at `at`: after its `;`, or after the `}` of its body.
 fn end_of_item(tokens: &[(Token, usize)], at: usize) -> usize {
     let mut depth = 0_usize;
     for (place, (token, _)) in tokens.iter().enumerate().skip(at) {

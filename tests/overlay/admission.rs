@@ -173,7 +173,8 @@ async fn local_daemons_of_different_overlays_do_not_connect() {
     let alpha = env.start("alpha").await;
     let overlay = read_overlay_id(&env, "yankee");
 
-    // A forged runtime entry: alpha's addresses with the id of yankee's overlay.
+    // A forged entry in the runtime directory, where local daemons list themselves: alpha's addresses with the id of
+    // yankee's overlay.
     let socket = env.runtime().join("liar.sock");
     let _listener = UnixListener::bind(&socket).unwrap();
     let forged = Entry {

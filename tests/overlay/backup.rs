@@ -20,7 +20,8 @@ fn with_ttl(ms: u64, op: impl Into<Operation>) -> Operation {
     Operation { ttl_ms: Some(ms), ..op.into() }
 }
 
-/// Returns all cells of a daemon, without versions and with expiries as whole hours from now, so that they can be compared.
+/// Returns all cells (keys with their values) of a daemon, without versions and with expiries as whole hours from now, so
+/// that they can be compared.
 async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let in_hours = |at: &mut Option<u64>| *at = at.map(|at| (at + HOUR_MS / 2 - now) / HOUR_MS);

@@ -219,7 +219,7 @@ fn dead_links_are_detected() {
     assert!(link_error(&page, "", "nowhere.md").is_some());
 }
 
-/// Catches references that a move or a rename has made stale.
+/// Catches file paths and limit names in the book that a move or a rename has made stale.
 #[test]
 fn every_file_and_every_limit_that_the_book_names_exists() {
     let file =

@@ -153,7 +153,8 @@ async fn root_code_evicts_the_only_admin() {
 async fn expired_grant_blocks_writes_until_an_admin_extends_it() {
     let env = TestEnv::new();
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
-    // The grant ends a second after the invite, which must outlast the guest's start on a busy machine.
+    // The temporary grant expires a second after the invite does. The invite must stay valid until the invited daemon has
+    // started, even on a busy machine.
     let invite = env.run("-n alpha invite --expires 12s --for 1s --json").await.exits(0).json();
     let guest = env.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
     eventually("its time is over", async || {

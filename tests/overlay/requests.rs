@@ -34,7 +34,7 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
         .exits(3)
         .assert_stderr("no chinwagd answers on nowhere.sock");
 
-    // A killed daemon leaves a stale runtime entry.
+    // A killed daemon leaves a stale entry in the runtime directory.
     let mut alpha = env.start("alpha").await;
     alpha.kill_9();
     let output = env.run("status").await.exits(3);
@@ -158,7 +158,8 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
                 (last, count) = (now, count.max(now));
             }
             WatchItem::Reset(_) => resets += 1,
-            // A reset is followed by the current cells. Later changes may repeat their content, but none is lost.
+            // A watch's reset (its notice of missed changes) is followed by the current cells: all keys with their
+            // values. Later changes may repeat their content, but none is lost.
             WatchItem::Cell(cell) => {
                 let Content::Counter { count: now } = cell.content else { panic!("{cell:?}") };
                 count = count.max(now);

@@ -102,7 +102,7 @@ async fn a_deleted_data_directory_is_reported() {
     solo.kill_9();
 }
 
-/// `init` and `join` create a new daemon beside those of a lab.
+/// `init` and `join` create a new daemon beside the daemons of `chinwag lab`.
 #[tokio::test]
 async fn init_and_join_work_beside_daemons_of_another_overlay() {
     let env = TestEnv::new();

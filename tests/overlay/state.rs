@@ -1,4 +1,4 @@
-//! The replicated state as a client sees it: batches, conditions, tokens, export and import.
+//! The replicated state as a client sees it: batches, conditional writes, read-your-writes tokens, export and import.
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, del, incr, register, rm, set, wait_converged};
@@ -209,7 +209,7 @@ async fn export_and_import_preserve_all_values() {
         ])
         .await
         .unwrap();
-    // A set with more elements than fit one batch, and more bytes than fit one page.
+    // A set with more elements than fit one batch, and more bytes than fit one page of an API reply.
     for n in 0..6u8 {
         let elements = (0..100u8).map(|m| [b'0' + n, m].repeat(1_000).into()).collect();
         alpha.write(vec![WriteOp::Add { key: "large/set".into(), elements }]).await.unwrap();
@@ -500,7 +500,7 @@ async fn drain(watch: &mut Watch) -> Vec<WatchItem> {
     all
 }
 
-/// The values that the changes in `items` have set, and the last position.
+/// The values that the changes in `items` have set, and the last position in the watch's stream.
 fn changes(items: &[WatchItem]) -> (Vec<String>, Option<Position>) {
     let mut position = None;
     let mut values = Vec::new();
@@ -536,7 +536,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     assert_eq!(values, (0..50).map(|n| n.to_string()).collect::<Vec<_>>());
     alpha.write(vec![set("w/1", "c")]).await.unwrap();
     assert_eq!(changes(&drain(&mut watch).await).0, ["c"]);
-    // A browser sends the position in `Last-Event-ID`.
+    // A browser sends the watch's resume position in `Last-Event-ID`.
     let socket = alpha.client.socket().to_owned();
     let id = last.clone().unwrap().0;
     let request = format!("GET /v1/watch?pattern=w%2F* HTTP/1.1\r\nhost: x\r\nlast-event-id: {id}\r\n\r\n");

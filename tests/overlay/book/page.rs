@@ -1,4 +1,4 @@
-//! Parses a page of the book into console blocks and the marks above them.
+//! Parses a page of the book into console blocks and their marks, the HTML comments that say how to run a block.
 //!
 //! ```text
 //! <!-- not run: docker -->     the block is skipped, for this reason

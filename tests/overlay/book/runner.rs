@@ -32,7 +32,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between two retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// A watcher prints nothing when it is ready, so the runner waits this long before the next block.
+/// A watcher (a background command such as `chinwag watch`) prints nothing when it is ready, so the runner waits this
+/// long before the next block.
 const WATCHER_STARTUP: Duration = Duration::from_secs(2);
 /// The warning that `invite` prints because the daemons listen on loopback.
 const LOOPBACK_WARNING: &str = "This daemon listens on loopback only, so only this machine can join by it.";
@@ -105,7 +106,7 @@ impl Runner {
         mismatches
     }
 
-    /// Stops the background commands, and returns the watchers whose output doesn't match.
+    /// Stops the background commands, and reports those marked `watches` whose output doesn't match the page.
     pub(crate) fn finish(&mut self) -> Vec<String> {
         let running = std::mem::take(&mut self.running);
         let mut failures = Vec::new();
@@ -247,7 +248,7 @@ impl Drop for Runner {
         for command in &mut self.running {
             command.kill();
         }
-        // Kills detached daemons by the pids in their runtime entries.
+        // Kills detached daemons by the pids that they have listed in the runtime directory.
         for machine in self.machines.values() {
             let listing = Runtime::at(machine.runtime.join("chinwag")).list();
             for entry in listing.into_iter().flat_map(|listing| listing.live) {

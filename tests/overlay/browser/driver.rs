@@ -31,7 +31,7 @@ pub(super) struct Browser {
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     calls: u64,
-    /// The session of the active page.
+    /// The DevTools session id of the active page.
     session: Option<String>,
     /// Script errors and content security policy violations of all pages.
     errors: Vec<String>,

@@ -52,7 +52,7 @@ impl WebServer {
     }
 }
 
-/// The selector of a member's n-th button in the lab.
+/// The selector of a member's n-th button on the page of `chinwag lab`, a local test overlay.
 fn lab_button(member: &str, n: usize) -> String {
     format!("tr:has(a[href='#/member/{member}']) button:nth-of-type({n})")
 }

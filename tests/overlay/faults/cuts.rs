@@ -52,8 +52,8 @@ async fn all_members_detect_a_crash_despite_delay_and_loss() {
     lost.kill_9();
     recorder.record_kill(Host(others.len() as u32));
     let killed = Instant::now();
-    // QUIC doesn't close the connection, so silence is the only evidence. Members allow for the stalls that they have
-    // observed, which are long on a busy machine.
+    // QUIC doesn't close the connection, so silence is the only evidence. Members allow for the process stalls that they
+    // have observed, which are long on a busy machine.
     eventually_with_timeout(3 * TIMEOUT, "all know of the crash", async || {
         for daemon in others.iter() {
             let seen = daemon.member(&lost.name).await.map(|member| member.state);
@@ -106,7 +106,7 @@ async fn no_member_is_declared_down_during_a_one_way_cut() {
         let until = tokio::time::sleep(duration);
         tokio::join!(until, exchange_writes(&daemons[from], &daemons[to], &mut around));
         assert!(net.stats().cut > before, "the cut was real");
-        // Run `reach` on an uninvolved member, and on both ends of the cut.
+        // Run `reach` (every member pings its peers) on an uninvolved member, and on both ends of the cut.
         for asked in [0, from, to] {
             assert_reach_reports_cut(&daemons[asked], [NAMES[from], NAMES[to]]).await;
         }

@@ -11,7 +11,7 @@ use chinwag_membership::State;
 use chinwag_sim::observation::{Answer, Fact, Host, Observation};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A fact with its time and a tiebreak for equal times, since logs have a resolution of a millisecond.
+/// An observed event (`Fact`) with its time and a tiebreak for equal times, since logs have a resolution of a millisecond.
 #[derive(Debug, Clone)]
 pub(crate) struct TimedFact {
     at_unix_ms: u64,

@@ -39,7 +39,7 @@ impl Recorder {
         self.0.lock().unwrap()
     }
 
-    /// Records a fact that precedes all log entries of this millisecond.
+    /// Records an observed event (`Fact`) that precedes all log entries of this millisecond.
     fn record_before_logs(&self, fact: Fact) {
         self.recording().facts.push(TimedFact::before_logs(now_unix_ms(), fact));
     }
@@ -153,7 +153,7 @@ impl Recorder {
     async fn record_final_state(&self, daemons: &[&Daemon], host: usize) {
         let (daemon, at) = (daemons[host], Host(host as u32));
         let state = Digest::of("digest", &daemon.status().await.digest.to_bytes());
-        // The API doesn't provide the clock's digest, so the state's digest stands in for it.
+        // The API doesn't provide the causal clock's digest, so the state's digest stands in for it.
         self.record(Fact::Digests { host: at, state, clock: state });
         for (about, member) in daemons.iter().enumerate() {
             let state = daemon.member(&member.name).await.map(|member| match member.state {

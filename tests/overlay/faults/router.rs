@@ -167,7 +167,7 @@ impl Router {
         change(&mut self.topology().link_state(from, to).link);
     }
 
-    /// The counters so far.
+    /// The router's packet counters so far.
     pub(crate) fn stats(&self) -> Stats {
         self.topology().stats
     }

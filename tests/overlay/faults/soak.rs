@@ -1,7 +1,8 @@
 //! Keys are created and deleted constantly, and must leave nothing behind in memory or on disk. With `CHINWAG_LONG=1`
 //! this takes ten minutes, for a single daemon, and for an overlay with one member down half of the time.
 //!
-//! Only the log may grow, up to its limit, which is low here. Once the log is full, neither memory nor the store may grow.
+//! Only the replication log may grow, up to its limit, which is low here. Once the log is full, neither memory nor the
+//! store may grow.
 
 use crate::support::settings::is_long_run;
 use crate::support::{Daemon, TestEnv, del, set, wait_converged};

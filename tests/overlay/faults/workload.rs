@@ -68,7 +68,7 @@ impl Load {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Waits until the uptime has passed.
+    /// Waits until the writers have completed the writes of `uptime`, plus its extra delay.
     pub(crate) async fn run_for(&self, uptime: &Uptime) {
         let enough = self.done() + uptime.writes;
         eventually("the writes are done", async || {

@@ -1,7 +1,7 @@
 //! Members behind routers, in an internet of network namespaces. Skipped without root and nftables.
 //!
-//! The tests assert routes, data and suspicions. They print each time beside its goal; `membership/src/tests/nat.rs` asserts
-//! times, in virtual time.
+//! The tests assert routes, data and suspicions. They print each measured duration beside its target;
+//! `membership/src/tests/nat.rs` asserts times, in virtual time.
 //!
 //! ```text
 //! cargo test-slow internet:: --nocapture

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 
 /// Time limit for `eventually`. Much longer than a condition usually needs, because the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-/// Polling interval.
+/// Interval between two polls of `eventually`.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The daemons' listen address, unless a test needs another one.
 const LOOPBACK: &str = "127.0.0.1:0";
@@ -104,7 +104,7 @@ impl TestEnv {
         Self::with_lock(Arc::new(MachineLock::shared()))
     }
 
-    /// Creates the environment under a machine lock that the test already holds.
+    /// Creates the environment under the machine-wide test lock that the test already holds.
     pub(crate) fn with_lock(lock: Arc<MachineLock>) -> Self {
         // Keep the path short, because it will contain Unix sockets, whose paths have a length limit.
         let dir = tempfile::Builder::new().prefix("cw-").tempdir_in("/tmp").unwrap();

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// Whether `CHINWAG_LONG=1` selects the long versions.
+/// Whether `CHINWAG_LONG=1` selects the long versions of the tests.
 pub(crate) fn is_long_run() -> bool {
     env_equals("CHINWAG_LONG", "1")
 }

@@ -1,7 +1,7 @@
 //! Mutation testing: a hook between a node and the world that breaks a rule on purpose.
 //!
 //! A checker is trusted once it has detected a mutant. Mutants change a node's inputs or outputs in tests, so that the
-//! node behaves as if a rule were missing; the cores themselves have no switches for this.
+//! node behaves as if a rule were missing; the protocol crates themselves have no switches for this.
 
 use crate::observation::Host;
 use chinwag_base::Generation;

@@ -9,7 +9,7 @@
 //! The method is FoundationDB's (Zhou and others, "FoundationDB: A Distributed Unbundled Transactional Key Value
 //! Store", SIGMOD 2021, section 4): real code, a simulated world, one thread, one seed.
 //!
-//! Everything except the program in `src/tool` is as pure as the cores: no clock, no entropy, no I/O.
+//! Everything except the program in `src/tool` is as deterministic as the protocol crates: no clock, no entropy, no I/O.
 
 pub mod checkers;
 pub mod interceptor;

@@ -1,4 +1,4 @@
-//! Measurements of a run: dissemination time, detection time, and cost.
+//! Measurements of a run: the time for a write to spread, the time to detect a crash, and network traffic.
 
 use crate::checkers::{Checkers, Convergence, CrashDetection, FalseDeath};
 use crate::observation::{Fact, Host, Observation};

@@ -1,7 +1,7 @@
 //! The observations of a run: the one stream that checkers, reports and plots read.
 //!
-//! A run is a sequence of [`Observation`]s in time order. Some are events of the nodes, some are actions of the driver
-//! (client requests and answers, crashes, cuts, disk damage), some are snapshots of a node's state. Checkers read
+//! A run is a sequence of [`Observation`]s in time order. Some are events of the nodes, some are actions of the simulator
+//! or test (client requests and answers, crashes, cuts, disk damage), some are snapshots of a node's state. Checkers read
 //! nothing else, so a test can pass them a handwritten history, a simulated one, or one assembled from the logs of real
 //! daemons.
 
@@ -32,7 +32,7 @@ impl fmt::Display for Host {
     }
 }
 
-/// A client's request, numbered by the driver; never reused.
+/// A client's request, numbered by the simulator or test; never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request(pub u64);
 
@@ -96,7 +96,7 @@ pub enum Fact {
         /// Writes that only this disk had stored, or that the hostile member deleted. Losing these writes is no violation.
         lost: Vec<LostWrite>,
     },
-    /// An entry that another member has written became durable on a host, in a run with hostile members.
+    /// A log entry that another member has written became durable on a host, in a run with hostile members.
     EntryStored {
         /// The host.
         host: Host,
@@ -107,7 +107,7 @@ pub enum Fact {
     Erased {
         /// The host.
         host: Host,
-        /// The register values and set elements without a lease that are gone.
+        /// The register values and set elements without a lease (an expiry) that are gone.
         erased: Vec<LostWrite>,
         /// The values of which the commit saved a copy before dropping them.
         saved: Vec<LostWrite>,
@@ -187,7 +187,8 @@ pub enum Fact {
     Converged {
         /// The node's host.
         host: Host,
-        /// The members that the node must count, and whose disks have never stored all writes in the node's state.
+        /// The members that the node must take into account, running or not, and whose disks have never stored all writes
+        /// in the node's state.
         lacking: Vec<Host>,
     },
     /// A node's state differs from that of a connected peer. Repeated every second.
@@ -285,7 +286,7 @@ pub enum Fact {
         /// Whether the change is durable on the requested number of owners.
         stored: bool,
     },
-    /// A read of a record through a node, after healing.
+    /// A read of a record through a node, after all faults have ended.
     RecordRead {
         /// The node's host.
         host: Host,
@@ -358,7 +359,7 @@ pub enum Stop {
 pub enum Damage {
     /// The disk is empty, but the host keeps its identity key.
     Wiped,
-    /// Restored to an earlier state.
+    /// The disk is restored to an earlier state.
     RolledBack,
     /// Some rows are corrupt. Their checksums reveal them, and they are skipped.
     Corrupt,

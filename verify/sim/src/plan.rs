@@ -30,17 +30,17 @@ pub struct Plan {
     /// The disks.
     #[serde(default)]
     pub disk: DiskPlan,
-    /// Log and transfer sizes of the replicas.
+    /// Sizes of each replica's log and state transfers.
     #[serde(default)]
     pub state: StatePlan,
     /// Hosts that advertise a newer protocol version in addition to the current version.
     #[serde(default)]
     pub newer_protocol: Vec<Host>,
-    /// Hosts that aren't restarted at healing.
+    /// Hosts that aren't restarted when the faults end.
     #[serde(default)]
     pub never_restarted: Vec<Host>,
-    /// Members that run a malicious program; they stop at healing, and an admin evicts them. With an odd seed the admin
-    /// also evicts them two thirds into the fault phase, while they still run.
+    /// Members that run a malicious program; they stop when the faults end, and an admin evicts them. With an odd seed
+    /// the admin also evicts them two thirds into the fault phase, while they still run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hostile: Vec<Hostile>,
     /// Hosts that join late or with a limited grant, and the startup delay of processes.
@@ -55,15 +55,16 @@ pub struct Plan {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LaptopPlan {
-    /// Hosts that join with a read-only grant. At healing they become permanent members, because a reader can't serve a
-    /// state transfer, so writes that only a reader has stored might never spread.
+    /// Hosts that join with a read-only grant. When the faults end, they become permanent members, because a reader can't
+    /// serve a state transfer, so writes that only a reader has stored might never spread.
     pub readers: Vec<Host>,
     /// Maximum time in milliseconds that a restarted process needs to load its replicated state, while membership
     /// already runs. With 0, the process starts in one step.
     pub read_ms: u64,
-    /// Hosts that join with a temporary grant. At healing, they become members permanently, or with an odd seed are evicted.
+    /// Hosts that join with a temporary grant. When the faults end, they become members permanently, or with an odd seed
+    /// are evicted.
     pub guests: Vec<Guest>,
-    /// Hosts that join late: at their first `start` step, or at healing.
+    /// Hosts that join late: at their first `start` step, or when the faults end.
     pub newcomers: Vec<Newcomer>,
 }
 
@@ -133,11 +134,11 @@ pub enum HostileRole {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Attack {
-    /// Withholds entries.
+    /// Withholds log entries from peers.
     Omit,
     /// Claims to have entries that it lacks, including entries that aren't written yet.
     Overclaim,
-    /// Leaves cells out in a state transfer.
+    /// Leaves cells (per-key CRDT states) out of a state transfer.
     Erase,
     /// Sends entries in the name of other members.
     Forge,
@@ -183,7 +184,7 @@ impl Default for NetworkPlan {
     }
 }
 
-/// The simulated transport protocol, which carries the probe, gossip and bulk lanes.
+/// The simulated transport protocol, which carries the probe, gossip and bulk lanes (traffic classes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
@@ -216,7 +217,7 @@ impl Default for DiskPlan {
 pub struct StatePlan {
     /// Maximum size of the entries in the log, in bytes.
     pub log_bytes: usize,
-    /// Size of a slice of a state transfer, in bytes.
+    /// Size of a slice (one reply) of a state transfer, in bytes.
     pub slice_bytes: usize,
     /// Number of log rows between two checkpoints.
     pub checkpoint_rows: u64,
@@ -435,7 +436,7 @@ pub enum WaitFor {
 }
 
 impl Plan {
-    /// Time from the start until healing.
+    /// Time from the start of the run until all faults end.
     pub fn heal(&self) -> Duration {
         Duration::from_millis(self.heal_ms)
     }

@@ -153,15 +153,15 @@ pub fn time_limits(plan: &Plan) -> TimeLimits {
         let bytes = 200 * plan.steps.len();
         let slices = 2 + (bytes / plan.state.slice_bytes.max(1)).min(plan.steps.len()) as u32;
         let rest = chinwag_gossip::Config::default().peer_backoff;
-        // A host has one session at a time, so writes that are in no log spread in log2(N) rounds of sessions, as in any pairwise
-        // anti-entropy (Demers and others 1987, section 1.3).
+        // A host runs one anti-entropy session at a time, so writes that are in no log spread in log2(N) rounds of
+        // sessions, as in any pairwise anti-entropy (Demers and others 1987, section 1.3).
         let sessions = plan.hosts.next_power_of_two().ilog2().max(2);
         sessions * slices * (round_trip + 2 * Duration::from_micros(plan.disk.fsync_us.1))
             + 2 * retries
             + rest
     } else if plan.has_hostile_writer() {
-        // A hostile member's false clocks in state transfers leave replicas unsettled; they compare their cells only
-        // after this back-off.
+        // A hostile member's false clocks in state transfers can leave replicas with equal clocks but different values;
+        // they compare their values only after this back-off.
         chinwag_gossip::Config::default().peer_backoff
     } else {
         Duration::ZERO

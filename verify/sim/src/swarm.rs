@@ -147,9 +147,10 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     plan
 }
 
-/// Draws how much history is kept. Two in three plans keep so little that logs are truncated and state
-/// transfers happen; in one of three, writes travel along a tree even among a few hosts; in one of three, clocks with a few
-/// generations are first sent as sketches. Uses a random stream of its own, so that other draws stay the same.
+/// Draws how much of the replication log is kept. Two in three plans keep so little that logs are truncated and state
+/// transfers happen; in one of three, writes travel along a tree even among a few hosts; in one of three, causal clocks
+/// with a few generations are first sent as compact sketches. Uses a random stream of its own, so that other draws stay
+/// the same.
 fn draw_state(seed: u64) -> StatePlan {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(2);
@@ -391,7 +392,7 @@ impl PlanBuilder<'_> {
     }
 
     fn push(&mut self, at_ms: u64, action: Action) {
-        // Steps after the healing time are dropped.
+        // Steps after `heal_ms`, when all faults end, are dropped.
         if at_ms < self.plan.heal_ms {
             self.plan.steps.push(Step { at_ms, action });
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Compares measured sizes with their limits. An exceeded limit is reported once per host.
 #[derive(Debug, Default)]
 pub struct Bounds {
-    /// Number of measurements per bound.
+    /// Number of measurements per size limit.
     measured: BTreeMap<&'static str, u64>,
     reported: BTreeSet<(&'static str, Host)>,
 }

@@ -1,4 +1,4 @@
-//! After healing, all replicas become equal, and equal replicas show the same values.
+//! After healing (the end of all faults), all replicas become equal, and equal replicas show the same values.
 //!
 //! Strong eventual consistency (Shapiro, Preguiça, Baquero, Zawirski 2011, section 2): correct replicas that have
 //! received the same updates have equal state. This gives three rules:
@@ -41,7 +41,7 @@ pub struct Convergence {
     compared: u64,
 }
 
-/// Digests of state and clock.
+/// Digests of the replicated state and of the causal clock.
 type DigestPair = (Digest, Digest);
 
 /// A running process, and its last digests.
@@ -104,7 +104,7 @@ impl Checker for Convergence {
             }
             Fact::Applied { local: true, .. } => self.written = Some(now),
             Fact::Healed => (self.healed, self.meshed) = (Some(now), None),
-            // Hosts also mesh at the start of the run; only meshing after healing counts.
+            // Hosts also connect to each other at the start of the run; only `Meshed` after the end of the faults counts.
             Fact::Meshed if self.healed.is_some() => self.meshed = self.meshed.or(Some(now)),
             Fact::Ended => self.compare_reads(violations),
             _ => {}
@@ -145,8 +145,8 @@ impl Convergence {
         self.equal = if all_show_one { self.equal.or(Some(now)) } else { None };
     }
 
-    /// Reports missed deadlines for meshing and convergence. Runs before an observation is applied, because that
-    /// observation may itself be too late.
+    /// Reports missed deadlines for connecting all hosts and for convergence. Runs before an observation is applied,
+    /// because that observation may itself be too late.
     fn check_deadlines(&mut self, now: Moment, is_end: bool, violations: &mut Vec<String>) {
         let is_over = |since: Moment, time_limits: Duration| {
             let passed = now.since(since);
@@ -243,7 +243,7 @@ mod tests {
         check(history).1.len()
     }
 
-    /// A history in which all hosts mesh at 1500 ms, and two hosts then report equal digests.
+    /// A history in which all hosts are connected at 1500 ms, and two hosts then report equal digests.
     fn meshed_history() -> Vec<(u64, Fact)> {
         vec![(1500, Fact::Meshed), (1600, digests(0, "x", "c")), (1700, digests(1, "x", "c"))]
     }

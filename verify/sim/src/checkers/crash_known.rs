@@ -8,8 +8,8 @@
 //! A crash is not checked if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
 //! because dissemination and verification may then fail.
 //!
-//! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once
-//! all hosts have meshed, every running host is alive.
+//! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once all
+//! hosts have connected to each other, every running host is alive.
 
 use super::bit_set::BitSet;
 use super::faults::Faults;
@@ -61,7 +61,7 @@ pub struct Detection {
     pub first_suspect: Option<Duration>,
     /// Time until the first member declared the crashed host down.
     pub first_down: Option<Duration>,
-    /// Time until every undisturbed member that had considered the crashed host alive considered it down.
+    /// Time until every member that ran unpaused and had considered the crashed host alive considered it down.
     pub all_down: Option<Duration>,
 }
 

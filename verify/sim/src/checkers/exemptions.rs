@@ -1,10 +1,10 @@
 //! Decides when declaring a running member down is excusable: after faults that a peer can't distinguish from a crash.
 //!
-//! The failure detector guarantees more than "no false verdict without a fault":
+//! The failure detector guarantees more than "no false verdict (declaring a member down) without a fault":
 //!
-//! - *A cut to a single host causes no verdict.* A verdict needs the findings of other members, so a host that is cut
-//!   off from one member, or from all, can't convict a member that others reach. After a long silence it may give up on
-//!   the member for itself.
+//! - *A cut to a single host causes no verdict.* A verdict needs the indirect probes of other members, so a host that is
+//!   cut off from one member, or from all, can't make others consider a reachable member down. After a long silence it
+//!   may consider the member down locally.
 //! - *An advertised stall is tolerated.* If a member was paused once, and all members know its advertised stall time,
 //!   another pause of that length causes no verdict.
 
@@ -14,8 +14,8 @@ use chinwag_base::Moment;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long an advertised stall time still covers a pause of the original length. The advertised time decays with a
-/// half-life of ten minutes.
+/// How long an advertised stall time (the pause that a member tells its peers to expect) still covers a pause of the
+/// original length. The advertised time decays with a half-life of ten minutes.
 const STALL_MEMORY: Duration = Duration::from_secs(300);
 /// Longer stalls aren't fully tolerated: the advertised mean is bounded, so that crashes stay detectable.
 const TOLERATED_STALL_MAX: Duration = Duration::from_secs(30);
@@ -42,7 +42,8 @@ pub(super) struct Exemptions {
 /// The pauses of one process.
 #[derive(Debug, Clone, Copy, Default)]
 struct Stalls {
-    /// When this process started, unless it is the host's first: an accusation may refer to the host's previous process.
+    /// When this process started, unless it is the host's first: a suspect or down update may refer to the host's
+    /// previous process.
     began: Option<Moment>,
     /// The longest pause before the latest one, and when it ended.
     advertised: Option<(Duration, Moment)>,
@@ -51,7 +52,8 @@ struct Stalls {
 }
 
 impl Exemptions {
-    /// Creates an empty tracker. A fault excuses a false death until `grace_period` after the fault has ended.
+    /// Creates an empty tracker. A fault excuses declaring a running member down until `grace_period` after the fault has
+    /// ended.
     pub(super) fn new(grace_period: Duration) -> Self {
         Exemptions {
             grace_period,

@@ -1,8 +1,8 @@
 //! No running, reachable member is declared down.
 //!
 //! This is the *accuracy* of a failure detector (Das, Gupta, Motivala 2002, section 1; Chandra and Toueg 1996). No
-//! detector achieves it fully, because an unreachable member looks like a dead one. A false death is therefore exempt
-//! if the observer can't distinguish it from a crash:
+//! detector achieves it fully, because an unreachable member looks like a dead one. A false death (a running member
+//! declared down) is therefore exempt if the observer can't distinguish it from a crash:
 //!
 //! - the member was cut off from two hosts or more, or, for a belief by silence alone, from the observer; or it was
 //!   disturbed while other links were cut, which delays updates;

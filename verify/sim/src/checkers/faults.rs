@@ -31,7 +31,7 @@ impl Faults {
             Fact::Started { host } => {
                 self.running.insert(host.index());
                 self.awake.insert(host.index());
-                // The first process of a host has no predecessor that an accusation could refer to.
+                // The first process of a host has no predecessor that a suspect or down update could refer to.
                 if self.begun.insert(host.index()) {
                     return;
                 }
@@ -56,7 +56,7 @@ impl Faults {
                 let sleepers: Vec<usize> = self.running.iter().collect();
                 sleepers.into_iter().for_each(|index| self.record_process_change(Host(index as u32), now));
             }
-            // Once members refuse an expired guest, the guest sees them as if the links were cut.
+            // Once members refuse a host whose temporary grant has expired, that host sees them as if the links were cut.
             Fact::GuestEnded { about, .. } => self.record_process_change(*about, now),
             Fact::Evicted { about, .. } if self.is_running(*about) => {
                 self.evicted.insert(*about);

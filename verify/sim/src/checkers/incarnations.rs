@@ -2,8 +2,8 @@
 //!
 //! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation alive <
 //! suspect < down < left; a restart is a new generation above all earlier incarnations. Merging takes the larger one,
-//! so within one generation of the observer no belief may decrease. This also holds after a member was reaped: a
-//! forgotten member can't return in its old state.
+//! so within one generation of the observer no belief may decrease. This also holds after a member was dropped from the
+//! member list: it can't return in its old state.
 //!
 //! One belief may be withdrawn at the same incarnation: down by silence alone. It is the observer's own and isn't
 //! gossiped, and received rumours are merged as if it didn't exist.
@@ -47,7 +47,7 @@ impl Checker for Incarnations {
                     *beliefs = Vec::new();
                 }
             }
-            // A guest that is admitted again is restored from its last record, as at a start.
+            // A member whose expired grant is renewed is restored from its last member record, as at a process start.
             Fact::GuestEnded { host, about } => *self.belief_mut(*host, *about) = None,
             Fact::MemberChanged { host, about, state, generation, incarnation, unverified } => {
                 let slot = self.belief_mut(*host, *about);
@@ -108,7 +108,7 @@ impl Belief {
         }
     }
 
-    /// Returns the belief to store when `self` is reported after `last`.
+    /// Returns the member state to store when `self` is reported after `last`.
     fn merged_with_previous(mut self, last: &Belief) -> Belief {
         let is_settled = matches!(self.state, State::Down | State::Stopped);
         if self.version() == last.version() && last.unverified && !is_settled {

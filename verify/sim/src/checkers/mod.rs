@@ -1,7 +1,7 @@
 //! Invariants of every run. Each checker reads the stream of observations and reports violations.
 //!
-//! Each checker has tests with a history that violates its rule. In addition, the mutants in `verify/sim/src/tests` break one rule
-//! of a core each, and a checker must detect every one of them.
+//! Each checker has tests with a history that violates its rule. In addition, the mutants (deliberately buggy nodes) in
+//! `verify/sim/src/tests` break one protocol rule each, and a checker must detect every one of them.
 
 mod bit_set;
 mod exemptions;
@@ -83,7 +83,7 @@ pub trait Checker: Any {
 /// Time limits for a run, derived from its plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TimeLimits {
-    /// Time limit from a crash until every running, undisturbed host has detected the crash.
+    /// Time limit from a crash until every host that runs unpaused has detected the crash.
     pub crash_known: Duration,
     /// Time limit from [`Healed`](crate::observation::Fact::Healed) until [`Meshed`](crate::observation::Fact::Meshed).
     pub meshed: Duration,

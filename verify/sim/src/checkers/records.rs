@@ -1,4 +1,4 @@
-//! Every stored DHT record can be read through every node after healing.
+//! Every stored DHT record can be read through every node after all faults have ended.
 //!
 //! A put that is answered as stored is durable on the requested number of owners, and owners hand over their records,
 //! so each such element must be in every read at the end. Elements that were only on a damaged disk are exempt. An

@@ -37,7 +37,8 @@ enum Replacer {
     Delete(usize),
 }
 
-/// A write whose replaced values are unknown, because its process ended between commit and event.
+/// A write whose replaced values are unknown, because its process ended after the commit but before the event that
+/// reports the write.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct UnobservedWrite {
     /// The value written; `None` for a delete.
@@ -134,7 +135,7 @@ impl Registers {
             return Certainty::Not;
         };
         match self.ledger.certainty(write.id) {
-            // Writes are durable before they are applied, so a write that its origin applied survives even if the
+            // Writes are durable before they are applied, so a write that the writing node applied survives even if the
             // client got no answer.
             Certainty::Maybe if write.is_applied && !self.ledger.is_lost(write.id) => Certainty::Sure,
             certainty => certainty,

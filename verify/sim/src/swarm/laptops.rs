@@ -1,4 +1,4 @@
-//! Adds laptop behaviour to a plan: shutdowns, absence, wrong clocks, backups, and changes of the membership.
+//! Adds laptop behaviour to a plan: shutdowns, weeks offline, wrong clocks, backups, and members that join and leave.
 
 use super::{BEGIN_MS, NOT_EMPTY, PlanBuilder};
 use crate::observation::{Damage, Host};
@@ -112,7 +112,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Adds steps in which a reader becomes a member, permanently or for a while.
+    /// Adds steps in which a read-only member gets write access, permanently or for a while.
     fn add_reader_promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };

@@ -1,4 +1,5 @@
-//! Complete runs: passing seeds, stable hashes, detected mutants.
+//! Complete runs: seeds that must pass, repeatable trace hashes, and deliberately buggy nodes (mutants) that must be
+//! detected.
 
 mod determinism;
 mod laptops;

@@ -116,7 +116,7 @@ fn bundles_of(message: &mut Gossip) -> Option<&mut Vec<Arc<Bundle>>> {
     }
 }
 
-/// A mutant that reports an fsync of the log as done without writing.
+/// A mutant that reports an fsync of the replication log as done without writing.
 struct SkipsLogFsync;
 
 impl Interceptor for SkipsLogFsync {
@@ -591,7 +591,7 @@ fn plans_with_attack(role: HostileRole, attack: Attack) -> [Plan; 2] {
     })
 }
 
-/// A mutant that accepts any signature, simulated by re-signing each received bundle with a valid key.
+/// A mutant that accepts any signature, simulated by re-signing each received bundle of log entries with a valid key.
 struct AcceptsAnySignature;
 
 impl Interceptor for AcceptsAnySignature {

@@ -14,9 +14,9 @@ use std::time::Duration;
 const SIZE: (u32, u32) = (900, 480);
 /// Number of samples per run.
 const SAMPLES: u32 = 240;
-/// Number of writes plotted.
+/// Maximum number of writes plotted.
 const WRITES_MAX: usize = 200;
-/// Number of lines per plot.
+/// Maximum number of lines per plot.
 const LINES_MAX: usize = 8;
 /// Maximum number of hosts in the plot of sync health, one row each.
 const ROWS_MAX: usize = 50;

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// A client's timeout for acknowledgements of other members.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A client's timeout for a DHT operation or a token.
+/// A client's timeout for a DHT operation, or for a node to apply the write behind a token.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a final read: lossy streams may need several retries.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -305,7 +305,7 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
     })
 }
 
-/// One in this many writes is a lease, a flag or a field of a larger map.
+/// One in this many writes is an expiring value (a lease), a flag or a field of a larger map.
 const RARE_OP_ONE_IN: u64 = 16;
 
 /// Returns the key with this number; every third key is a field of a map. The checkers' rules apply to fields and plain

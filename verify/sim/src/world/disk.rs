@@ -1,7 +1,8 @@
 //! The contents of a host's disk, and its damage.
 //!
-//! The disk behaves as the daemon's two stores guarantee: a batch is written completely or not at all, and damaged rows
-//! are recognised. A batch in progress during a power cut may or may not be written; the world draws which.
+//! The disk behaves as the daemon's stores for state and DHT records guarantee: a batch is written completely or not at
+//! all, and damaged rows are recognised. A batch in progress during a power cut may or may not be written; the world
+//! draws which.
 
 use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
@@ -25,19 +26,19 @@ pub(crate) struct Disk {
     covered: Clock,
     /// The hosts that this disk ever stored as members, or that all hosts knew when this disk's host joined.
     pub(crate) known_members: BTreeSet<Host>,
-    /// The clock of a running state transfer.
+    /// The causal clock of a state transfer in progress.
     transfer_clock: Clock,
-    /// Keys whose cells are damaged.
+    /// Keys whose cells (stored CRDT states) are damaged.
     damaged: BTreeSet<Key>,
     /// The newest generation that a process has started on this disk.
     pub(crate) generation: Option<Generation>,
     /// The members and the access list.
     pub(crate) members: Arc<StoredMembers>,
-    /// The index of records.
+    /// The index of DHT records.
     pub(crate) records: BTreeMap<Id, IndexEntry>,
     /// The bytes of blobs.
     pub(crate) blobs: BTreeMap<Id, Arc<[u8]>>,
-    /// The ages of leases and records.
+    /// The ages of expiring values (leases) and of DHT records.
     pub(crate) ages: chinwag_node::Ages,
     /// Whether the disk is full.
     pub(crate) full: bool,

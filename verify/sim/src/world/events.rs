@@ -63,7 +63,7 @@ impl World {
             E::SelfStalled { .. } => self.count("stalls_noticed"),
             E::NameConflict { .. } => self.count("name_conflicts"),
             E::Conflict { .. } => {
-                // The real daemon exits on a key conflict, and reports the reason.
+                // The real daemon exits if another process uses its identity key, and reports the reason.
                 self.count("key_conflicts");
                 let process = self.machines[host.index()].process;
                 self.queue.put(self.now, super::sim_event::SimEvent::FatalError(host, process));

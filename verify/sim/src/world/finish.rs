@@ -1,4 +1,4 @@
-//! The end of a run: after healing, the nodes are watched until they agree, and then read.
+//! The end of a run: after all faults have ended, the nodes are watched until they agree, and then read.
 
 use super::World;
 use super::machine::OpenRequest;
@@ -40,7 +40,7 @@ pub(crate) enum Stage {
     Mesh,
     /// All nodes are connected, and their states converge.
     Converge,
-    /// Records are being read.
+    /// DHT records are being read.
     Read,
     /// The run is over.
     Over,

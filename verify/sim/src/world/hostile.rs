@@ -357,7 +357,7 @@ impl World {
     }
 
     fn dots_in_cells(&self, host: Host) -> BTreeSet<Dot> {
-        // One slice returns all cells, because a run has so few.
+        // One state-transfer slice contains all keys, because a run has so few.
         let slice = self.node(host).map(|node| node.gossip().replica().slice_after(None, usize::MAX));
         let parts = slice.into_iter().flat_map(|slice| slice.cells).flat_map(|(_, parts)| parts);
         parts

@@ -105,7 +105,7 @@ impl World {
                 }
             }
             ProcessState::Running => {
-                // Encryption, lanes and the exchange of grants take two more round trips.
+                // The encryption handshake, opening the lanes and the exchange of grants take two more round trips.
                 let takes: Duration = (0..2).map(|_| self.latency(to, from) + self.latency(from, to)).sum();
                 let processes = (self.machines[from.index()].process, self.machines[to.index()].process);
                 self.queue.put(self.now + takes, SimEvent::Admitted { from, to, dial, processes });

@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(crate) enum ProcessState {
     /// No process has started on the host yet.
     NotStarted,
-    /// Running.
+    /// The process is running.
     Running,
     /// The process has been suspended since this reading of the host's monotonic clock; arriving frames are queued.
     Paused(Moment),

@@ -1,4 +1,4 @@
-//! Changes of the membership: joins, grants, evictions and leaves.
+//! Changes to the set of members: joins, grants, evictions and leaves.
 //!
 //! The founder signs grants and evictions. Each host refuses removed nodes by its node's access list, as the daemon's admission does.
 
@@ -55,7 +55,8 @@ impl World {
         self.feed(host, chinwag_membership::Input::Seed { peer, addresses });
     }
 
-    /// Whether a host has to stop permanently at healing.
+    /// Whether a host has to stop permanently when the faults end: it is hostile, is being removed, or its temporary
+    /// grant won't be extended.
     pub(super) fn must_stop_at_healing(&self, host: Host) -> bool {
         let is_extended = self.plan.seed.is_multiple_of(2) && !self.plan.never_restarted.contains(&FOUNDER);
         self.plan.is_hostile(host)
@@ -63,8 +64,9 @@ impl World {
             || self.plan.laptops.is_guest(host) && !is_extended
     }
 
-    /// Does the admin's work at healing: makes guests and readers members, and invites hosts that got no member list
-    /// from their inviter. Evicts retired hosts, and in every second run also the hosts that are permanently gone.
+    /// Does the admin's work when the faults end: makes temporary and read-only members permanent writers, and invites
+    /// hosts that got no member list from their inviter. Evicts the hosts that `must_stop_at_healing`, and in every
+    /// second run also the hosts that are permanently gone.
     pub(super) fn run_admin_tasks(&mut self) {
         for host in self.hosts() {
             let (machine, laptops) = (&self.machines[host.index()], &self.plan.laptops);

@@ -57,7 +57,7 @@ pub struct World {
     pub(crate) machines: Vec<Machine>,
     /// Member records with verified signatures, shared by all nodes.
     pub(crate) pool: chinwag_membership::RecordPool,
-    /// Verifies the signatures of bundles, with a cache shared by all nodes.
+    /// Verifies the signatures on bundles of log entries, with a cache shared by all nodes.
     pub(crate) verifier: Verifier,
     index: FxHashMap<NodeId, Host>,
     pub(crate) network: Network,
@@ -161,7 +161,7 @@ impl World {
         world
     }
 
-    /// Adds a mutant between the nodes and the world.
+    /// Adds a mutant (a hook that simulates a bug) between the nodes and the world.
     #[must_use]
     pub fn with_interceptor(mut self, interceptor: Box<dyn Interceptor>) -> Self {
         self.interceptor = Some(match self.interceptor.take() {
@@ -290,7 +290,7 @@ impl World {
         }
     }
 
-    /// Adds an event to the hash.
+    /// Adds an event to the run's trace hash.
     fn hash_event(&mut self, event: &SimEvent) {
         self.hash.write_u64(self.now.as_nanos());
         match event {
@@ -359,7 +359,7 @@ impl World {
                 if self.is_alive(host, process) {
                     self.stop(host, Stop::Clean);
                     if self.stage != Stage::Faults {
-                        // The host's process was still shutting down at healing, so restart it now.
+                        // The host's process was still shutting down when the faults ended, so restart it now.
                         self.restart_or_abandon(host);
                         self.run_admin_tasks();
                     }

@@ -1,15 +1,15 @@
 //! The transport of frames: connections, lanes, loss and cuts.
 //!
-//! A connection has two directions with three lanes each, like the daemon's. On a *stream* no frame is lost or
-//! reordered: a lost packet, or a cut, stalls the stream until the packet is retransmitted, with the back-off of TCP
-//! (RFC 6298, section 5.5), and the frames behind it wait (head-of-line blocking). Three packets arriving behind it
-//! trigger an earlier retransmission (fast retransmit: RFC 5681, section 3.2). Over TCP all lanes share one stream,
-//! over QUIC each has its own. As *datagrams*, probe and gossip frames may be lost, duplicated or reordered; bulk
-//! frames keep their stream.
+//! A connection has two directions with three lanes (traffic classes: probe, gossip, bulk) each, like the daemon's. On a
+//! *stream* no frame is lost or reordered: a lost packet, or a cut, stalls the stream until the packet is retransmitted,
+//! with the back-off of TCP (RFC 6298, section 5.5), and the frames behind it wait (head-of-line blocking). Three packets
+//! arriving behind it trigger an earlier retransmission (fast retransmit: RFC 5681, section 3.2). Over TCP all lanes
+//! share one stream, over QUIC each has its own. As *datagrams*, probe and gossip frames may be lost, duplicated or
+//! reordered; bulk frames keep their stream.
 //!
 //! Each lane has a receive window. Beyond it, and while a link is busy, frames wait at their sender in the daemon's own
 //! queues ([`chinwag_node::lanes`]): the probe lane keeps the newest frame of each kind, the gossip lane drops its
-//! oldest, the bulk lane refuses.
+//! oldest, the bulk lane refuses new frames.
 
 use super::World;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};

@@ -8,8 +8,8 @@ use chinwag_crdt::{Clock, Dot};
 use chinwag_node::Node;
 
 impl World {
-    /// The members that `host` must count in waits and convergence: all hosts that it has learned of, unless their
-    /// membership may have ended.
+    /// The members that `host` must count when a write waits for members or convergence is reported: all hosts that it
+    /// has learned of, unless their membership may have ended.
     fn members_counted_by(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
         let machine = &self.machines[host.index()];
         let known = machine.disk.known_members.union(&machine.shown).copied();

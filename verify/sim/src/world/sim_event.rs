@@ -51,7 +51,7 @@ pub(crate) enum SimEvent {
     LogWritten { host: Host, process: ProcessId, batch: BatchId, first: u64, rows: Vec<Row> },
     /// A checkpoint was written or refused.
     CheckpointWritten { host: Host, process: ProcessId, checkpoint: Box<Checkpoint>, cut: u64 },
-    /// A record batch was written.
+    /// A batch of DHT records was written.
     RecordsWritten { host: Host, process: ProcessId, batch: chinwag_dht::BatchId, changes: Vec<(Id, Change)> },
     /// A blob was read.
     Loaded { host: Host, process: ProcessId, load: LoadId, id: Id },
@@ -61,7 +61,7 @@ pub(crate) enum SimEvent {
     Exit(Host, ProcessId),
     /// A process ends because of a fatal error.
     FatalError(Host, ProcessId),
-    /// A process restarts its node with a generation above this one, because its peers remember this generation.
+    /// A process restarts its node with a generation above the given one, because its peers remember the given generation.
     Outdated(Host, ProcessId, chinwag_base::Generation),
 }
 
