@@ -265,11 +265,11 @@ impl Cell {
 impl<'de> Deserialize<'de> for Cell {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        struct Raw {
+        struct UncheckedCell {
             items: BTreeMap<Dot, Item>,
             removals: Removals,
         }
-        let Raw { items, removals } = Raw::deserialize(deserializer)?;
+        let UncheckedCell { items, removals } = UncheckedCell::deserialize(deserializer)?;
         // No removal can name such a dot, so the key could never be written again.
         if items.keys().any(|dot| dot.counter == 0) {
             return Err(serde::de::Error::custom("a dot has the counter 0"));

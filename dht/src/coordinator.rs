@@ -27,7 +27,7 @@ use crate::record::{Record, RecordKey};
 use chinwag_base::limits::{DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX};
 use chinwag_base::{Moment, NodeId, WallTime};
 use latency::Latencies;
-use operation::{Next, Operation, Origin};
+use operation::{NextAction, Operation, Origin};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use steps::{Step, Steps};
@@ -216,7 +216,7 @@ impl Coordinator {
         self.latencies.add(peer, members.get(&peer).and_then(|member| member.rtt));
         let unanswered = self.open.iter().filter(|(_, operation)| !operation.is_answered());
         let retries = unanswered.filter_map(|(number, operation)| {
-            let (index, _) = operation.attempts().unreachable().find(|(_, node)| *node == peer)?;
+            let (index, _) = operation.attempts().unreachable_members().find(|(_, node)| *node == peer)?;
             Some(AttemptId { operation: *number, index })
         });
         retries.collect::<Vec<_>>().into_iter().for_each(|attempt| self.retry(cx, attempt));
@@ -225,7 +225,7 @@ impl Coordinator {
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.latencies.remove(peer);
         for (number, operation) in &self.open {
-            for index in operation.attempts().awaiting(peer) {
+            for index in operation.attempts().unanswered_requests_to(peer) {
                 self.steps.push(Step::Unreachable(AttemptId { operation: *number, index }));
             }
         }
@@ -262,8 +262,8 @@ impl Coordinator {
         self.latencies.hint(peer, rtt);
     }
 
-    pub(crate) fn unmeasured(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.latencies.unmeasured()
+    pub(crate) fn peers_without_rtt(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.latencies.peers_without_rtt()
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
@@ -297,12 +297,13 @@ impl Coordinator {
     fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let Some(node) = operation.next_member() else { return };
-        let (rpc, is_local, is_find) = (cx.next_rpc(), node == cx.me(), operation.work().is_find());
-        let timeout = self.latencies.timeout(&node, operation.work().is_put());
+        let (rpc, is_local, is_find) = (cx.next_rpc(), node == cx.me(), operation.round_kind().is_find());
+        let timeout = self.latencies.timeout(&node, operation.round_kind().is_put());
         let (is_reachable, late_at) =
             (is_local || timeout.is_some(), cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT));
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
-        let (attempt, request) = (AttemptId { operation: number, index }, operation.work().request(rpc));
+        let (attempt, request) =
+            (AttemptId { operation: number, index }, operation.round_kind().request(rpc));
         if is_local {
             self.ask_locally(cx, attempt, request);
         } else if is_reachable {
@@ -345,9 +346,9 @@ impl Coordinator {
     fn retry(&mut self, cx: &mut Context, attempt: AttemptId) {
         let Some(operation) = self.open.get(&attempt.operation) else { return };
         let node = operation.attempts().node(attempt.index);
-        if let Some(timeout) = self.latencies.timeout(&node, operation.work().is_put()) {
+        if let Some(timeout) = self.latencies.timeout(&node, operation.round_kind().is_put()) {
             let (rpc, late_at) = (cx.next_rpc(), cx.now() + timeout);
-            let request = operation.work().request(rpc);
+            let request = operation.round_kind().request(rpc);
             self.send(cx, attempt, rpc, late_at, request);
         }
     }
@@ -388,7 +389,8 @@ impl Coordinator {
             let result = operation.timeout_result();
             return self.finish(cx, members, number, result);
         }
-        let unreachable: Vec<usize> = operation.attempts().unreachable().map(|(index, _)| index).collect();
+        let unreachable: Vec<usize> =
+            operation.attempts().unreachable_members().map(|(index, _)| index).collect();
         unreachable.into_iter().for_each(|index| self.retry(cx, AttemptId { operation: number, index }));
         (0..newly_late).for_each(|_| self.steps.push(Step::AskNext(number)));
         self.steps.push(Step::Advance(number));
@@ -397,11 +399,11 @@ impl Coordinator {
     fn advance(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
         match operation.advance(cx, &mut self.writer) {
-            Next::Wait => {}
-            Next::AskAnother => self.steps.push(Step::AskNext(number)),
-            Next::NewRound => self.start_round(cx, number),
-            Next::Finish(result) => self.finish(cx, members, number, result),
-            Next::Close => self.close(cx, number),
+            NextAction::Wait => {}
+            NextAction::AskAnother => self.steps.push(Step::AskNext(number)),
+            NextAction::NewRound => self.start_round(cx, number),
+            NextAction::Finish(result) => self.finish(cx, members, number, result),
+            NextAction::Close => self.close(cx, number),
         }
     }
 

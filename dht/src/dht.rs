@@ -85,7 +85,7 @@ impl Dht {
 
     /// Number of unfinished comparisons and hand-offs, and of records that wait for their owners.
     pub fn pending_hand_offs(&self) -> usize {
-        self.hand_off.pending()
+        self.hand_off.pending_count()
     }
 
     /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`]; before that
@@ -103,8 +103,8 @@ impl Dht {
     }
 
     /// Connected peers without a round-trip time. [`Input::RoundTrips`] provides one.
-    pub fn unmeasured(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.coordinator.unmeasured()
+    pub fn peers_without_rtt(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.coordinator.peers_without_rtt()
     }
 }
 
@@ -225,7 +225,7 @@ impl Dht {
         self.run_coordinator();
         let Dht { cx, members, owner, hand_off, .. } = self;
         if hand_off.compare_if_due(cx, members, owner.store()) {
-            owner.review_sync(cx, members);
+            owner.update_sync_of_all_members(cx, members);
         }
         hand_off.on_tick(cx, members, owner.store());
         let strays = hand_off.deletable_strays(cx, members);

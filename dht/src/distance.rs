@@ -59,7 +59,7 @@ impl fmt::Debug for Id {
 mod tests {
     use super::*;
     #[test]
-    fn a_nodes_position_matches_other_kademlia_implementations() {
+    fn a_nodes_kademlia_id_matches_other_implementations() {
         // SHA-256 of the 38 bytes of a PeerId, by another implementation (Python's hashlib).
         let node = NodeId::from_bytes([7; 32]);
         assert_eq!(

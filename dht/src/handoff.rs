@@ -40,7 +40,7 @@ use sums::{DigestSum, DigestSums};
 /// Maximum number of owners that this node hands records off to at the same time. Further owners are queued.
 const SESSIONS_MAX: usize = 4;
 /// Pause of the hand-off to an owner that refused records because of a full disk or quota.
-const FULL_BACKOFF: Duration = Duration::from_secs(30);
+const OWNER_FULL_BACKOFF: Duration = Duration::from_secs(30);
 /// Delay before a non-urgent difference of sums is checked again, because its cause may be a put in progress.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
@@ -84,17 +84,18 @@ impl HandOff {
     }
 
     /// See [`Dht::pending_hand_offs`](crate::Dht::pending_hand_offs).
-    pub(crate) fn pending(&self) -> usize {
+    pub(crate) fn pending_count(&self) -> usize {
         usize::from(!self.sums.is_ready())
             + self.queued.len()
             + self.sessions.len()
-            + self.strays.incomplete()
+            + self.strays.count_not_confirmed_by_all_owners()
     }
 
     /// See [`Dht::sole_copies`](crate::Dht::sole_copies).
     pub(crate) fn sole_copies(&self, members: &Members, store: &Store) -> usize {
         let are_all_strays = members.is_leaving() && self.sums.is_ready();
-        let durable = if are_all_strays { self.strays.unconfirmed() } else { store.usage().records };
+        let durable =
+            if are_all_strays { self.strays.count_confirmed_by_no_owner() } else { store.usage().records };
         durable + store.staged_records()
     }
 
@@ -102,7 +103,7 @@ impl HandOff {
     pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
         // Before the recount, a stray may be a record that this node owns again. A departure may be cancelled.
         if self.sums.is_ready() && !members.is_leaving() {
-            self.strays.deletable(cx.now())
+            self.strays.deletable_ids(cx.now())
         } else {
             Vec::new()
         }
@@ -156,11 +157,11 @@ impl HandOff {
     /// Updates the sums and strays, unless a recount will still visit the record.
     pub(crate) fn on_digest_changed(&mut self, members: &Members, change: DigestChange) {
         if self.sums.covers(change.id) {
-            self.count(members, change);
+            self.apply_to_sums_and_strays(members, change);
         }
     }
 
-    fn count(&mut self, members: &Members, change: DigestChange) {
+    fn apply_to_sums_and_strays(&mut self, members: &Members, change: DigestChange) {
         let (me, owners) = (members.me(), members.owners(&change.id));
         if owners.contains(&me) {
             owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
@@ -184,7 +185,7 @@ impl HandOff {
             self.strays.clear();
         }
         if let Some(slice) = self.sums.next_slice(store) {
-            slice.into_iter().for_each(|change| self.count(members, change));
+            slice.into_iter().for_each(|change| self.apply_to_sums_and_strays(members, change));
             if self.sums.is_ready() {
                 self.send_all_sums(cx, members, true);
             }
@@ -368,7 +369,7 @@ impl HandOff {
             Some(PutOutcome::OwnerFull) => {
                 self.sessions.remove(&from);
                 self.queued.insert(from);
-                self.backoff_until.insert(from, cx.now() + FULL_BACKOFF);
+                self.backoff_until.insert(from, cx.now() + OWNER_FULL_BACKOFF);
             }
         }
         self.run_sessions(cx, members, store);

@@ -195,7 +195,7 @@ mod tests {
     use chinwag_crdt::{Dot, Hlc, Verifier};
 
     /// Returns the entries that node `n` writes to disk again after it has recovered `rows`.
-    fn rewritten(n: u8, rows: Vec<IndexEntry>) -> Vec<IndexEntry> {
+    fn entries_rewritten_after_recovery(n: u8, rows: Vec<IndexEntry>) -> Vec<IndexEntry> {
         let mut dht = Dht::new(Config::default(), replica(n), signer(n).clone(), rows, 1, Moment::ZERO);
         dht.handle(Moment::ZERO, Input::Wall(NOW));
         let outputs = std::iter::from_fn(|| dht.poll_output());
@@ -228,9 +228,9 @@ mod tests {
             |entry: &IndexEntry| entry.to_record(None).unwrap().verify(&Verifier::default(), OVERLAY);
         assert!(!is_signed(&row));
 
-        let signed = rewritten(3, vec![row.clone()]);
+        let signed = entries_rewritten_after_recovery(3, vec![row.clone()]);
         assert!(is_signed(&signed[0]));
         assert_eq!(signed[0].cell().unwrap().read(), row.cell().unwrap().read());
-        assert_eq!(rewritten(3, signed), [], "it is signed already");
+        assert_eq!(entries_rewritten_after_recovery(3, signed), [], "it is signed already");
     }
 }

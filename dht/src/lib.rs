@@ -77,7 +77,7 @@ pub use io::{
     Attempt, AttemptStatus, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,
     Reply, RequestId,
 };
-pub use message::{GetResult, Message, Offered, PutResult, Refusal, RpcId, Text, Want};
+pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
 pub use placement::OWNERS_DEFAULT;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};

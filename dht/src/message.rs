@@ -67,7 +67,7 @@ pub enum Message {
         /// Repeated in the reply.
         rpc: RpcId,
         /// Ids and digests.
-        records: Offered,
+        records: OfferedRecords,
         /// Whether the sender is leaving. Repeated here, because a full lane may have dropped its `Compare`.
         leaving: bool,
     },
@@ -182,14 +182,14 @@ pub enum GetResult {
 /// The records of one offer, at most [`OFFER_RECORDS_MAX`].
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(transparent)]
-pub struct Offered(pub Vec<(Id, Digest)>);
+pub struct OfferedRecords(pub Vec<(Id, Digest)>);
 
-impl<'de> Deserialize<'de> for Offered {
+impl<'de> Deserialize<'de> for OfferedRecords {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let records = Vec::deserialize(deserializer)?;
         if records.len() > OFFER_RECORDS_MAX {
             return Err(de::Error::custom("an offer of too many records"));
         }
-        Ok(Offered(records))
+        Ok(OfferedRecords(records))
     }
 }

@@ -290,7 +290,7 @@ impl Owner {
         self.expiry.mark_in_sync(cx, members, member);
     }
 
-    pub(crate) fn review_sync(&mut self, cx: &mut Context, members: &Members) {
-        self.expiry.review_sync(cx, members, &self.store);
+    pub(crate) fn update_sync_of_all_members(&mut self, cx: &mut Context, members: &Members) {
+        self.expiry.update_sync_of_all_members(cx, members, &self.store);
     }
 }

@@ -349,7 +349,7 @@ mod tests {
         /// Decoding arbitrary bytes, or a real record with one byte changed, either fails or gives a record that
         /// survives a round trip.
         #[test]
-        fn arbitrary_bytes_round_trip_or_are_refused(
+        fn arbitrary_bytes_decode_to_a_record_that_round_trips_or_are_refused(
             noise in proptest::collection::vec(prop_oneof![any::<u8>(), 0..4_u8], 0..150),
             real in any_record(),
             at: prop::sample::Index,

@@ -150,7 +150,7 @@ impl EvidenceLog {
     }
 
     /// Evidence for a member, oldest first.
-    pub(crate) fn of(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
+    pub(crate) fn of_member(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
         self.by_member.get(id).into_iter().flatten()
     }
 }
@@ -168,13 +168,13 @@ mod tests {
             log.add(Moment::from_millis(n as u64), id(n), Evidence::ConnectionLost);
         }
         assert_eq!(
-            (log.by_member.len(), log.of(&id(0)).count(), log.of(&id(1)).count()),
+            (log.by_member.len(), log.of_member(&id(0)).count(), log.of_member(&id(1)).count()),
             (EVIDENCE_MEMBERS_MAX, 0, 1)
         );
         for n in 0..=EVIDENCE_PER_MEMBER_MAX as u64 {
             log.add(Moment::from_millis(n), id(1), Evidence::Alive(Incarnation::new(n)));
         }
-        let all: Vec<_> = log.of(&id(1)).collect();
+        let all: Vec<_> = log.of_member(&id(1)).collect();
         let first = &all[0].evidence;
         assert_eq!((all.len(), first), (EVIDENCE_PER_MEMBER_MAX, &Evidence::Alive(Incarnation::new(1))));
     }
@@ -192,9 +192,9 @@ mod tests {
         note(5, silent(other));
         note(6, Evidence::FrameReceived);
         note(7, silent(by));
-        let all: Vec<_> = log.of(&one).map(|n| (n.first.as_millis(), n.times)).collect();
+        let all: Vec<_> = log.of_member(&one).map(|n| (n.first.as_millis(), n.times)).collect();
         assert_eq!(all, [(1, 2), (2, 2), (5, 1), (6, 1), (7, 1)]);
-        let asked = log.of(&one).find_map(|n| match &n.evidence {
+        let asked = log.of_member(&one).find_map(|n| match &n.evidence {
             Evidence::IndirectProbesSent(all) => Some(all.len()),
             _ => None,
         });

@@ -84,7 +84,7 @@ impl Membership {
             merge::restore(&mut this.cx, &mut this.view, member);
         }
         this.cx.set_timer(Timer::Housekeeping, now + HOUSEKEEPING_INTERVAL);
-        this.settle();
+        this.run_after_input();
         this
     }
 }
@@ -134,7 +134,7 @@ impl Core for Membership {
             Input::AccessChanges(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
             Input::Stored { serial } => {
                 self.snapshots.on_stored(serial);
-                if let Some(leaves) = self.leaves.take_stored(serial) {
+                if let Some(leaves) = self.leaves.take_stored_leaves(serial) {
                     self.access_sync.merge(cx, view, cx.me(), leaves);
                 }
             }
@@ -146,7 +146,7 @@ impl Core for Membership {
                 }
             }
         }
-        self.settle();
+        self.run_after_input();
     }
 
     fn poll_output(&mut self) -> Option<Output> {
@@ -171,7 +171,7 @@ impl Membership {
             Timer::CheckSuspect(subject) => detector.check_suspect(cx, view, subject),
             Timer::IndirectProbeTimeout(subject) => detector.on_indirect_probe_timeout(cx, subject),
             Timer::Dial => {
-                for peer in self.dialer.timed_out(cx) {
+                for peer in self.dialer.timed_out_peers(cx) {
                     self.on_dial_failed(peer, DialFailure::TimedOut);
                 }
                 self.dialer.start_due(&mut self.cx, &self.view, self.detector.links());
@@ -193,10 +193,10 @@ impl Membership {
             }
             Timer::Refute => self.local.refute(cx, view),
             Timer::Reach => self.reach.on_timer(cx, view),
-            Timer::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored()),
+            Timer::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored_leaves()),
             Timer::Housekeeping => self.run_housekeeping(),
             Timer::Shutdown => {
-                self.snapshots.flush(cx, view, self.leaves.unstored());
+                self.snapshots.flush(cx, view, self.leaves.unstored_leaves());
                 cx.output(Output::ShutdownReady);
             }
         }
@@ -218,14 +218,14 @@ impl Membership {
             Effect::Probe(peer, _) | Effect::Dial(peer) => dialer.dial_now(cx, view, detector.links(), peer),
             Effect::Ping(peer) => self.ping(peer, Purpose::Check, None),
             Effect::SendBelief(peer, state) => {
-                if detector.may_send_belief(cx, peer) {
+                if detector.may_prompt_refutation(cx, peer) {
                     self.ping(peer, Purpose::Check, state);
                 }
             }
             Effect::RestartDial(peer) => dialer.restart(cx, view, detector.links(), peer),
             Effect::KeepConnected(peer) => self.mesh.keep_connected(cx, view, peer),
             Effect::TraverseNat(peer) => nat::schedule(cx, peer),
-            Effect::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored()),
+            Effect::Snapshot => self.snapshots.store(cx, view, self.leaves.unstored_leaves()),
 
             Effect::Confirmed(id) => self.on_alive(id),
             Effect::Verdict { id, state, by, phi } => merge::accusation(cx, view, id, state, by, phi),
@@ -276,7 +276,7 @@ impl Membership {
     }
 
     /// Runs after each input: updates subjects and topology to match the view, and schedules pushes and dials.
-    fn settle(&mut self) {
+    fn run_after_input(&mut self) {
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         if view.take_rings_changed() {
@@ -294,14 +294,15 @@ impl Membership {
     fn run_housekeeping(&mut self) {
         let Membership { cx, view, .. } = self;
         self.snapshots.schedule_offline_time(cx, view);
-        self.view_sync.complete_by_digest(cx, view, self.local.grant());
+        self.view_sync.mark_complete_if_digests_match(cx, view, self.local.grant());
         self.local.decay_stall_mean(cx, view);
         nat::connect_assigned_relays(cx, view, cx.me());
         self.apply_effects();
         let Membership { cx, view, .. } = self;
         self.nat.prune(cx, view);
         // Keep all connections during a reach query, because its reports may return over any of them.
-        self.mesh.close_unused(cx, view, |peer| !self.reach.is_empty() || self.detector.needs(peer));
+        self.mesh
+            .close_unused(cx, view, |peer| !self.reach.is_empty() || self.detector.needs_connection_to(peer));
         cx.set_timer(Timer::Housekeeping, cx.now() + HOUSEKEEPING_INTERVAL);
     }
 }
@@ -325,7 +326,7 @@ impl Membership {
         if was_down {
             self.dialer.reset_backoffs(cx);
         }
-        self.mesh.close_excess(cx, view, |peer| self.detector.needs(peer));
+        self.mesh.close_excess(cx, view, |peer| self.detector.needs_connection_to(peer));
     }
 
     fn on_disconnected(&mut self, peer: NodeId, reason: DisconnectCause) {
@@ -543,7 +544,7 @@ impl Membership {
 
     /// The last records of former members: those that no grant admits any more.
     pub fn former_records(&self) -> impl Iterator<Item = &Arc<Record>> {
-        self.view.former()
+        self.view.former_records()
     }
 
     /// Members that have joined, changed or been removed since the last call.
@@ -617,7 +618,7 @@ impl Membership {
 
     /// Recent evidence for and against a member, oldest first.
     pub fn evidence(&self, id: &NodeId) -> impl Iterator<Item = &LoggedEvidence> {
-        self.cx.evidence().of(id)
+        self.cx.evidence().of_member(id)
     }
 
     /// Whether all members on other machines have been silent for longer than it takes to detect that one is down.
@@ -655,12 +656,15 @@ impl Membership {
 
     /// The former members that are excluded only because their grants have expired by this node's clock.
     pub fn expired_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.view.former().filter(|record| self.view.access().has_expired(record.grant())).map(|r| r.id())
+        self.view
+            .former_records()
+            .filter(|record| self.view.access().has_expired(record.grant()))
+            .map(|r| r.id())
     }
 
     /// The connected peers that are known to have our newest access change.
-    pub fn informed(&self) -> &BTreeSet<NodeId> {
-        self.access_sync.informed()
+    pub fn peers_with_newest_access_change(&self) -> &BTreeSet<NodeId> {
+        self.access_sync.peers_with_newest_access_change()
     }
 
     /// The eviction or the leave of this node, if it is removed.

@@ -326,9 +326,9 @@ impl Update {
 /// Maximum size of a [`MemberVersion`]: an id, two numbers, a state.
 pub(crate) const VERSION_BYTES: usize = 32 + 9 + 9 + 1;
 /// Maximum size of a ping or an ack without updates.
-const PROBE_HEAD_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
+const PROBE_HEADER_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
 /// Maximum size of the updates on a ping or an ack.
-pub(crate) const PIGGYBACK_BYTES_MAX: usize = PROBE_FRAME_BYTES_MAX - PROBE_HEAD_BYTES;
+pub(crate) const PIGGYBACK_BYTES_MAX: usize = PROBE_FRAME_BYTES_MAX - PROBE_HEADER_BYTES;
 
 impl Message {
     /// The replacement slot: on a lane that keeps only the newest frame of each kind, frames of one slot replace each
@@ -361,8 +361,8 @@ impl Message {
     pub fn weight(&self) -> usize {
         let weight = |updates: &[Update]| updates.iter().map(Update::weight).sum::<usize>();
         match self {
-            Message::Ping(ping) => PROBE_HEAD_BYTES + weight(&ping.updates),
-            Message::Ack(ack) => PROBE_HEAD_BYTES + weight(&ack.updates),
+            Message::Ping(ping) => PROBE_HEADER_BYTES + weight(&ping.updates),
+            Message::Ack(ack) => PROBE_HEADER_BYTES + weight(&ack.updates),
             Message::PingReq(_) => 1 + 32 + 9,
             Message::PingReqReply(_) => 1 + 32 + 9 + 1,
             Message::Updates(updates) | Message::View(updates) => 4 + weight(updates),

@@ -106,7 +106,7 @@ impl MemberFeed {
         gossip.handle(now, chinwag_gossip::Input::MembersChanged { members, gone: gone.clone() });
         dht.handle(now, chinwag_dht::Input::MembersChanged { members: owners, removed: gone });
         let rtt = |peer: NodeId| Some((peer, membership.round_trip(&peer)?));
-        let round_trips: Vec<_> = dht.unmeasured().filter_map(rtt).collect();
+        let round_trips: Vec<_> = dht.peers_without_rtt().filter_map(rtt).collect();
         if !round_trips.is_empty() {
             dht.handle(now, chinwag_dht::Input::RoundTrips(round_trips));
         }

@@ -70,7 +70,7 @@ async fn count_acks(engine: &Engine, evicted: NodeId) -> Result<(usize, usize), 
         let membership = node.membership();
         let peers = membership.connected().filter(|peer| *peer != evicted);
         peers.fold((0, 0), |(informed, all), peer| {
-            (informed + usize::from(membership.informed().contains(&peer)), all + 1)
+            (informed + usize::from(membership.peers_with_newest_access_change().contains(&peer)), all + 1)
         })
     });
     Ok(counts.await?)

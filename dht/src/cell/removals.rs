@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The member that has signed a removal, and its signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Proof {
+pub(super) struct RemovalSignature {
     pub(super) signer: NodeId,
     pub(super) signature: Signature,
 }
@@ -20,7 +20,7 @@ pub(super) struct Proof {
 /// A cell's signed removals. No removal is a subset of another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 #[serde(transparent)]
-pub(super) struct Removals(BTreeMap<CausalContext, Proof>);
+pub(super) struct Removals(BTreeMap<CausalContext, RemovalSignature>);
 
 impl Removals {
     pub(super) const fn new() -> Self {
@@ -30,12 +30,12 @@ impl Removals {
     /// Creates a single unsigned removal of `dots`, or no removal if `dots` is empty.
     pub(super) fn of(dots: CausalContext, signer: NodeId) -> Self {
         let mut removals = Removals::new();
-        removals.insert(&dots, Proof { signer, signature: UNSIGNED });
+        removals.insert(&dots, RemovalSignature { signer, signature: UNSIGNED });
         removals
     }
 
     /// Adds a removal, unless another one includes it. Of two proofs for the same dots, the lesser is kept.
-    pub(super) fn insert(&mut self, dots: &CausalContext, proof: Proof) {
+    pub(super) fn insert(&mut self, dots: &CausalContext, proof: RemovalSignature) {
         if let Some(ours) = self.0.get_mut(dots) {
             *ours = proof.min(*ours);
         } else if !dots.is_empty() && !self.0.keys().any(|ours| ours.includes(dots)) {
@@ -55,11 +55,11 @@ impl Removals {
         all
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&CausalContext, &Proof)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&CausalContext, &RemovalSignature)> {
         self.0.iter()
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&CausalContext, &mut Proof)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&CausalContext, &mut RemovalSignature)> {
         self.0.iter_mut()
     }
 

@@ -12,7 +12,7 @@ const DOMAIN: &str = "chinwag dht 1";
 
 /// The content that a signature covers. The key is included, so that an item or removal is valid in one cell only.
 #[derive(Serialize)]
-enum Signed<'a> {
+enum SignedContent<'a> {
     Item(&'a Key, &'a Dot, &'a Payload, Option<WallTime>),
     Removal(&'a Key, &'a CausalContext),
 }
@@ -24,13 +24,13 @@ impl Cell {
         let mut is_new = false;
         for (dot, item) in self.items.iter_mut().filter(|(_, item)| item.signature == UNSIGNED) {
             item.set_signer(dot, signer.id());
-            let content = Signed::Item(key, dot, &item.payload, item.expires);
+            let content = SignedContent::Item(key, dot, &item.payload, item.expires);
             item.signature = signer.sign_content(DOMAIN, &content);
             is_new |= item.signature != UNSIGNED;
         }
         for (dots, proof) in self.removals.iter_mut().filter(|(_, proof)| proof.signature == UNSIGNED) {
             proof.signer = signer.id();
-            proof.signature = signer.sign_content(DOMAIN, &Signed::Removal(key, dots));
+            proof.signature = signer.sign_content(DOMAIN, &SignedContent::Removal(key, dots));
             is_new |= proof.signature != UNSIGNED;
         }
         is_new
@@ -39,10 +39,10 @@ impl Cell {
     /// Whether each item and removal has a valid signature of its named signer, for this key and overlay.
     pub fn verify(&self, key: &Key, verifier: &Verifier, overlay: OverlayId) -> bool {
         self.items.iter().all(|(dot, item)| {
-            let content = Signed::Item(key, dot, &item.payload, item.expires);
+            let content = SignedContent::Item(key, dot, &item.payload, item.expires);
             verifier.verify_content(item.signer(dot), (DOMAIN, &content), &item.signature, overlay)
         }) && self.removals.iter().all(|(dots, proof)| {
-            let content = Signed::Removal(key, dots);
+            let content = SignedContent::Removal(key, dots);
             verifier.verify_content(proof.signer, (DOMAIN, &content), &proof.signature, overlay)
         })
     }

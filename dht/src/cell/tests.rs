@@ -1,6 +1,6 @@
 //! Merging, limits and signatures of cells.
 
-use super::removals::Proof;
+use super::removals::RemovalSignature;
 use super::*;
 use crate::testing::{NOW, OVERLAY, any_cell, change, node, put, replica, signer};
 use chinwag_base::{Key, OverlayId, Value, codec};
@@ -15,11 +15,11 @@ fn dot(writer: u8, counter: u64) -> Dot {
     Dot::new(replica(writer), counter)
 }
 
-fn at(ms: u64) -> Hlc {
+fn hlc_at(ms: u64) -> Hlc {
     Hlc::new(ms, 0)
 }
 
-fn shown(cell: &Cell) -> Vec<String> {
+fn readable_values(cell: &Cell) -> Vec<String> {
     let text = |value: &Value| value.as_text().unwrap().to_owned();
     match cell.read() {
         None => Vec::new(),
@@ -29,7 +29,7 @@ fn shown(cell: &Cell) -> Vec<String> {
     }
 }
 
-fn after(cell: &Cell, changes: &[&Cell]) -> Cell {
+fn joined_with(cell: &Cell, changes: &[&Cell]) -> Cell {
     let mut cell = cell.clone();
     changes.iter().for_each(|change| cell.join(change).unwrap());
     cell
@@ -37,42 +37,46 @@ fn after(cell: &Cell, changes: &[&Cell]) -> Cell {
 
 #[test]
 fn a_put_replaces_seen_values_and_keeps_concurrent_ones() {
-    let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), at(10), None).unwrap();
-    let two = one.plan(&Edit::Set(value("two")), dot(2, 1), at(5), None).unwrap();
-    assert_eq!(shown(&after(&one, &[&two])), ["two"], "whatever the clocks say");
-    assert_eq!(shown(&after(&two, &[&one])), ["two"], "in whatever order they come");
+    let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), hlc_at(10), None).unwrap();
+    let two = one.plan(&Edit::Set(value("two")), dot(2, 1), hlc_at(5), None).unwrap();
+    assert_eq!(readable_values(&joined_with(&one, &[&two])), ["two"], "whatever the clocks say");
+    assert_eq!(readable_values(&joined_with(&two, &[&one])), ["two"], "in whatever order they come");
 
-    let three = one.plan(&Edit::Set(value("three")), dot(3, 1), at(7), None).unwrap();
-    assert_eq!(shown(&after(&one, &[&two, &three])), ["three", "two"], "both are kept, the later first");
-    assert!(after(&one, &[&two]).has_items_unseen_by(&three));
+    let three = one.plan(&Edit::Set(value("three")), dot(3, 1), hlc_at(7), None).unwrap();
+    assert_eq!(
+        readable_values(&joined_with(&one, &[&two, &three])),
+        ["three", "two"],
+        "both are kept, the later first"
+    );
+    assert!(joined_with(&one, &[&two]).has_items_unseen_by(&three));
     assert!(!one.has_items_unseen_by(&three));
 }
 
 #[test]
 fn a_delete_removes_seen_values_permanently_and_keeps_concurrent_ones() {
-    let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), at(1), None).unwrap();
-    let deleted = one.plan(&Edit::Delete, dot(2, 1), at(2), None).unwrap();
-    let concurrent = one.plan(&Edit::Set(value("two")), dot(3, 1), at(1), None).unwrap();
-    assert!(after(&deleted, &[&one, &one]).is_deleted());
-    assert_eq!(shown(&after(&one, &[&deleted, &concurrent])), ["two"]);
-    assert_eq!(Cell::new().plan(&Edit::Delete, dot(1, 2), at(3), None), Err(CellError::NoSuchRecord));
-    assert_eq!(deleted.plan(&Edit::Delete, dot(1, 2), at(3), None), Err(CellError::NoSuchRecord));
+    let one = Cell::new().plan(&Edit::Set(value("one")), dot(1, 1), hlc_at(1), None).unwrap();
+    let deleted = one.plan(&Edit::Delete, dot(2, 1), hlc_at(2), None).unwrap();
+    let concurrent = one.plan(&Edit::Set(value("two")), dot(3, 1), hlc_at(1), None).unwrap();
+    assert!(joined_with(&deleted, &[&one, &one]).is_deleted());
+    assert_eq!(readable_values(&joined_with(&one, &[&deleted, &concurrent])), ["two"]);
+    assert_eq!(Cell::new().plan(&Edit::Delete, dot(1, 2), hlc_at(3), None), Err(CellError::NoSuchRecord));
+    assert_eq!(deleted.plan(&Edit::Delete, dot(1, 2), hlc_at(3), None), Err(CellError::NoSuchRecord));
 }
 
 #[test]
 fn in_a_set_an_add_wins_over_a_concurrent_remove() {
-    let add = |cell: &Cell, text, dot| cell.plan(&Edit::Add(value(text)), dot, at(1), None).unwrap();
+    let add = |cell: &Cell, text, dot| cell.plan(&Edit::Add(value(text)), dot, hlc_at(1), None).unwrap();
     let fruit = add(&Cell::new(), "apple", dot(1, 1));
-    let fruit = after(&fruit, &[&add(&fruit, "pear", dot(1, 2))]);
-    let removed = fruit.plan(&Edit::Remove(value("apple")), dot(2, 1), at(2), None).unwrap();
+    let fruit = joined_with(&fruit, &[&add(&fruit, "pear", dot(1, 2))]);
+    let removed = fruit.plan(&Edit::Remove(value("apple")), dot(2, 1), hlc_at(2), None).unwrap();
     let again = add(&fruit, "apple", dot(3, 1));
-    assert_eq!(shown(&after(&fruit, &[&removed])), ["pear"]);
-    assert_eq!(shown(&after(&fruit, &[&removed, &again])), ["apple", "pear"]);
-    assert_eq!(shown(&after(&fruit, &[&again, &removed])), ["apple", "pear"]);
+    assert_eq!(readable_values(&joined_with(&fruit, &[&removed])), ["pear"]);
+    assert_eq!(readable_values(&joined_with(&fruit, &[&removed, &again])), ["apple", "pear"]);
+    assert_eq!(readable_values(&joined_with(&fruit, &[&again, &removed])), ["apple", "pear"]);
     let missing = Edit::Remove(value("kiwi"));
-    assert_eq!(fruit.plan(&missing, dot(1, 3), at(1), None), Err(CellError::NoSuchElement));
+    assert_eq!(fruit.plan(&missing, dot(1, 3), hlc_at(1), None), Err(CellError::NoSuchElement));
     let wrong = CellError::WrongKind { is: Kind::Set, wanted: Kind::Register };
-    assert_eq!(fruit.plan(&Edit::Set(value("x")), dot(1, 3), at(1), None), Err(wrong));
+    assert_eq!(fruit.plan(&Edit::Set(value("x")), dot(1, 3), hlc_at(1), None), Err(wrong));
     // A change names only the dots that it affects, so that adding one element never removes another.
     assert_eq!(again.context().runs(), 2);
 }
@@ -80,16 +84,16 @@ fn in_a_set_an_add_wins_over_a_concurrent_remove() {
 #[test]
 fn a_join_beyond_the_cell_size_limit_is_refused_and_changes_nothing() {
     let big = "x".repeat(60_000);
-    let put = |n| Cell::new().plan(&Edit::Set(value(&big)), dot(n, 1), at(1), None).unwrap();
-    let four = after(&Cell::new(), &[&put(1), &put(2), &put(3), &put(4)]);
-    assert!(!four.is_too_large() && after(&four, &[&put(5)]).is_too_large());
-    let full = (5..=13).fold(four, |cell, n| after(&cell, &[&put(n)]));
+    let put = |n| Cell::new().plan(&Edit::Set(value(&big)), dot(n, 1), hlc_at(1), None).unwrap();
+    let four = joined_with(&Cell::new(), &[&put(1), &put(2), &put(3), &put(4)]);
+    assert!(!four.is_too_large() && joined_with(&four, &[&put(5)]).is_too_large());
+    let full = (5..=13).fold(four, |cell, n| joined_with(&cell, &[&put(n)]));
     let mut cell = full.clone();
     assert_eq!(cell.join(&put(14)), Err(CellError::Full));
     assert_eq!(cell, full);
     // A write that has seen all concurrent values replaces them, and frees the space.
-    let one = full.plan(&Edit::Set(value("small")), dot(9, 2), at(2), None).unwrap();
-    assert_eq!(shown(&after(&full, &[&one])), ["small"]);
+    let one = full.plan(&Edit::Set(value("small")), dot(9, 2), hlc_at(2), None).unwrap();
+    assert_eq!(readable_values(&joined_with(&full, &[&one])), ["small"]);
 }
 
 fn key() -> Key {
@@ -127,20 +131,24 @@ fn a_forged_value_or_removal_fails_verification() {
     let (_, &proof) = two.removals.iter().next().unwrap();
     let mut all = two.context();
     all.insert_up_to(dot(3, u64::MAX));
-    for proof in [proof, Proof { signer: node(2), ..proof }, Proof { signature: UNSIGNED, ..proof }] {
+    for proof in [
+        proof,
+        RemovalSignature { signer: node(2), ..proof },
+        RemovalSignature { signature: UNSIGNED, ..proof },
+    ] {
         assert!(invented(&|cell| cell.removals.insert(&all, proof)), "a removal of everything");
     }
 }
 
 #[test]
 fn the_signer_of_a_value_is_its_author_even_under_another_members_dot() {
-    let mut taken = Cell::new().plan(&Edit::Set(value("x")), dot(1, 1), at(1), None).unwrap();
+    let mut taken = Cell::new().plan(&Edit::Set(value("x")), dot(1, 1), hlc_at(1), None).unwrap();
     taken.sign(&key(), signer(2));
     assert!(verify(&taken, "k"));
     assert_eq!((taken.author(&dot(1, 1)), taken.publisher()), (Some(node(2)), node(2)));
     // The writer's own signature is preferred, in any order of arrival.
     let own = put(1, 1, "own");
-    assert_eq!([after(&taken, &[&own]), after(&own, &[&taken])], [own.clone(), own]);
+    assert_eq!([joined_with(&taken, &[&own]), joined_with(&own, &[&taken])], [own.clone(), own]);
 }
 
 #[test]
@@ -161,23 +169,23 @@ fn later_writes_replace_the_removals_that_they_have_seen() {
     }
     // Concurrent values stay in the cell until a write has seen all of them.
     let concurrent: Vec<Cell> = (6..9).map(|n| change(&register, &Edit::Set(value("y")), n, 1)).collect();
-    let all = after(&register, &concurrent.iter().collect::<Vec<_>>());
+    let all = joined_with(&register, &concurrent.iter().collect::<Vec<_>>());
     assert_eq!((all.items.len(), all.removals.len()), (3, 1), "their removals are equal");
     let last = change(&all, &Edit::Delete, 1, 200);
-    assert_eq!(after(&all, &[&last]), last);
+    assert_eq!(joined_with(&all, &[&last]), last);
 }
 
 #[test]
-fn an_item_with_counter_zero_is_refused() {
+fn decoding_refuses_a_cell_item_with_dot_counter_zero() {
     for counter in [0, 1] {
         let bytes = codec::encode(&change(&Cell::new(), &Edit::Add(value("a")), 1, counter));
         assert_eq!(codec::decode::<1_000, Cell>(&bytes).is_ok(), counter > 0);
     }
 }
 
-/// Prints the size of a set: `cargo test -p chinwag-dht weight -- --nocapture`.
+/// Prints the size of a set: `cargo test -p chinwag-dht size_estimate -- --nocapture`.
 #[test]
-fn the_weight_of_a_set_is_at_least_its_encoded_size() {
+fn the_size_estimate_of_a_set_is_at_least_its_encoded_size() {
     const ELEMENTS: u64 = 1_000;
     let mut set = Cell::new();
     for n in 1..=ELEMENTS {
@@ -191,8 +199,8 @@ fn the_weight_of_a_set_is_at_least_its_encoded_size() {
 
 proptest! {
     #[test]
-    fn the_join_is_a_least_upper_bound(a in any_cell(), b in any_cell(), c in any_cell()) {
-        let join = |x: &Cell, y: &Cell| after(x, &[y]);
+    fn the_join_of_cells_is_a_least_upper_bound(a in any_cell(), b in any_cell(), c in any_cell()) {
+        let join = |x: &Cell, y: &Cell| joined_with(x, &[y]);
         prop_assert_eq!(join(&a, &b), join(&b, &a));
         prop_assert_eq!(join(&join(&a, &b), &c), join(&a, &join(&b, &c)));
         prop_assert_eq!(join(&a, &a), a.clone());

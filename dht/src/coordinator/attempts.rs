@@ -6,7 +6,7 @@ use crate::message::{Refusal, RpcId};
 use chinwag_base::{Moment, NodeId};
 
 #[derive(Debug)]
-struct Entry {
+struct AttemptState {
     /// The details of this request that the client sees in the reply's trace.
     trace: Attempt,
     sent_at: Moment,
@@ -24,7 +24,7 @@ pub(super) struct Attempts {
     started_at: Moment,
     /// Ranks below this are owners; the others are stand-ins.
     owners: usize,
-    entries: Vec<Entry>,
+    entries: Vec<AttemptState>,
     /// Index of the current round's first entry.
     round_start: usize,
 }
@@ -49,7 +49,7 @@ impl Attempts {
         status: AttemptStatus,
     ) -> usize {
         let trace = Attempt { node, rank, after: now.since(self.started_at), took: None, status };
-        self.entries.push(Entry { trace, sent_at: now, late_at, rpc: None, reported_copy: None });
+        self.entries.push(AttemptState { trace, sent_at: now, late_at, rpc: None, reported_copy: None });
         self.entries.len() - 1
     }
 
@@ -137,7 +137,7 @@ impl Attempts {
     }
 
     /// Indices of the unanswered requests to `peer`.
-    pub(super) fn awaiting(&self, peer: NodeId) -> impl Iterator<Item = usize> + '_ {
+    pub(super) fn unanswered_requests_to(&self, peer: NodeId) -> impl Iterator<Item = usize> + '_ {
         let entries = self.entries.iter().enumerate();
         entries
             .filter(move |(_, entry)| entry.trace.node == peer && entry.rpc.is_some())
@@ -147,11 +147,11 @@ impl Attempts {
 
 /// The current round.
 impl Attempts {
-    fn round(&self) -> &[Entry] {
+    fn round(&self) -> &[AttemptState] {
         &self.entries[self.round_start..]
     }
 
-    pub(super) fn asked(&self) -> usize {
+    pub(super) fn asked_count(&self) -> usize {
         self.round().len()
     }
 
@@ -167,7 +167,7 @@ impl Attempts {
     /// Number of answers that count towards a read quorum. A stand-in without the record doesn't count: otherwise late
     /// or unreachable owners could be outvoted by members that never received the record.
     pub(super) fn votes(&self) -> usize {
-        let counts = |entry: &&Entry| match &entry.reported_copy {
+        let counts = |entry: &&AttemptState| match &entry.reported_copy {
             None => false,
             Some(ReportedCopy::Nothing) => entry.trace.rank < self.owners,
             Some(ReportedCopy::Cell(_) | ReportedCopy::Blob) => true,
@@ -193,7 +193,7 @@ impl Attempts {
     }
 
     /// The unreachable members, each with the index of its attempt.
-    pub(super) fn unreachable(&self) -> impl Iterator<Item = (usize, NodeId)> + '_ {
+    pub(super) fn unreachable_members(&self) -> impl Iterator<Item = (usize, NodeId)> + '_ {
         let round = self.trace().enumerate().skip(self.round_start);
         round
             .filter(|(_, attempt)| attempt.status == AttemptStatus::Unreachable)

@@ -67,7 +67,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn counters_of_a_key_are_consecutive_and_never_reused() {
+    fn dot_counters_of_a_key_are_consecutive_and_never_reused() {
         let mut cache = CellCache::default();
         let id = |n: usize| Id::hash(&n.to_be_bytes());
         let mut mint = |n: usize| {

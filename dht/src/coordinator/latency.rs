@@ -59,7 +59,7 @@ impl Latencies {
         }
     }
 
-    pub(super) fn unmeasured(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(super) fn peers_without_rtt(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.unmeasured.iter().copied()
     }
 

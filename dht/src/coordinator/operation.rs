@@ -33,7 +33,7 @@ pub(super) enum Origin {
 }
 
 /// The coordinator's next action for an operation.
-pub(super) enum Next {
+pub(super) enum NextAction {
     Wait,
     AskAnother,
     /// Ask the owners again, for a put.
@@ -92,7 +92,7 @@ impl Operation {
         })
     }
 
-    pub(super) fn work(&self) -> &RoundKind {
+    pub(super) fn round_kind(&self) -> &RoundKind {
         &self.work
     }
 
@@ -161,7 +161,7 @@ impl Operation {
         if self.is_answered() && self.work.is_put() {
             return None;
         }
-        self.ranking[..self.members_max()].get(self.attempts.asked()).copied()
+        self.ranking[..self.members_max()].get(self.attempts.asked_count()).copied()
     }
 
     /// Records that `node` is asked, and returns the index of the new attempt.
@@ -201,9 +201,9 @@ impl Operation {
     }
 
     /// Decides the next action from the answers so far.
-    pub(super) fn advance(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
+    pub(super) fn advance(&mut self, cx: &Context, writer: &mut CellWriter) -> NextAction {
         if self.is_answered() {
-            return if self.attempts.expects_answers() { Next::Wait } else { Next::Close };
+            return if self.attempts.expects_answers() { NextAction::Wait } else { NextAction::Close };
         }
         match &self.work {
             RoundKind::Put { .. } => self.advance_put(cx, writer),
@@ -211,18 +211,18 @@ impl Operation {
             RoundKind::Get { .. } => self.advance_cell_get(cx, writer),
             // This node's own answer arrives before the other members are asked, so the find must keep waiting.
             RoundKind::Find { .. } if self.next_member().is_some() || self.attempts.expects_answers() => {
-                Next::Wait
+                NextAction::Wait
             }
-            RoundKind::Find { .. } => Next::Finish(Ok(Outcome::Traced)),
+            RoundKind::Find { .. } => NextAction::Finish(Ok(Outcome::Traced)),
         }
     }
 
-    fn advance_put(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
+    fn advance_put(&mut self, cx: &Context, writer: &mut CellWriter) -> NextAction {
         let holders = self.attempts.count(&AttemptStatus::Stored);
         if holders < self.quorum {
             return self.next_without_quorum();
         }
-        let RoundKind::Put { record, retry, siblings } = &mut self.work else { return Next::Wait };
+        let RoundKind::Put { record, retry, siblings } = &mut self.work else { return NextAction::Wait };
         let (key, siblings) = (record.key.clone(), std::mem::take(siblings));
         writer.observe(cx, &siblings);
         // The owners had a value that this put hadn't seen. Repeat the put as a new write with a higher timestamp,
@@ -233,61 +233,63 @@ impl Operation {
         {
             return self.start_put_round(record);
         }
-        Next::Finish(Ok(Outcome::Stored { key, holders, owners: self.owners }))
+        NextAction::Finish(Ok(Outcome::Stored { key, holders, owners: self.owners }))
     }
 
-    fn advance_cell_get(&mut self, cx: &Context, writer: &mut CellWriter) -> Next {
+    fn advance_cell_get(&mut self, cx: &Context, writer: &mut CellWriter) -> NextAction {
         if self.attempts.votes() < self.quorum {
             return self.next_without_quorum();
         }
         let RoundKind::Get { key: RecordKey::Cell(key), then, found } = &mut self.work else {
-            return Next::Wait;
+            return NextAction::Wait;
         };
         // "Not found" is final only once all members that are on time have answered.
         if found.is_none() && self.attempts.is_waiting() {
-            return Next::Wait;
+            return NextAction::Wait;
         }
         let cell = found.as_ref().and_then(|record| record.content.cell()).cloned().unwrap_or_default();
         writer.remember(self.id, &cell);
         match then.take().map(|edit| writer.write(cx, key, &cell, &edit)) {
             Some(Ok(record)) => self.start_put_round(record),
-            Some(Err(why)) => Next::Finish(Err(why)),
-            None => Next::Finish(Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone())))),
+            Some(Err(why)) => NextAction::Finish(Err(why)),
+            None => {
+                NextAction::Finish(Ok(Outcome::Found(found.clone().filter(|record| !record.is_tombstone()))))
+            }
         }
     }
 
-    fn advance_blob_get(&self, found: Option<Record>) -> Next {
+    fn advance_blob_get(&self, found: Option<Record>) -> NextAction {
         let answers = self.attempts.answers();
         if found.is_some() {
-            Next::Finish(Ok(Outcome::Found(found)))
+            NextAction::Finish(Ok(Outcome::Found(found)))
         } else if self.attempts.is_waiting() {
-            Next::Wait
+            NextAction::Wait
         } else if self.next_member().is_some() {
-            Next::AskAnother
-        } else if answers == self.attempts.asked() || answers > 0 && !self.attempts.expects_answers() {
-            Next::Finish(Ok(Outcome::Found(None)))
+            NextAction::AskAnother
+        } else if answers == self.attempts.asked_count() || answers > 0 && !self.attempts.expects_answers() {
+            NextAction::Finish(Ok(Outcome::Found(None)))
         } else {
             self.next_without_quorum()
         }
     }
 
-    fn start_put_round(&mut self, record: Record) -> Next {
+    fn start_put_round(&mut self, record: Record) -> NextAction {
         self.attempts.start_round();
         self.work = RoundKind::put(record, None);
-        Next::NewRound
+        NextAction::NewRound
     }
 
     /// Waits for more answers, asks a stand-in, or fails after a refusal.
-    fn next_without_quorum(&self) -> Next {
+    fn next_without_quorum(&self) -> NextAction {
         if self.attempts.expects_answers() {
-            Next::Wait
+            NextAction::Wait
         } else if self.next_member().is_some() {
-            Next::AskAnother
+            NextAction::AskAnother
         } else {
             // Without a refusal, an unreachable member may still connect before the deadline.
             self.attempts
                 .first_refusal()
-                .map_or(Next::Wait, |why| Next::Finish(Err(DhtError::Refused { why })))
+                .map_or(NextAction::Wait, |why| NextAction::Finish(Err(DhtError::Refused { why })))
         }
     }
 
@@ -298,7 +300,7 @@ impl Operation {
             RoundKind::Put { .. } => (self.attempts.count(&AttemptStatus::Stored), self.quorum),
             RoundKind::Get { key: RecordKey::Cell(_), .. } => (self.attempts.votes(), self.quorum),
             RoundKind::Get { key: RecordKey::Blob(_), .. } => {
-                (self.attempts.answers(), self.attempts.asked())
+                (self.attempts.answers(), self.attempts.asked_count())
             }
         };
         Err(DhtError::Timeout { answered, needed })

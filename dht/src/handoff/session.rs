@@ -4,7 +4,7 @@ use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
 use crate::event::Event;
 use crate::members::Members;
-use crate::message::{GetResult, Message, Offered, PutResult, Refusal, RpcId};
+use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId};
 use crate::owner::Store;
 use crate::record::Record;
 use chinwag_base::limits::{HAND_OFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
@@ -113,7 +113,7 @@ impl Session {
             self.offer = Some((rpc, offered.clone()));
             cx.send(
                 self.peer,
-                Message::Offer { rpc, records: Offered(offered), leaving: members.is_leaving() },
+                Message::Offer { rpc, records: OfferedRecords(offered), leaving: members.is_leaving() },
             );
         }
     }

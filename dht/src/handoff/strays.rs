@@ -37,12 +37,12 @@ impl Strays {
     }
 
     /// Number of strays that some owner hasn't confirmed.
-    pub(super) fn incomplete(&self) -> usize {
+    pub(super) fn count_not_confirmed_by_all_owners(&self) -> usize {
         self.strays.values().filter(|stray| stray.completed_at.is_none()).count()
     }
 
     /// Number of strays that no owner has confirmed.
-    pub(super) fn unconfirmed(&self) -> usize {
+    pub(super) fn count_confirmed_by_no_owner(&self) -> usize {
         self.strays.values().filter(|stray| stray.confirmed_by.is_empty()).count()
     }
 
@@ -83,7 +83,7 @@ impl Strays {
     }
 
     /// The strays whose grace period is over; none if the last check was recent.
-    pub(super) fn deletable(&mut self, now: Moment) -> Vec<Id> {
+    pub(super) fn deletable_ids(&mut self, now: Moment) -> Vec<Id> {
         if self.check_at > now {
             return Vec::new();
         }

@@ -14,7 +14,7 @@ const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 pub(super) type DigestSum = (u64, Digest);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum RecountState {
     /// The placement has changed, and a recount starts at this time.
     Outdated { recount_at: Moment },
     /// The sums cover the records up to `cursor`.
@@ -26,18 +26,18 @@ enum State {
 #[derive(Debug)]
 pub(super) struct DigestSums {
     sums: BTreeMap<NodeId, DigestSum>,
-    state: State,
+    state: RecountState,
 }
 
 impl Default for DigestSums {
     fn default() -> Self {
-        DigestSums { sums: BTreeMap::new(), state: State::Recounting { cursor: None } }
+        DigestSums { sums: BTreeMap::new(), state: RecountState::Recounting { cursor: None } }
     }
 }
 
 impl DigestSums {
     pub(super) fn is_ready(&self) -> bool {
-        self.state == State::Ready
+        self.state == RecountState::Ready
     }
 
     pub(super) fn shared_with(&self, member: &NodeId) -> DigestSum {
@@ -52,9 +52,9 @@ impl DigestSums {
     /// Whether the sums already include the record `id`, so that a change of the record must be applied to them.
     pub(super) fn covers(&self, id: Id) -> bool {
         match self.state {
-            State::Outdated { .. } => false,
-            State::Recounting { cursor } => cursor.is_some_and(|cursor| id <= cursor),
-            State::Ready => true,
+            RecountState::Outdated { .. } => false,
+            RecountState::Recounting { cursor } => cursor.is_some_and(|cursor| id <= cursor),
+            RecountState::Ready => true,
         }
     }
 
@@ -71,20 +71,20 @@ impl DigestSums {
     }
 
     pub(super) fn invalidate(&mut self, now: Moment) {
-        self.state = State::Outdated { recount_at: now + RECOUNT_DELAY };
+        self.state = RecountState::Outdated { recount_at: now + RECOUNT_DELAY };
     }
 
     pub(super) fn next_deadline(&self) -> Option<Moment> {
         match self.state {
-            State::Outdated { recount_at } => Some(recount_at),
-            State::Recounting { .. } => Some(Moment::ZERO),
-            State::Ready => None,
+            RecountState::Outdated { recount_at } => Some(recount_at),
+            RecountState::Recounting { .. } => Some(Moment::ZERO),
+            RecountState::Ready => None,
         }
     }
 
     /// Resets the sums if a recount is due. Returns whether the recount has started.
     pub(super) fn start_recount_if_due(&mut self, now: Moment) -> bool {
-        let is_due = matches!(self.state, State::Outdated { recount_at } if recount_at <= now);
+        let is_due = matches!(self.state, RecountState::Outdated { recount_at } if recount_at <= now);
         if is_due {
             *self = DigestSums::default();
         }
@@ -93,14 +93,16 @@ impl DigestSums {
 
     /// Advances a running recount by one slice of the store. Returns the records that the caller must add to the sums.
     pub(super) fn next_slice(&mut self, store: &Store) -> Option<Vec<DigestChange>> {
-        let State::Recounting { cursor } = self.state else { return None };
+        let RecountState::Recounting { cursor } = self.state else { return None };
         let records = store.after(cursor).take(SCAN_RECORDS_MAX);
         let slice: Vec<DigestChange> = records
             .map(|(id, _, digest)| DigestChange { id: *id, before: None, after: Some(digest) })
             .collect();
         self.state = match slice.last() {
-            Some(last) if slice.len() == SCAN_RECORDS_MAX => State::Recounting { cursor: Some(last.id) },
-            _ => State::Ready,
+            Some(last) if slice.len() == SCAN_RECORDS_MAX => {
+                RecountState::Recounting { cursor: Some(last.id) }
+            }
+            _ => RecountState::Ready,
         };
         Some(slice)
     }

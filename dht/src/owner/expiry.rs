@@ -80,7 +80,7 @@ impl Expiry {
     }
 
     /// Computes since when all members have been in sync, and dials the members that an old tombstone waits for.
-    pub(super) fn review_sync(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+    pub(super) fn update_sync_of_all_members(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         if !self.are_members_known {
             return;
         }
@@ -104,9 +104,10 @@ impl Expiry {
 
     pub(super) fn next_deadline(&self, cx: &Context, store: &Store) -> Option<Moment> {
         let deadlines = store.deadlines();
-        let has_work = deadlines.to_toggle(cx.wall()).chain(self.newly_synced(store)).next().is_some();
+        let has_work =
+            deadlines.to_toggle(cx.wall()).chain(self.tombstones_synced_by_all(store)).next().is_some();
         let hide = deadlines.next_expiry().map(|expires| cx.moment_of(expires));
-        let delete = retained(store).next().map(|(end, _)| cx.uptime_clock().moment_of(end));
+        let delete = unstaged_by_retention_end(store).next().map(|(end, _)| cx.uptime_clock().moment_of(end));
         let earliest = [has_work.then_some(cx.now()), hide, delete].into_iter().flatten().min()?;
         Some(earliest.max(self.next_step))
     }
@@ -126,9 +127,9 @@ impl Expiry {
         if store.deadlines().to_toggle(wall).next().is_some() {
             return step;
         }
-        step.staged = self.newly_synced(store).take(RECORDS_PER_STEP).collect();
+        step.staged = self.tombstones_synced_by_all(store).take(RECORDS_PER_STEP).collect();
         step.staged.retain(|id| store.stage_short_retention(*id));
-        let due = retained(store).take_while(|(end, _)| *end <= uptime).map(|(_, id)| id);
+        let due = unstaged_by_retention_end(store).take_while(|(end, _)| *end <= uptime).map(|(_, id)| id);
         let mut due: Vec<Id> = due.take(RECORDS_PER_STEP).collect();
         due.retain(|id| store.stage_expiry(*id));
         if !due.is_empty() {
@@ -139,13 +140,13 @@ impl Expiry {
     }
 
     /// Returns the tombstones that all members have synced since their arrival, except those with a staged change.
-    fn newly_synced<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = Id> + 'a {
+    fn tombstones_synced_by_all<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = Id> + 'a {
         let synced = store.deadlines().unsynced().take_while(|(since, _)| *since < self.all_synced);
         synced.map(|(_, id)| id).filter(|id| store.staged(id).is_none())
     }
 }
 
 /// Hidden records and tombstones without a staged change, by the end of their retention.
-fn retained(store: &Store) -> impl Iterator<Item = (Uptime, Id)> + '_ {
-    store.deadlines().retained().filter(|(_, id)| store.staged(id).is_none())
+fn unstaged_by_retention_end(store: &Store) -> impl Iterator<Item = (Uptime, Id)> + '_ {
+    store.deadlines().by_retention_end().filter(|(_, id)| store.staged(id).is_none())
 }

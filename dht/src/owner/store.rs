@@ -188,7 +188,7 @@ impl Store {
     }
 
     /// The latest row, staged or durable, hidden or not.
-    fn latest(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
+    fn latest_row(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
             Some(Change::Write { entry, .. }) => Some(entry),
             Some(Change::Delete) => None,
@@ -223,7 +223,7 @@ impl Store {
         // A change that only removes is accepted even if the cell stays too large.
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
-        if let Some(before) = self.latest(&id) {
+        if let Some(before) = self.latest_row(&id) {
             let mut joined = IndexEntry::clone(before);
             joined.join(&entry)?;
             if joined == **before {
@@ -503,7 +503,7 @@ mod tests {
         let entry = store.get(&id("k"), NOW).unwrap();
         assert!(entry.is_tombstone());
         let end = Uptime::ZERO.plus_ms(TOMBSTONE_TTL_MS_MAX);
-        assert_eq!(store.deadlines.retained().collect::<Vec<_>>(), [(end, id("k"))]);
+        assert_eq!(store.deadlines.by_retention_end().collect::<Vec<_>>(), [(end, id("k"))]);
         assert!(store.stage_expiry(id("k")));
         store.apply(id("k"), &Change::Delete);
         assert_eq!((store.usage(), store.deadlines), Default::default());

@@ -19,7 +19,7 @@ fn leave_and_hand_off(world: &mut World, n: u8) {
 
 #[test]
 fn one_of_two_members_reads_and_writes_while_the_other_is_stopped() {
-    let mut world = World::of(2);
+    let mut world = World::with_nodes(2);
     world.put(1, "motto", "hello");
     world.stop(2);
     assert_eq!(world.get(1, "motto"), ["hello"]);
@@ -29,7 +29,7 @@ fn one_of_two_members_reads_and_writes_while_the_other_is_stopped() {
 
 #[test]
 fn a_stopped_member_lowers_default_quorums_but_not_explicit_ones() {
-    let mut world = World::of(2);
+    let mut world = World::with_nodes(2);
     world.put(1, "motto", "hello");
     world.hang(2);
     let ops = [get("motto"), put("k", "v"), RecordOp::Get { key: cell("motto"), quorum: Some(2) }];
@@ -45,7 +45,7 @@ fn a_stopped_member_lowers_default_quorums_but_not_explicit_ones() {
 
 #[test]
 fn a_not_found_reply_lists_the_offline_members() {
-    let mut world = World::of(2);
+    let mut world = World::with_nodes(2);
     world.stop(2);
     assert_eq!(world.put(1, "ticket", "42").0.unasked, []);
     world.stop(1);
@@ -68,7 +68,7 @@ fn a_not_found_reply_lists_the_offline_members() {
 
 #[test]
 fn a_not_found_reply_lists_an_owner_that_did_not_answer() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     world.hang(3);
     let (reply, _) = world.execute_op(1, get("k"));
     assert_eq!((reply.result, reply.unasked), (Ok(Outcome::Found(None)), vec![node(3)]));
@@ -76,7 +76,7 @@ fn a_not_found_reply_lists_an_owner_that_did_not_answer() {
 
 #[test]
 fn a_leaving_member_hands_over_records_that_only_it_holds() {
-    let mut world = World::of(1);
+    let mut world = World::with_nodes(1);
     let keys = put_many(&mut world, 1, 300);
     world.execute_op(1, RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None });
     world.set_leaving(1, true);
@@ -105,7 +105,7 @@ fn next_owners_keep_the_records_while_the_leaving_member_is_still_online() {
 
 #[test]
 fn members_that_leave_together_do_not_hand_records_off_to_each_other() {
-    let mut world = World::of(2);
+    let mut world = World::with_nodes(2);
     put_many(&mut world, 1, 10);
     world.set_leaving(1, true);
     world.set_leaving(2, true);
@@ -116,8 +116,8 @@ fn members_that_leave_together_do_not_hand_records_off_to_each_other() {
 }
 
 #[test]
-fn a_record_that_the_next_owner_refuses_stays_a_sole_copy() {
-    let mut world = World::of(2);
+fn a_leaving_member_keeps_the_only_copy_of_a_record_that_the_next_owner_refuses() {
+    let mut world = World::with_nodes(2);
     world.stop(2);
     put_many(&mut world, 1, 3);
     world.disk(2).full = true;
@@ -132,7 +132,7 @@ fn a_record_that_the_next_owner_refuses_stays_a_sole_copy() {
 
 #[test]
 fn a_member_that_cancels_its_departure_is_an_owner_again() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     leave_and_hand_off(&mut world, 3);
     world.run(ms(1_000));
     world.put(3, "k", "hello");
@@ -144,7 +144,7 @@ fn a_member_that_cancels_its_departure_is_an_owner_again() {
 
 #[test]
 fn a_blob_get_without_any_owner_returns_not_found() {
-    let mut world = World::of(1);
+    let mut world = World::with_nodes(1);
     world.set_leaving(1, true);
     let (reply, _) =
         world.execute_op(1, RecordOp::Get { key: RecordKey::Blob(BlobHash::of(b"photo")), quorum: None });

@@ -39,7 +39,7 @@ fn delete_while_node_3_is_stopped() -> World {
 }
 
 #[test]
-fn a_clock_that_is_ahead_hides_records_and_deletes_none() {
+fn a_clock_that_is_ahead_makes_records_read_as_expired_but_deletes_none() {
     let mut world = world_of(1);
     put_cell_and_blob_with_ttl(&mut world, DAY_MS);
     world.set_clock_offset(1, 365 * DAY_MS as i64);

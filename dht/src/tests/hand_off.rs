@@ -17,7 +17,7 @@ fn all_agree(world: &World, keys: &[String]) -> bool {
 
 #[test]
 fn records_follow_ownership_when_members_join_and_leave() {
-    let mut world = World::of(8);
+    let mut world = World::with_nodes(8);
     let keys = keys(300);
     for (n, key) in keys.iter().enumerate() {
         world.put(1 + (n % 8) as u8, key, key);
@@ -51,7 +51,7 @@ fn records_follow_ownership_when_members_join_and_leave() {
 
 #[test]
 fn all_records_are_readable_right_after_two_of_five_members_die_and_one_joins() {
-    let mut world = World::of(5);
+    let mut world = World::with_nodes(5);
     let keys = keys(200);
     for (n, key) in keys.iter().enumerate() {
         assert!(world.put(1 + (n % 5) as u8, key, key).0.result.is_ok());
@@ -68,8 +68,8 @@ fn all_records_are_readable_right_after_two_of_five_members_die_and_one_joins() 
 }
 
 #[test]
-fn an_idle_overlay_sends_only_periodic_comparisons() {
-    let mut world = World::of(16);
+fn an_idle_overlay_sends_only_periodic_digest_comparisons() {
+    let mut world = World::with_nodes(16);
     for key in keys(100) {
         world.put(1, &key, "x");
     }
@@ -165,6 +165,6 @@ fn deleted_records_do_not_come_back_with_an_owner_that_was_away() {
     }
     // The tombstone expires, and nothing is left of the record.
     world.run(std::time::Duration::from_millis(chinwag_base::limits::TOMBSTONE_TTL_MS) + 3 * hourly);
-    assert!(world.up().iter().all(|n| world.dht(*n).store().usage().records == 0));
+    assert!(world.running_nodes().iter().all(|n| world.dht(*n).store().usage().records == 0));
     assert!((1..=5).all(|n| world.disk(n).index.is_empty()));
 }

@@ -17,14 +17,14 @@ fn blob(bytes: &[u8]) -> RecordOp {
 /// Returns a member that doesn't own `key`, and the owners of `key`.
 fn non_owner_and_owners(world: &World, key: &RecordKey) -> (u8, Vec<u8>) {
     let owners = world.owners(key);
-    let non_owner = world.up().into_iter().find(|n| !owners.contains(n)).unwrap();
+    let non_owner = world.running_nodes().into_iter().find(|n| !owners.contains(n)).unwrap();
     (non_owner, owners)
 }
 
 #[test]
 fn a_put_and_a_get_take_one_round_trip_from_any_member() {
     for nodes in [3, 16, 64] {
-        let mut world = World::of(nodes);
+        let mut world = World::with_nodes(nodes);
         for n in 1..=nodes.min(20) {
             let key = format!("key/{n}");
             let (reply, took) = world.put(n, &key, "hello");
@@ -41,7 +41,7 @@ fn a_put_and_a_get_take_one_round_trip_from_any_member() {
 
 #[test]
 fn a_single_node_stores_and_reads_records() {
-    let mut world = World::of(1);
+    let mut world = World::with_nodes(1);
     assert_eq!(world.get(1, "k"), [""; 0]);
     assert!(world.put(1, "k", "hello").0.result.is_ok());
     assert_eq!(world.get(1, "k"), ["hello"]);
@@ -49,7 +49,7 @@ fn a_single_node_stores_and_reads_records() {
 
 #[test]
 fn a_put_replaces_an_unseen_older_value_in_a_second_round_trip() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(owners[0], "k", "one");
     // This member hasn't seen the value: the put takes two round trips.
@@ -63,7 +63,7 @@ fn a_put_replaces_an_unseen_older_value_in_a_second_round_trip() {
 
 #[test]
 fn concurrent_values_are_all_kept_until_a_later_put_replaces_them() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let requests: Vec<_> = (1..=4).map(|n| world.submit(n, put("k", &format!("from {n}")))).collect();
     world.run(ms(1_000));
     for request in requests {
@@ -77,7 +77,7 @@ fn concurrent_values_are_all_kept_until_a_later_put_replaces_them() {
 
 #[test]
 fn set_elements_can_be_added_and_removed_through_any_member() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let requests: Vec<_> =
         (1..=6).map(|n| world.submit(n, edit("fruit", Edit::Add(value(&format!("fruit {n}")))))).collect();
     world.run(ms(500));
@@ -94,7 +94,7 @@ fn set_elements_can_be_added_and_removed_through_any_member() {
 
 #[test]
 fn a_deleted_key_reads_as_empty_and_deleting_a_missing_key_fails() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     world.put(1, "k", "hello");
     assert!(world.execute_op(2, edit("k", Edit::Delete)).0.result.is_ok());
     assert_eq!(world.get(3, "k"), [""; 0]);
@@ -108,7 +108,7 @@ fn a_deleted_key_reads_as_empty_and_deleting_a_missing_key_fails() {
 
 #[test]
 fn a_hung_owner_adds_no_latency_if_the_other_owners_form_a_quorum() {
-    let mut world = World::of(32);
+    let mut world = World::with_nodes(32);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.hang(owners[1]);
     let (_, took) = world.put(non_owner, "k", "hello");
@@ -119,8 +119,8 @@ fn a_hung_owner_adds_no_latency_if_the_other_owners_form_a_quorum() {
 }
 
 #[test]
-fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
-    let mut world = World::of(32);
+fn if_most_owners_hang_the_next_nearest_members_are_asked_after_one_rto() {
+    let mut world = World::with_nodes(32);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     for owner in &owners[..3] {
         world.hang(*owner);
@@ -144,8 +144,8 @@ fn a_majority_of_hung_owners_costs_an_rto_and_stand_ins_take_their_place() {
 
 /// The late owners have the record, and the stand-ins never received it.
 #[test]
-fn a_get_waits_for_late_owners_when_the_stand_ins_lack_the_record() {
-    let mut world = World::of(32);
+fn a_get_waits_for_late_owners_when_the_next_nearest_members_lack_the_record() {
+    let mut world = World::with_nodes(32);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(owners[0], "k", "hello");
     world.run(ms(200));
@@ -166,7 +166,7 @@ fn a_get_waits_for_late_owners_when_the_stand_ins_lack_the_record() {
 
 #[test]
 fn a_blob_is_stored_and_read_despite_a_hung_holder() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let bytes = vec![7; 200_000];
     let key = RecordKey::Blob(BlobHash::of(&bytes));
     let (non_owner, owners) = non_owner_and_owners(&world, &key);
@@ -190,7 +190,7 @@ fn a_blob_is_stored_and_read_despite_a_hung_holder() {
 
 #[test]
 fn an_unreachable_member_is_asked_once_it_connects() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     let bytes = vec![5; 1_000];
     let key = RecordKey::Blob(BlobHash::of(&bytes));
     world.execute_op(1, blob(&bytes));
@@ -210,7 +210,7 @@ fn an_unreachable_member_is_asked_once_it_connects() {
 
 #[test]
 fn a_read_repairs_stale_owners() {
-    let mut world = World::of(5);
+    let mut world = World::with_nodes(5);
     world.put(1, "k", "one");
     world.run(ms(100));
     // One owner loses the record, as if it had been away.
@@ -226,7 +226,7 @@ fn a_read_repairs_stale_owners() {
 
 #[test]
 fn a_damaged_blob_is_detected_reported_and_repaired() {
-    let mut world = World::of(5);
+    let mut world = World::with_nodes(5);
     let bytes = vec![9; 1_000];
     let key = RecordKey::Blob(BlobHash::of(&bytes));
     world.execute_op(1, blob(&bytes));
@@ -257,7 +257,7 @@ fn a_damaged_blob_is_detected_reported_and_repaired() {
 
 #[test]
 fn a_put_succeeds_while_a_quorum_has_disk_space() {
-    let mut world = World::of(5);
+    let mut world = World::with_nodes(5);
     world.disk(2).full = true;
     let (reply, _) = world.put(1, "k", "one");
     assert!(reply.result.is_ok());
@@ -279,7 +279,7 @@ fn a_put_succeeds_while_a_quorum_has_disk_space() {
 
 #[test]
 fn invalid_requests_are_refused() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     let quorum = |quorum| RecordOp::Get { key: cell("k"), quorum: Some(quorum) };
     assert_eq!(world.execute_op(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
     assert_eq!(world.execute_op(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
@@ -292,7 +292,7 @@ fn invalid_requests_are_refused() {
 
 #[test]
 fn a_find_lists_the_members_that_have_the_record() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(non_owner, "k", "hello");
     world.run(ms(100));
@@ -321,7 +321,7 @@ fn a_find_lists_the_members_that_have_the_record() {
 
 #[test]
 fn a_find_waits_at_most_a_second_for_late_members() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let (non_owner, owners) = non_owner_and_owners(&world, &cell("k"));
     world.put(non_owner, "k", "hello");
     world.run(ms(100));

@@ -7,26 +7,26 @@ use std::collections::{BTreeMap, BTreeSet};
 const NODES: u8 = 7;
 
 /// Runs one random scenario, and checks that every acknowledged add survives. Returns the numbers of adds and crashes.
-fn check(seed: u64) -> (usize, usize) {
+fn run_random_scenario(seed: u64) -> (usize, usize) {
     let mut world = World::new(NODES, Config::default(), seed);
-    world.loss = [0.0, 0.0, 0.03, 0.1][world.draw(4) as usize];
+    world.loss = [0.0, 0.0, 0.03, 0.1][world.random_below(4) as usize];
     let mut open: BTreeMap<RequestId, (String, u64)> = BTreeMap::new();
     // Per key, the elements with an acknowledged add.
     let mut acknowledged: BTreeMap<String, BTreeSet<u64>> = BTreeMap::new();
     let (mut dead, mut hung): (Option<u8>, Option<u8>) = (None, None);
     let mut crashes = 0;
     for turn in 0..150 {
-        let key = format!("set/{}", world.draw(5));
+        let key = format!("set/{}", world.random_below(5));
         let alive: Vec<u8> = (1..=NODES).filter(|n| Some(*n) != dead && Some(*n) != hung).collect();
-        let n = alive[world.draw(alive.len() as u64) as usize];
+        let n = alive[world.random_below(alive.len() as u64) as usize];
         let request = world.submit(n, edit(&key, Edit::Add(value(&turn.to_string()))));
         open.insert(request, (key, turn));
-        let pause = world.draw(200);
+        let pause = world.random_below(200);
         world.run(ms(pause));
-        match world.draw(20) {
+        match world.random_below(20) {
             // Fewer than w = 3 owners fail at once: one is dead, another one hangs.
             0 if dead.is_none() => {
-                let n = 1 + world.draw(u64::from(NODES)) as u8;
+                let n = 1 + world.random_below(u64::from(NODES)) as u8;
                 if hung != Some(n) {
                     world.kill(n);
                     (dead, crashes) = (Some(n), crashes + 1);
@@ -38,7 +38,7 @@ fn check(seed: u64) -> (usize, usize) {
                 }
             }
             3 if hung.is_none() => {
-                let n = 1 + world.draw(u64::from(NODES)) as u8;
+                let n = 1 + world.random_below(u64::from(NODES)) as u8;
                 if dead != Some(n) {
                     world.hang(n);
                     hung = Some(n);
@@ -77,7 +77,7 @@ fn check(seed: u64) -> (usize, usize) {
         assert!(world.owners_agree(&cell(key)), "seed {seed}: the owners of {key} differ");
         total += turns.len();
     }
-    for n in world.up() {
+    for n in world.running_nodes() {
         assert_eq!(world.dht(n).open_requests(), 0, "seed {seed}: {n} has open requests");
         assert_eq!(world.dht(n).pending_hand_offs(), 0, "seed {seed}: {n} still hands off");
     }
@@ -86,16 +86,16 @@ fn check(seed: u64) -> (usize, usize) {
 
 #[test]
 fn one_run_with_random_faults_loses_no_acknowledged_put() {
-    assert!(check(0).0 > 0);
+    assert!(run_random_scenario(0).0 > 0);
 }
 
 #[test]
 #[ignore = "slow"]
-fn no_acknowledged_put_is_lost() {
+fn many_runs_with_random_faults_lose_no_acknowledged_put() {
     let seeds = if std::env::var_os("CHINWAG_LONG").is_some() { 10_000 } else { 8 };
     let (mut puts, mut crashes) = (0, 0);
     for seed in 0..seeds {
-        let (p, c) = check(seed);
+        let (p, c) = run_random_scenario(seed);
         puts += p;
         crashes += c;
     }

@@ -18,7 +18,7 @@ fn cycles_of_putting_and_removing_do_not_grow_the_causal_context() {
     let register = |_: u32| [Edit::Set(value("x")), Edit::Delete];
     let queue = |n: u32| [Edit::Add(value(&n.to_string())), Edit::Remove(value(&n.to_string()))];
     for cycle in [&register as &dyn Fn(u32) -> [Edit; 2], &queue] {
-        let mut world = World::of(3);
+        let mut world = World::with_nodes(3);
         for step in (0..300).flat_map(cycle) {
             assert!(world.execute_op(1, edit("k", step)).0.result.is_ok());
         }
@@ -29,7 +29,7 @@ fn cycles_of_putting_and_removing_do_not_grow_the_causal_context() {
 
 #[test]
 fn an_expired_value_does_not_resurrect_the_value_it_replaced() {
-    let mut world = World::of(5);
+    let mut world = World::with_nodes(5);
     assert!(world.put(1, "k", "old").0.result.is_ok());
     world.run(ms(200));
     world.kill(5);
@@ -120,7 +120,7 @@ fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
 
 #[test]
 fn a_member_with_a_slow_clock_reads_a_deleted_key_as_not_found() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     world.put(1, "k", "x");
     assert!(world.execute_op(1, edit("k", Edit::Delete)).0.result.is_ok());
     world.run(ms(500));
@@ -133,7 +133,7 @@ fn a_member_with_a_slow_clock_reads_a_deleted_key_as_not_found() {
 #[ignore = "slow"]
 fn one_hung_owner_does_not_exhaust_the_operation_limit() {
     for hung in [false, true] {
-        let mut world = World::of(5);
+        let mut world = World::with_nodes(5);
         if hung {
             world.hang(5);
         }
@@ -157,7 +157,7 @@ fn one_hung_owner_does_not_exhaust_the_operation_limit() {
 
 #[test]
 fn an_acknowledged_add_to_a_nearly_full_set_is_visible_to_all_members() {
-    let mut world = World::of(5);
+    let mut world = World::with_nodes(5);
     let element = |n: u64| value(&format!("{n:04096}"));
     for n in 0..62 {
         assert!(world.execute_op(1, edit("k", Edit::Add(element(n)))).0.result.is_ok(), "{n}");
@@ -268,7 +268,7 @@ fn a_non_owner_deletes_a_record_only_when_all_owners_have_its_latest_version() {
 
 #[test]
 fn a_value_that_expires_during_a_read_causes_no_error() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     let op = put_with_ttl(&world, "k", "x", 10_000);
     assert!(world.execute_op(1, op).0.result.is_ok());
     world.run(ms(9_000));
@@ -279,7 +279,7 @@ fn a_value_that_expires_during_a_read_causes_no_error() {
 
 #[test]
 fn the_later_of_two_sequential_puts_wins_despite_clock_skew() {
-    let mut world = World::of(9);
+    let mut world = World::with_nodes(9);
     world.set_clock_offset(9, -3_000);
     assert!(world.put(1, "k", "one").0.result.is_ok());
     world.run(ms(1_000));
@@ -291,7 +291,7 @@ fn the_later_of_two_sequential_puts_wins_despite_clock_skew() {
 #[test]
 #[ignore = "slow"]
 fn adding_existing_elements_does_not_grow_a_set() {
-    let mut world = World::of(16);
+    let mut world = World::with_nodes(16);
     let owners = world.owners(&cell("k"));
     let non_owner = (1..=16).find(|n| !owners.contains(n)).unwrap();
     for n in 0..100 {
@@ -314,7 +314,7 @@ fn adding_existing_elements_does_not_grow_a_set() {
 /// The coordinator's own copy satisfies the quorum before all owners were asked. `World` checks each record that is sent.
 #[test]
 fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
-    let mut world = World::of(3);
+    let mut world = World::with_nodes(3);
     let put = |quorum| RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: Some(quorum) };
     assert!(world.execute_op(1, put(3)).0.result.is_ok());
     for n in 1..=3 {

@@ -75,11 +75,11 @@ impl World {
         world
     }
 
-    pub(super) fn of(nodes: u8) -> Self {
+    pub(super) fn with_nodes(nodes: u8) -> Self {
         World::new(nodes, Config::default(), 1)
     }
 
-    pub(super) fn draw(&mut self, below: u64) -> u64 {
+    pub(super) fn random_below(&mut self, below: u64) -> u64 {
         self.hosts.rng().random_range(0..below)
     }
 
@@ -101,7 +101,7 @@ impl World {
         let dht = dht.with_ages(self.disk(n).ages.clone());
         self.start(host(n), dht);
         self.handle(host(n), Input::Wall(self.wall()));
-        for other in self.up().into_iter().filter(|other| *other != n) {
+        for other in self.running_nodes().into_iter().filter(|other| *other != n) {
             self.link(other, n, true);
         }
         self.broadcast_members();
@@ -111,7 +111,7 @@ impl World {
     /// unless it was stopped.
     pub(super) fn kill(&mut self, n: u8) {
         self.hosts.stop(host(n));
-        for other in self.up() {
+        for other in self.running_nodes() {
             self.handle(host(other), Input::PeerDown { peer: node(n) });
         }
         self.broadcast_members();
@@ -162,8 +162,8 @@ impl World {
             role: Role::Member,
             rtt,
         };
-        let members: Vec<Member> = self.up().iter().chain(&self.stopped).map(member).collect();
-        for n in self.up() {
+        let members: Vec<Member> = self.running_nodes().iter().chain(&self.stopped).map(member).collect();
+        for n in self.running_nodes() {
             self.handle(host(n), Input::Members { members: members.clone() });
         }
     }
@@ -177,7 +177,7 @@ impl World {
     }
 
     /// The nodes with a process.
-    pub(super) fn up(&self) -> Vec<u8> {
+    pub(super) fn running_nodes(&self) -> Vec<u8> {
         self.hosts.up().into_iter().map(|host| host as u8 + 1).collect()
     }
 
@@ -221,11 +221,11 @@ impl World {
 
     pub(super) fn holders(&self, key: &RecordKey) -> BTreeSet<u8> {
         let holds = |n: &u8| self.dht(*n).store().get(&key.id(), self.wall()).is_some();
-        self.up().into_iter().filter(holds).collect()
+        self.running_nodes().into_iter().filter(holds).collect()
     }
 
     pub(super) fn owners(&self, key: &RecordKey) -> Vec<u8> {
-        let owners = self.dht(self.up()[0]).owners_of(key);
+        let owners = self.dht(self.running_nodes()[0]).owners_of(key);
         owners.iter().map(|id| self.hosts.host_of(id).unwrap() as u8 + 1).collect()
     }
 

@@ -26,7 +26,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a member that has been offline for [`Config::long_absence`](crate::Config::long_absence).
 const BACKOFF_ABSENT_MAX: Duration = Duration::from_secs(600);
 /// Maximum concurrent dials to long-absent members, so that these dials don't take the slots of members that may be back.
-const ABSENT_DIALS_MAX: usize = 2;
+const LONG_ABSENT_DIALS_MAX: usize = 2;
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
 const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
 /// A dial without a result after this time counts as failed.
@@ -37,7 +37,7 @@ const SEEDS_MAX: usize = 64;
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Plan {
+struct PlannedDial {
     due: Moment,
     failures: u32,
 }
@@ -45,7 +45,7 @@ struct Plan {
 /// Running and planned dials.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
-    plans: PriorityMap<NodeId, Plan>,
+    plans: PriorityMap<NodeId, PlannedDial>,
     /// The start of each running dial.
     running: BTreeMap<NodeId, Moment>,
     seeds: BTreeMap<NodeId, Vec<Address>>,
@@ -54,21 +54,24 @@ pub(crate) struct Dialer {
 /// Plans.
 impl Dialer {
     pub(crate) fn plan_now(&mut self, cx: &Context, peer: NodeId) {
-        self.plans.set(peer, Plan { due: cx.now(), failures: 0 });
+        self.plans.set(peer, PlannedDial { due: cx.now(), failures: 0 });
     }
 
     /// Plans the first dial of a member: at once if our id is the smaller one, otherwise after [`TIE_BREAK_DELAY`].
     pub(crate) fn plan_first_dial(&mut self, cx: &Context, view: &View, peer: NodeId) {
         if view.should_dial(&peer) && !cx.is_connected(&peer) && !self.is_running(&peer) {
             let due = if cx.me() < peer { cx.now() } else { cx.now() + TIE_BREAK_DELAY };
-            self.plans.set(peer, Plan { due, failures: 0 });
+            self.plans.set(peer, PlannedDial { due, failures: 0 });
         }
     }
 
     /// Plans a dial of a member that has gone offline or lost its connection.
     pub(crate) fn plan_redial(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if self.should_retry(view, &peer) && !cx.is_connected(&peer) && !self.is_running(&peer) {
-            self.plans.set(peer, Plan { due: cx.random_deadline(BACKOFF_MIN, BACKOFF_MIN * 2), failures: 0 });
+            self.plans.set(
+                peer,
+                PlannedDial { due: cx.random_deadline(BACKOFF_MIN, BACKOFF_MIN * 2), failures: 0 },
+            );
         }
     }
 
@@ -120,15 +123,16 @@ impl Dialer {
     pub(crate) fn start_due(&mut self, cx: &mut Context, view: &View, links: &Links) {
         while self.running.len() < DIALS_MAX {
             let due = self.plans.first().filter(|(plan, _)| plan.due <= cx.now());
-            let Some((Plan { failures, .. }, peer)) = due else { break };
+            let Some((PlannedDial { failures, .. }, peer)) = due else { break };
             let is_wanted = view.should_dial(&peer) || self.seeds.contains_key(&peer);
             let absent_dials = || self.running.keys().filter(|id| self.is_long_absent(cx, view, id)).count();
             if cx.is_connected(&peer) || !is_wanted || view.has_stopped() {
                 self.drop_plan(&peer);
-            } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= ABSENT_DIALS_MAX {
-                self.plans.set(peer, Plan { due: cx.random_deadline(BACKOFF_MIN, DIAL_TIMEOUT), failures });
+            } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= LONG_ABSENT_DIALS_MAX {
+                self.plans
+                    .set(peer, PlannedDial { due: cx.random_deadline(BACKOFF_MIN, DIAL_TIMEOUT), failures });
             } else {
-                self.plans.set(peer, Plan { due: cx.now() + BACKOFF_MAX, failures });
+                self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, failures });
                 self.dial(cx, view, links, peer);
             }
         }
@@ -168,8 +172,8 @@ impl Dialer {
         }
         let seeded = self.seeds.get(&peer).map_or(&[][..], Vec::as_slice);
         let announced = view.get(&peer).map_or(&[][..], Entry::addresses).iter();
-        let announced =
-            announced.filter(|at| !seeded.contains(at) && !is_hairpin(cx, view, links, &peer, at));
+        let announced = announced
+            .filter(|at| !seeded.contains(at) && !is_own_routers_public_address(cx, view, links, &peer, at));
         let addresses: Vec<Address> = seeded.iter().chain(announced).copied().collect();
         if addresses.is_empty() {
             return; // The peer has to dial us.
@@ -182,7 +186,7 @@ impl Dialer {
         self.running.insert(peer, cx.now());
         if let Some(plan) = self.plans.get(&peer) {
             // The dial's outcome sets the next plan; until then the plan must not become due.
-            self.plans.set(peer, Plan { due: cx.now() + BACKOFF_MAX, ..plan });
+            self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, ..plan });
         }
     }
 }
@@ -219,7 +223,7 @@ impl Dialer {
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
         let due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));
         if self.should_retry(view, &peer) {
-            self.plans.set(peer, Plan { due, failures: failures + 1 });
+            self.plans.set(peer, PlannedDial { due, failures: failures + 1 });
         }
     }
 }
@@ -236,7 +240,7 @@ impl Dialer {
     }
 
     /// The peers whose dial has run for too long.
-    pub(crate) fn timed_out(&self, cx: &Context) -> Vec<NodeId> {
+    pub(crate) fn timed_out_peers(&self, cx: &Context) -> Vec<NodeId> {
         let late = self.running.iter().filter(|(_, started)| cx.now().since(**started) >= DIAL_TIMEOUT);
         late.map(|(peer, _)| *peer).collect()
     }
@@ -258,7 +262,13 @@ impl Dialer {
 
 /// Whether `address` is the public address of our own router, while the online member was last connected over the LAN.
 /// Most routers drop such a dial, and the timeout would hide that the member's host refuses connections.
-fn is_hairpin(cx: &Context, view: &View, links: &Links, peer: &NodeId, address: &Address) -> bool {
+fn is_own_routers_public_address(
+    cx: &Context,
+    view: &View,
+    links: &Links,
+    peer: &NodeId,
+    address: &Address,
+) -> bool {
     let has_private = |entry: &Entry| entry.addresses().iter().any(|at| !at.is_public() && !at.is_loopback());
     address.is_public()
         && view.own_addresses().iter().any(|own| own.socket.ip() == address.socket.ip())

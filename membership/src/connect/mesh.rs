@@ -17,8 +17,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Minimum age of a connection before it may be closed as unused, so that the view exchange can finish.
 const CONNECTION_AGE_MIN: Duration = Duration::from_secs(5);
 /// Above this number of connections, unused ones are closed at once, to make room for newcomers that know only our address.
-const HIGH_WATERMARK: usize = CONNECTIONS_MAX / 2;
-/// The minimum age of a connection before it is closed above [`HIGH_WATERMARK`]: enough to send a view.
+const CONNECTIONS_HIGH_WATERMARK: usize = CONNECTIONS_MAX / 2;
+/// The minimum age of a connection before it is closed above [`CONNECTIONS_HIGH_WATERMARK`]: enough to send a view.
 const CONNECTION_AGE_MIN_ABOVE_WATERMARK: Duration = Duration::from_millis(400);
 /// Maximum number of connections closed per housekeeping run.
 const CLOSES_PER_RUN_MAX: usize = 64;
@@ -42,16 +42,16 @@ impl Mesh {
     pub(crate) fn close_unused(&mut self, cx: &mut Context, view: &View, is_used: impl Fn(&NodeId) -> bool) {
         self.last_needed.retain(|_, needed| cx.now().since(*needed) < IDLE_TIMEOUT);
         if view.has_partial_mesh() {
-            let unused = self.unused(cx, view, CONNECTION_AGE_MIN, is_used);
+            let unused = self.unused_connections(cx, view, CONNECTION_AGE_MIN, is_used);
             let outbound = unused.into_iter().filter(|(_, connection)| connection.is_outbound);
             outbound.take(CLOSES_PER_RUN_MAX).for_each(|(peer, _)| cx.output(Output::Close { peer }));
         }
     }
 
-    /// Above [`HIGH_WATERMARK`], closes the oldest unused connection.
+    /// Above [`CONNECTIONS_HIGH_WATERMARK`], closes the oldest unused connection.
     pub(crate) fn close_excess(&self, cx: &mut Context, view: &View, is_used: impl Fn(&NodeId) -> bool) {
-        if view.has_partial_mesh() && cx.connections().len() > HIGH_WATERMARK {
-            let unused = self.unused(cx, view, CONNECTION_AGE_MIN_ABOVE_WATERMARK, is_used);
+        if view.has_partial_mesh() && cx.connections().len() > CONNECTIONS_HIGH_WATERMARK {
+            let unused = self.unused_connections(cx, view, CONNECTION_AGE_MIN_ABOVE_WATERMARK, is_used);
             if let Some((peer, _)) = unused.into_iter().min_by_key(|(peer, c)| (c.opened, *peer)) {
                 cx.output(Output::Close { peer });
             }
@@ -59,7 +59,7 @@ impl Mesh {
     }
 
     /// Connections of at least this age that neither the topology, nor another protocol, nor `is_used` needs.
-    fn unused(
+    fn unused_connections(
         &self,
         cx: &Context,
         view: &View,

@@ -75,7 +75,8 @@ impl TrackedQuery {
     }
 
     fn take_report(&mut self, cx: &Context, view: &View) -> ReachReport {
-        let silent = std::mem::take(&mut self.silent).into_iter().filter(|id| should_hear(cx, view, id));
+        let silent =
+            std::mem::take(&mut self.silent).into_iter().filter(|id| expects_frames_from(cx, view, id));
         let why = |id: &NodeId| {
             if cx.is_connected(id) { UnreachableReason::Silent } else { UnreachableReason::Unconnected }
         };
@@ -150,7 +151,7 @@ impl ReachQueries {
         let mut silent = BTreeSet::new();
         for tracked in self.0.iter_mut().filter(|t| t.report.is_none() && t.next_ping <= cx.now()) {
             tracked.next_ping = cx.now() + PING_INTERVAL;
-            tracked.silent.retain(|id| should_hear(cx, view, id));
+            tracked.silent.retain(|id| expects_frames_from(cx, view, id));
             silent.extend(tracked.silent.iter().copied());
         }
         silent.into_iter().for_each(|peer| cx.effect(Effect::Ping(peer)));
@@ -179,7 +180,7 @@ impl ReachQueries {
             cx.send(to, Lane::Bulk, Message::ReachQuery(query));
         }
         let mut silent: BTreeSet<NodeId> =
-            view.online_peers().filter(|id| should_hear(cx, view, id)).collect();
+            view.online_peers().filter(|id| expects_frames_from(cx, view, id)).collect();
         // The peer that forwarded the query counts as heard.
         let heard = u32::from(via.is_some_and(|via| silent.remove(&via)));
         // Unconnected peers are dialled only now, because each failure postpones the next planned dial.
@@ -251,7 +252,7 @@ impl ReachQueries {
 }
 
 /// Whether this node expects frames from a member. It doesn't if the member is offline, or their unused connection was closed.
-fn should_hear(cx: &Context, view: &View, id: &NodeId) -> bool {
+fn expects_frames_from(cx: &Context, view: &View, id: &NodeId) -> bool {
     view.is_online(id) && (cx.is_connected(id) || view.should_dial(id))
 }
 

@@ -18,7 +18,7 @@ use chinwag_base::NodeId;
 
 /// The check of a suspect starts this many initial timeouts before the expected verdict: enough for a dial, an indirect
 /// probe and its reply.
-const CHECK_BEFORE_RTOS: u32 = 2;
+const CHECK_RTOS_BEFORE_VERDICT: u32 = 2;
 
 /// A claim that a member is down, kept until our own evidence confirms or contradicts the claim.
 #[derive(Debug, Clone, Copy)]
@@ -43,6 +43,6 @@ pub(super) fn schedule_check(cx: &mut Context, view: &View, subject: NodeId) {
     let mean = view.stall_mean(config, &subject);
     let silence = |phi| estimate::time_to_phi(0.0, 1, phi, mean).unwrap_or(mean);
     let verdict = silence(config.phi_down).saturating_sub(silence(config.phi_suspect));
-    let before = config.profile.rto_initial() * CHECK_BEFORE_RTOS;
+    let before = config.profile.rto_initial() * CHECK_RTOS_BEFORE_VERDICT;
     cx.set_timer(Timer::CheckSuspect(subject), cx.now() + verdict.saturating_sub(before));
 }

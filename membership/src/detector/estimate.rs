@@ -23,7 +23,7 @@ pub(crate) const STALL_MEAN_MAX: Duration = Duration::from_secs(2);
 /// Half-life of a recorded stall.
 const STALL_HALF_LIFE: Duration = Duration::from_secs(600);
 /// The advertised mean is the longest recorded stall divided by this, so that such a stall alone reaches a phi of 3.5.
-const STALL_MEANS_PER_LONGEST: u32 = 8;
+const LONGEST_TO_MEAN_STALL_RATIO: u32 = 8;
 /// Upper bound for a displayed phi.
 const PHI_MAX: f64 = 99.9;
 
@@ -93,7 +93,7 @@ impl Stalls {
 
     /// The mean stall to advertise.
     pub(crate) fn mean(&self, now: Moment, floor: Duration) -> Duration {
-        (self.longest(now) / STALL_MEANS_PER_LONGEST).clamp(floor, STALL_MEAN_MAX)
+        (self.longest(now) / LONGEST_TO_MEAN_STALL_RATIO).clamp(floor, STALL_MEAN_MAX)
     }
 }
 
@@ -150,7 +150,7 @@ pub(crate) fn time_to_phi(
 }
 
 /// Whether `phi` reaches `threshold`, within rounding error.
-pub(crate) fn reaches(phi: f64, threshold: f64) -> bool {
+pub(crate) fn reaches_threshold(phi: f64, threshold: f64) -> bool {
     phi + 1e-9 >= threshold
 }
 
@@ -166,7 +166,7 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    fn near(a: f64, b: f64) -> bool {
+    fn is_approximately(a: f64, b: f64) -> bool {
         (a - b).abs() < 0.01
     }
 
@@ -190,21 +190,21 @@ mod tests {
     }
 
     #[test]
-    fn phi_matches_the_formula() {
+    fn phi_matches_hand_computed_values_for_loss_and_stalls() {
         let mean = Some(ms(300));
         assert_eq!(phi(0.01, 0, ms(9_999), mean), 0.0, "no failed probe is no evidence");
-        assert!(near(phi(0.01, 4, ms(100), None), 8.0));
-        assert!(reaches(phi(0.01, 4, ms(100), None), 8.0));
-        assert!(near(phi(0.01, 9, ms(691), mean), 1.0), "300 ms * ln 10 = 691 ms");
-        assert!(near(phi(0.01, 9, ms(5_526), mean), 8.0), "300 ms * 8 ln 10 = 5.53 s");
-        assert!(near(phi(0.1, 1, ms(691), mean), 0.699), "-log10(0.1 + 0.1)");
+        assert!(is_approximately(phi(0.01, 4, ms(100), None), 8.0));
+        assert!(reaches_threshold(phi(0.01, 4, ms(100), None), 8.0));
+        assert!(is_approximately(phi(0.01, 9, ms(691), mean), 1.0), "300 ms * ln 10 = 691 ms");
+        assert!(is_approximately(phi(0.01, 9, ms(5_526), mean), 8.0), "300 ms * 8 ln 10 = 5.53 s");
+        assert!(is_approximately(phi(0.1, 1, ms(691), mean), 0.699), "-log10(0.1 + 0.1)");
         assert_eq!(phi(0.01, u32::MAX, ms(u64::MAX / 2_000_000), mean), PHI_MAX);
     }
 
     #[test]
     fn time_to_phi_is_the_inverse_of_phi() {
         let t = time_to_phi(0.01, 9, 8.0, ms(300)).unwrap();
-        assert!(near(phi(0.01, 9, t, Some(ms(300))), 8.0));
+        assert!(is_approximately(phi(0.01, 9, t, Some(ms(300))), 8.0));
         assert_eq!(time_to_phi(0.01, 4, 8.0, ms(300)), None, "0.01^4 alone reaches the threshold");
     }
 
@@ -225,7 +225,7 @@ mod tests {
         (0..20).for_each(|n| arrivals.sample(Moment::from_millis(n * 1_000)));
         let at = |millis: u64| arrivals.phi(Moment::from_millis(19_000 + millis), ms(300));
         assert!(at(500) < 0.1, "{}", at(500));
-        assert!(near(at(1_000), 0.301), "half of all arrivals are later than the mean");
+        assert!(is_approximately(at(1_000), 0.301), "half of all arrivals are later than the mean");
         assert!(at(2_000) > 3.0 && at(2_000) < at(3_000));
     }
 

@@ -15,11 +15,11 @@ use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 
 /// Timeouts allowed for a dial, which takes several round trips (connection, encryption, admission).
-const DIAL_RTOS: u32 = 5;
+const DIAL_TIMEOUT_RTOS: u32 = 5;
 
 /// A peer's ping-req that waits for the result of this node's probe.
 #[derive(Debug)]
-struct Request {
+struct OpenPingReq {
     from: NodeId,
     nonce: u64,
     received: Moment,
@@ -28,7 +28,7 @@ struct Request {
 
 /// The open requests, by subject.
 #[derive(Debug, Default)]
-pub(super) struct IndirectProbes(BTreeMap<NodeId, Vec<Request>>);
+pub(super) struct IndirectProbes(BTreeMap<NodeId, Vec<OpenPingReq>>);
 
 impl IndirectProbes {
     pub(super) fn on_request(
@@ -45,21 +45,21 @@ impl IndirectProbes {
         }
         let is_running = view.state(&subject).is_some_and(|state| state != State::Stopped);
         let is_full = self.0.values().map(Vec::len).sum::<usize>() >= INDIRECT_PROBES_MAX;
-        if !is_running || is_full || links.are_inconclusive(cx) || subject == from {
+        if !is_running || is_full || links.are_missing_acks_inconclusive(cx) || subject == from {
             return;
         }
-        if has_just_timed_out(cx, view, links, &subject) {
+        if was_just_closed_for_ping_timeout(cx, view, links, &subject) {
             return reply(cx, from, subject, nonce, ProbeResult::Silent);
         }
         let rto = links.rto(cx, &subject);
-        let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_RTOS };
+        let deadline = cx.now() + if cx.is_connected(&subject) { rto } else { rto * DIAL_TIMEOUT_RTOS };
         let relay = cx.connections().last_relay(&subject);
         let requests = self.0.entry(subject).or_default();
         // No failed dial ends the probe of a relayed subject, so a repeated request must not postpone its deadline.
         let earlier = requests.iter().find(|request| request.from == from && relay.is_some());
         let (received, deadline) = earlier.map_or((cx.now(), deadline), |r| (r.received, r.deadline));
         requests.retain(|request| request.from != from);
-        requests.push(Request { from, nonce, received, deadline });
+        requests.push(OpenPingReq { from, nonce, received, deadline });
         cx.set_timer_earlier(Timer::IndirectProbeTimeout(subject), deadline);
         for peer in [subject].into_iter().chain(relay) {
             cx.effect(Effect::Probe(peer, Purpose::Check));
@@ -124,7 +124,7 @@ impl IndirectProbes {
 
 /// Whether our own ping has just timed out and the connection was closed for it, so that a new probe would have to dial.
 /// A death known only from a claim is no evidence.
-fn has_just_timed_out(cx: &Context, view: &View, links: &Links, subject: &NodeId) -> bool {
+fn was_just_closed_for_ping_timeout(cx: &Context, view: &View, links: &Links, subject: &NodeId) -> bool {
     let recent = cx.period() * 2 + links.rto(cx, subject) * 2;
     view.state(subject) == Some(State::Down)
         && !cx.is_connected(subject)

@@ -288,11 +288,14 @@ impl Investigations {
         let (needed, nacks) = (self.nacks_needed(cx, view, &subject), investigation.nacks.len());
         let (since, limit) = (investigation.silent_since, silence_limit(cx, view, &subject));
         let verdict = |state, by, phi| Effect::Verdict { id: subject, state, by, phi };
-        if view.state(&subject) == Some(State::Alive) && nacks > 0 && estimate::reaches(phi, phi_suspect) {
+        if view.state(&subject) == Some(State::Alive)
+            && nacks > 0
+            && estimate::reaches_threshold(phi, phi_suspect)
+        {
             cx.effect(verdict(State::Suspect, cx.me(), phi));
         }
         let confirmed = self.claim(&subject).filter(|_| investigation.own_failed && nacks >= needed);
-        if needed > 0 && nacks >= needed && estimate::reaches(phi, phi_down) {
+        if needed > 0 && nacks >= needed && estimate::reaches_threshold(phi, phi_down) {
             cx.effect(verdict(State::Down, cx.me(), phi));
         } else if let Some(PendingClaim { by, phi }) = confirmed {
             cx.effect(verdict(State::Down, by, phi));

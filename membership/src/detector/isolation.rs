@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Periods beyond the time that detection needs: the last sign of life may have come just after a ping, and the next
 /// ping may have been lost.
-const MARGIN_PERIODS: u32 = 2;
+const ISOLATION_MARGIN_PERIODS: u32 = 2;
 
 /// The finding that no member on another machine answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl IsolationMonitor {
         let silent = now.since(self.last_contact(cx, view, links));
         let stall = cx.config().profile.stall_floor();
         let detection = estimate::time_to_phi(0.0, 1, cx.config().phi_down, stall).unwrap_or(stall);
-        if silent <= detection + cx.period() * MARGIN_PERIODS {
+        if silent <= detection + cx.period() * ISOLATION_MARGIN_PERIODS {
             return None;
         }
         // A member whose process is known to have ended is not expected to answer.
@@ -81,7 +81,8 @@ impl IsolationMonitor {
     }
 
     fn last_contact(&self, cx: &Context, view: &View, links: &Links) -> Moment {
-        let newer = links.all_heard().filter(|(id, heard)| *heard > self.contact && is_remote(cx, view, id));
+        let newer =
+            links.last_heard_by_peer().filter(|(id, heard)| *heard > self.contact && is_remote(cx, view, id));
         newer.map(|(_, heard)| heard).max().unwrap_or(self.contact)
     }
 }

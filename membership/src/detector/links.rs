@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// Unanswered pings remembered per peer; the oldest is dropped first.
-const UNANSWERED_MAX: usize = 16;
+const UNANSWERED_PINGS_MAX: usize = 16;
 /// Ping sequence numbers wrap around here: above the limit of unanswered pings, and small enough for one byte.
 const SEQUENCE_MODULUS: u64 = 128;
 
@@ -51,7 +51,7 @@ impl Links {
         self.silent_since.get_or_insert(cx.now());
         let link = self.links.entry(to).or_default();
         link.sequence = (link.sequence + 1) % SEQUENCE_MODULUS;
-        if link.unanswered.len() == UNANSWERED_MAX {
+        if link.unanswered.len() == UNANSWERED_PINGS_MAX {
             link.unanswered.pop_front();
         }
         link.unanswered.push_back((link.sequence, cx.now()));
@@ -110,7 +110,7 @@ impl Links {
     }
 
     /// Rate limit for sending a peer our belief about it: returns true at most once per RTO.
-    pub(super) fn may_send_belief(&mut self, cx: &Context, to: NodeId) -> bool {
+    pub(super) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
         let rto = self.rto(cx, &to);
         let last = &mut self.links.entry(to).or_default().last_belief_sent;
         let is_due = last.is_none_or(|last| cx.now().since(last) >= rto);
@@ -186,7 +186,7 @@ impl Links {
     }
 
     /// All peers that were heard, with the arrival of their last frame.
-    pub(super) fn all_heard(&self) -> impl Iterator<Item = (&NodeId, Moment)> {
+    pub(super) fn last_heard_by_peer(&self) -> impl Iterator<Item = (&NodeId, Moment)> {
         self.links.iter().filter_map(|(id, link)| Some((id, link.last_heard?)))
     }
 
@@ -223,7 +223,7 @@ impl Links {
     }
 
     /// Whether a recent local stall or outage makes missing acks inconclusive.
-    pub(crate) fn are_inconclusive(&self, cx: &Context) -> bool {
+    pub(crate) fn are_missing_acks_inconclusive(&self, cx: &Context) -> bool {
         self.were_reset_within(cx, cx.config().profile.rto_initial())
     }
 

@@ -110,8 +110,8 @@ impl Detector {
     }
 
     /// Whether to send a peer our belief about it now, outside the regular pings: at most once per timeout.
-    pub(crate) fn may_send_belief(&mut self, cx: &Context, to: NodeId) -> bool {
-        cx.is_connected(&to) && self.links.may_send_belief(cx, to)
+    pub(crate) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
+        cx.is_connected(&to) && self.links.may_prompt_refutation(cx, to)
     }
 
     /// Assigns a slot to an observer that pings now. Returns the milliseconds until that slot.
@@ -377,7 +377,7 @@ impl Detector {
     }
 
     /// Whether the detector uses the connection to this peer.
-    pub(crate) fn needs(&self, peer: &NodeId) -> bool {
+    pub(crate) fn needs_connection_to(&self, peer: &NodeId) -> bool {
         self.schedule.is_observer(peer) || self.is_investigating(peer) || self.indirect_probes.contains(peer)
     }
 
@@ -388,7 +388,7 @@ impl Detector {
     /// The pending claim about a member, in the form in which this node gossips it.
     pub(crate) fn pending_claim(&self, view: &View, id: &NodeId) -> Option<Claim> {
         let PendingClaim { by, phi } = self.investigations.claim(id)?;
-        Some(view.get(id)?.claim_with(Verdict::Down, by, phi))
+        Some(view.get(id)?.to_accusation(Verdict::Down, by, phi))
     }
 
     pub(crate) fn isolation(&self, cx: &Context, view: &View, now: Moment) -> Option<Isolation> {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn observer_slots_are_one_period_apart() {
+    fn the_scheduled_pings_of_observers_are_one_period_apart() {
         const PERIOD: Duration = Duration::from_secs(1);
         let observers: Vec<_> = (0..5).map(|n| NodeId::from_bytes([n; 32])).collect();
         let mut schedule = ObserverSchedule::default();
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn ping_slots_of_former_observers_do_not_delay_new_observers() {
+    fn pings_scheduled_for_former_observers_do_not_delay_new_observers() {
         const PERIOD: Duration = Duration::from_secs(1);
         let id = |n: u8| NodeId::from_bytes([n; 32]);
         let mut schedule = ObserverSchedule::default();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observer_that_pings_early_keeps_its_slot() {
+    fn an_observer_that_pings_early_keeps_its_scheduled_ping_time() {
         let (early, other) = (NodeId::from_bytes([1; 32]), NodeId::from_bytes([2; 32]));
         let period = Duration::from_secs(1);
         let mut schedule = ObserverSchedule::default();

@@ -10,7 +10,7 @@ use crate::view::View;
 use std::time::Duration;
 
 /// Minimum delay of our own timers that counts as a stall.
-const LAG_MIN: Duration = Duration::from_millis(100);
+const TIMER_LAG_MIN: Duration = Duration::from_millis(100);
 /// Periods without any answer to our pings after which we assume that our own network has failed.
 const OUTAGE_PERIODS: u32 = 3;
 /// Minimum number of other members for assuming an outage; a single member may really be silent. With two, the evidence is
@@ -37,13 +37,13 @@ impl Stall {
     /// Detects a stall by a late timer.
     pub(super) fn from_timer_lag(cx: &Context, links: &Links) -> Option<Self> {
         let lag = cx.now().since(cx.next_deadline()?);
-        (lag >= LAG_MIN && !links.were_reset_within(cx, lag)).then(|| Stall::of_process(cx, Some(lag)))
+        (lag >= TIMER_LAG_MIN && !links.were_reset_within(cx, lag)).then(|| Stall::of_process(cx, Some(lag)))
     }
 
     /// Creates a stall from the driver's measurement. Late timers may have revealed the same stall a moment ago.
     pub(super) fn from_measurement(cx: &Context, links: &Links, lasted: Duration) -> Option<Self> {
         let is_new = !links.were_reset_within(cx, DUPLICATE_WINDOW);
-        (lasted >= LAG_MIN).then(|| Stall::of_process(cx, is_new.then_some(lasted)))
+        (lasted >= TIMER_LAG_MIN).then(|| Stall::of_process(cx, is_new.then_some(lasted)))
     }
 
     /// Interprets the simultaneous silence of all members as an outage of our own network.

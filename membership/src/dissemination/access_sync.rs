@@ -67,7 +67,7 @@ impl AccessSync {
     }
 
     /// The connected peers that are known to have our newest change.
-    pub(crate) fn informed(&self) -> &BTreeSet<NodeId> {
+    pub(crate) fn peers_with_newest_access_change(&self) -> &BTreeSet<NodeId> {
         &self.informed
     }
 }

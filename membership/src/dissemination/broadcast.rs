@@ -24,7 +24,7 @@ use std::time::Duration;
 const FANOUT: usize = 3;
 /// Number of sends of an update that carry the full record. Later sends carry only the version, and a receiver without
 /// the record requests it.
-const FULL_SENDS: u32 = 4;
+const SENDS_WITH_FULL_RECORD: u32 = 4;
 /// Receiving an update that is in our queue counts as this many sends.
 const SENDS_PER_DUPLICATE: u32 = 3;
 /// Maximum size of a pushed frame: dozens of records during a large join, and still quick on a slow link.
@@ -37,7 +37,7 @@ const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const UPDATE_BYTES_MIN: usize = 1 + VERSION_BYTES;
 /// Updates too large for the rest of a frame that are skipped before giving up. Without this bound, filling a frame
 /// with two of a thousand new records would scan all of them.
-const SKIPS_MAX: usize = 32;
+const OVERSIZED_UPDATE_SKIPS_MAX: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct BroadcastQueue {
@@ -97,7 +97,10 @@ impl BroadcastQueue {
         let (mut selected, mut sent, mut finished) = (Vec::new(), Vec::new(), Vec::new());
         let mut skips = 0;
         for (sends, id) in self.sends.iter() {
-            if budget < UPDATE_BYTES_MIN || selected.len() + 2 > UPDATES_PER_FRAME_MAX || skips == SKIPS_MAX {
+            if budget < UPDATE_BYTES_MIN
+                || selected.len() + 2 > UPDATES_PER_FRAME_MAX
+                || skips == OVERSIZED_UPDATE_SKIPS_MAX
+            {
                 break;
             }
             if id == to && sends < sends_max {
@@ -110,7 +113,7 @@ impl BroadcastQueue {
                 finished.push(id);
                 continue;
             };
-            let is_full = entry.state() == State::Stopped || sends < FULL_SENDS;
+            let is_full = entry.state() == State::Stopped || sends < SENDS_WITH_FULL_RECORD;
             let update = match pending_claim(&id).or_else(|| entry.claim()) {
                 Some(claim) => Update::Claim(claim),
                 None if is_full => Update::Record(entry.record().clone()),

@@ -17,13 +17,13 @@ use std::sync::Arc;
 /// This node's attempt to leave, and the leaves of peers that aren't stored on disk yet.
 #[derive(Debug, Default)]
 pub(crate) struct Leaves {
-    own: Option<Attempt>,
+    own: Option<LeaveAttempt>,
     /// For each leaving member: the serial number of the first snapshot that contains its leave, and the leave.
     unstored: BTreeMap<NodeId, (u64, Arc<AccessChange>)>,
 }
 
 #[derive(Debug)]
-struct Attempt {
+struct LeaveAttempt {
     nonce: u64,
     /// For each peer that has answered, whether it is leaving too.
     answers: BTreeMap<NodeId, bool>,
@@ -35,7 +35,8 @@ struct Attempt {
 impl Leaves {
     /// Begins or cancels an attempt to leave.
     pub(crate) fn set_leaving(&mut self, cx: &mut Context, is_leaving: bool) {
-        self.own = is_leaving.then(|| Attempt { nonce: cx.nonce(), answers: BTreeMap::new(), leave: None });
+        self.own =
+            is_leaving.then(|| LeaveAttempt { nonce: cx.nonce(), answers: BTreeMap::new(), leave: None });
         cx.peers().into_iter().for_each(|peer| self.announce(cx, peer));
     }
 
@@ -50,8 +51,8 @@ impl Leaves {
     pub(crate) fn announce(&self, cx: &mut Context, peer: NodeId) {
         let message = match &self.own {
             None => return,
-            Some(Attempt { leave: Some(leave), .. }) => Message::AccessChanges(vec![leave.clone()]),
-            Some(Attempt { nonce, .. }) => Message::Leaving { nonce: *nonce },
+            Some(LeaveAttempt { leave: Some(leave), .. }) => Message::AccessChanges(vec![leave.clone()]),
+            Some(LeaveAttempt { nonce, .. }) => Message::Leaving { nonce: *nonce },
         };
         cx.send(peer, Lane::Bulk, message);
     }
@@ -94,12 +95,12 @@ impl Leaves {
     }
 
     /// The leaves that the next snapshot must contain, and that are not yet in the access list.
-    pub(crate) fn unstored(&self) -> impl Iterator<Item = Arc<AccessChange>> + '_ {
+    pub(crate) fn unstored_leaves(&self) -> impl Iterator<Item = Arc<AccessChange>> + '_ {
         self.unstored.values().map(|(_, leave)| leave.clone())
     }
 
     /// Takes the leaves that the durable snapshot `serial` contains, if any.
-    pub(crate) fn take_stored(&mut self, serial: u64) -> Option<Vec<Arc<AccessChange>>> {
+    pub(crate) fn take_stored_leaves(&mut self, serial: u64) -> Option<Vec<Arc<AccessChange>>> {
         let (stored, unstored): (BTreeMap<_, _>, _) =
             std::mem::take(&mut self.unstored).into_iter().partition(|(_, (first, _))| *first <= serial);
         self.unstored = unstored;

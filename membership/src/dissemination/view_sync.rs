@@ -33,11 +33,11 @@ const POSTPONEMENTS_MAX: u8 = 1;
 pub(crate) struct ViewSync {
     requested: BTreeMap<NodeId, Moment>,
     planned: BTreeMap<NodeId, Reconciliation>,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerSyncState>,
 }
 
 #[derive(Debug)]
-struct Peer {
+struct PeerSyncState {
     /// Time of our last `Hello` to the peer.
     last_hello: Moment,
     /// Digest of the peer's view, as last received.
@@ -84,7 +84,7 @@ impl ViewSync {
 impl ViewSync {
     pub(crate) fn send_hello(&mut self, cx: &mut Context, view: &View, to: NodeId) {
         let last_hello = cx.now();
-        self.peers.entry(to).or_insert(Peer { last_hello, digest: None }).last_hello = last_hello;
+        self.peers.entry(to).or_insert(PeerSyncState { last_hello, digest: None }).last_hello = last_hello;
         let hello = Hello {
             record: view.own_record().clone(),
             digest: view.digest(),
@@ -136,14 +136,19 @@ impl ViewSync {
 
     /// Marks a partial view as complete if it equals a peer's view and contains the signer of our grant. Without this,
     /// two nodes that have both lost their views would wait for each other forever.
-    pub(crate) fn complete_by_digest(&self, cx: &mut Context, view: &mut View, own_grant: &Grant) {
+    pub(crate) fn mark_complete_if_digests_match(
+        &self,
+        cx: &mut Context,
+        view: &mut View,
+        own_grant: &Grant,
+    ) {
         let inviter = own_grant.signer();
         let knows_inviter = || {
             own_grant.is_by_root()
                 || view.contains(&inviter)
                 || view.access().list().removal(&inviter).is_some()
         };
-        let agrees = |peer: &Peer| peer.digest == Some(view.digest());
+        let agrees = |peer: &PeerSyncState| peer.digest == Some(view.digest());
         if view.is_partial() && knows_inviter() && self.peers.values().any(agrees) {
             merge::view_end(cx, view);
         }
@@ -317,7 +322,7 @@ mod tests {
             // postponed before.
             let digest = Some(if n == 0 { view.digest() } else { stale });
             let (at, postponements) = if n == 22 { (later, POSTPONEMENTS_MAX) } else { (now, 0) };
-            sync.peers.insert(*id, Peer { last_hello: now, digest });
+            sync.peers.insert(*id, PeerSyncState { last_hello: now, digest });
             sync.planned.insert(*id, Reconciliation { at, postponements, own_digest: stale });
         }
         cx.set_now(later);

@@ -25,7 +25,7 @@ fn claim(network: &Network, of: usize, verdict: Verdict) -> Update {
     })
 }
 
-fn downs(network: &Network, of: usize) -> usize {
+fn count_down_verdicts(network: &Network, of: usize) -> usize {
     network.accusations(of).iter().filter(|(_, _, e)| matches!(e, Event::Down { .. })).count()
 }
 
@@ -81,7 +81,7 @@ fn a_long_absent_member_is_dialled_rarely() {
 }
 
 /// Four members, of which 1 is stopped and 2 is down.
-fn mostly_offline(seed: u64) -> Network {
+fn network_with_two_offline_members(seed: u64) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.admins.insert(0);
     let mut network = network.grow(4, s(5));
@@ -103,7 +103,7 @@ fn invitee(n: usize) -> Identity {
 #[test]
 fn a_newcomer_learns_of_offline_members_and_never_reports_them_as_alive() {
     for inviter_has_restarted in [false, true] {
-        let mut network = mostly_offline(1);
+        let mut network = network_with_two_offline_members(1);
         network.kill(3);
         if inviter_has_restarted {
             network.kill(0);
@@ -128,8 +128,8 @@ fn a_newcomer_learns_of_offline_members_and_never_reports_them_as_alive() {
 }
 
 #[test]
-fn a_partial_view_stays_partial_across_a_restart() {
-    let mut network = mostly_offline(2);
+fn a_view_that_may_lack_members_stays_marked_partial_across_a_restart() {
+    let mut network = network_with_two_offline_members(2);
     let newcomer = network.add_as(invitee(4));
     network.inject(newcomer, 0, Update::Record(network.record(0)));
     network.cut.extend([(newcomer, 0), (newcomer, 3)]);
@@ -172,7 +172,7 @@ fn two_members_that_stopped_together_reconnect() {
 
 #[test]
 fn offline_time_is_summed_over_restarts_and_cleared_on_return() {
-    let mut network = mostly_offline(5);
+    let mut network = network_with_two_offline_members(5);
     let hours =
         |network: &Network| network.belief(0, 1).unwrap().offline_for.map(|time| time.as_secs() / HOUR);
     network.kill(3);
@@ -221,7 +221,7 @@ fn a_false_down_claim_about_a_connected_member_does_not_mark_it_down() {
                 (1..count).filter(|n| *n != 2).for_each(|n| network.inject(n, 0, update.clone()));
                 network.run(s(2));
             }
-            assert_eq!(downs(&network, 2), 0, "{:?}", network.accusations(2));
+            assert_eq!(count_down_verdicts(&network, 2), 0, "{:?}", network.accusations(2));
             assert!(network.is_complete(), "{}", network.describe());
             assert!(network.belief(1, 2).unwrap().incarnation.get() > 1, "it refuted");
             let (running, accused) = (network.running(), network.id(2));
@@ -239,7 +239,7 @@ fn many_false_claims_at_once_mark_no_member_down() {
     let (from, message) = (network.id(0), Message::Updates(claims));
     network.handle(1, Input::Message { from, message });
     network.run(s(20));
-    assert!((2..80).all(|n| downs(&network, n) == 0));
+    assert!((2..80).all(|n| count_down_verdicts(&network, n) == 0));
     assert!(network.is_complete());
 }
 

@@ -33,7 +33,7 @@ fn nodes_join_through_one_seed() {
 }
 
 #[test]
-fn a_killed_process_is_down_at_once_and_alive_once_restarted() {
+fn a_killed_member_is_declared_down_at_once_and_alive_after_its_restart() {
     for count in SIZES {
         each_network(count, |seed, mut network| {
             network.kill(1);

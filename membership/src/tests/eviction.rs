@@ -8,7 +8,7 @@ use std::sync::Arc;
 const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
 /// Creates a converged network of `count` nodes, in which node 0 is an admin.
-fn converged(seed: u64, count: usize) -> Network {
+fn converged_network(seed: u64, count: usize) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.admins.insert(0);
     network.grow(count, s(5))
@@ -41,7 +41,7 @@ fn evictions(network: &Network, of: usize) -> usize {
 #[test]
 fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin() {
     for seed in 0..5 {
-        let mut network = converged(seed, 30);
+        let mut network = converged_network(seed, 30);
         let removed = network.id(7);
         evict(&mut network, 7);
         let is_out = |network: &Network| {
@@ -52,7 +52,7 @@ fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin
         };
         let informed = |network: &Network| {
             let admin = network.membership(0);
-            admin.connected().all(|peer| admin.informed().contains(&peer))
+            admin.connected().all(|peer| admin.peers_with_newest_access_change().contains(&peer))
         };
         network.wait_for(s(1), |network| is_out(network) && informed(network));
         network.run(s(30));
@@ -69,7 +69,7 @@ fn an_evicted_member_is_removed_from_all_views_within_a_second_and_cannot_rejoin
 
 #[test]
 fn an_offline_member_learns_of_an_eviction_at_its_first_contact() {
-    let mut network = converged(1, 5);
+    let mut network = converged_network(1, 5);
     network.kill(3);
     network.run(s(1));
     evict(&mut network, 4);
@@ -86,7 +86,7 @@ fn an_offline_member_learns_of_an_eviction_at_its_first_contact() {
 
 #[test]
 fn an_eviction_survives_lost_frames() {
-    let mut network = converged(2, 12);
+    let mut network = converged_network(2, 12);
     network.loss = 0.5;
     evict(&mut network, 7);
     let others: Vec<usize> = network.running().into_iter().filter(|n| *n != 7).collect();
@@ -120,7 +120,7 @@ fn the_invitees_of_an_evicted_admin_stay_if_they_get_a_new_grant() {
 
 #[test]
 fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
-    let mut network = converged(4, 1);
+    let mut network = converged_network(4, 1);
     for n in [1, 2] {
         network.add_as(Identity { grant: grant(&founder(), n, Role::Member), ..identity(n, 1) });
         network.seed(n, 0);
@@ -135,7 +135,7 @@ fn an_evicted_admin_does_not_report_its_invitees_as_evicted() {
 
 #[test]
 fn a_forged_eviction_is_refused() {
-    let mut network = converged(5, 3);
+    let mut network = converged_network(5, 3);
     let member = identity(1, 1);
     assert!(
         Removal::by_admin(&member.keypair, member.grant, network.id(2), identity(2, 1).name, NOW).is_err()
@@ -154,7 +154,7 @@ fn a_forged_eviction_is_refused() {
 
 #[test]
 fn an_expired_guest_is_removed_until_its_grant_is_extended() {
-    let mut network = converged(6, 3);
+    let mut network = converged_network(6, 3);
     let until = |ms| {
         let by = founder();
         let grant =

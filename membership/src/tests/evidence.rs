@@ -3,7 +3,7 @@
 use crate::tests::network::{Network, World, s};
 use crate::{Evidence, ProbeResult, Profile, State};
 
-fn of(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {
+fn evidence_about(network: &Network, n: usize, about: usize) -> Vec<&Evidence> {
     let about = network.id(about);
     network.membership(n).evidence(&about).map(|entry| &entry.evidence).collect()
 }
@@ -16,7 +16,7 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
     let mut declared_down = 0;
     for n in [0, 1, 3, 4] {
         let me = network.id(n);
-        let all = of(&network, n, 2);
+        let all = evidence_about(&network, n, 2);
         let accused = |wanted: State| {
             all.iter().position(|e| matches!(e, Evidence::Accused { state, .. } if *state == wanted))
         };
@@ -38,7 +38,11 @@ fn the_evidence_log_lists_the_probes_behind_a_verdict() {
     network.run(s(40));
     for n in [0, 1, 3, 4] {
         let back = |e: &&&Evidence| matches!(e, Evidence::Alive(_));
-        assert!(of(&network, n, 2).iter().rev().take(4).any(|e| back(&e)), "{:?}", of(&network, n, 2));
+        assert!(
+            evidence_about(&network, n, 2).iter().rev().take(4).any(|e| back(&e)),
+            "{:?}",
+            evidence_about(&network, n, 2)
+        );
     }
 }
 
@@ -60,7 +64,8 @@ fn the_evidence_log_distinguishes_an_outage_from_a_stall() {
         (&cut, Evidence::LocalOutage, Evidence::LocalStall),
         (&paused, Evidence::LocalStall, Evidence::LocalOutage),
     ] {
-        let all: Vec<&Evidence> = [1, 2].iter().flat_map(|&about| of(network, 0, about)).collect();
+        let all: Vec<&Evidence> =
+            [1, 2].iter().flat_map(|&about| evidence_about(network, 0, about)).collect();
         assert!(all.contains(&&reason) && !all.contains(&&other), "{all:?}");
     }
 }
@@ -71,9 +76,17 @@ fn the_evidence_log_lists_a_silence_timeout_and_the_members_return() {
     network.pause(1);
     network.run(s(60));
     let is_timeout = |e: &Evidence| matches!(e, Evidence::SilenceTimeout { silent } if *silent >= s(30));
-    assert!(of(&network, 0, 1).into_iter().any(is_timeout), "{:?}", of(&network, 0, 1));
+    assert!(
+        evidence_about(&network, 0, 1).into_iter().any(is_timeout),
+        "{:?}",
+        evidence_about(&network, 0, 1)
+    );
     network.resume(1);
     network.run(s(5));
-    let end = of(&network, 0, 1).last().copied();
-    assert!(matches!(end, Some(Evidence::FrameReceived | Evidence::Alive(_))), "{:?}", of(&network, 0, 1));
+    let end = evidence_about(&network, 0, 1).last().copied();
+    assert!(
+        matches!(end, Some(Evidence::FrameReceived | Evidence::Alive(_))),
+        "{:?}",
+        evidence_about(&network, 0, 1)
+    );
 }

@@ -16,7 +16,7 @@ fn a_link_cut_one_way_causes_no_accusation() {
 }
 
 #[test]
-fn a_one_way_cut_causes_one_investigation_per_ping() {
+fn a_link_cut_one_way_causes_one_investigation_per_ping() {
     // Node 1 receives nothing from node 2; all other nodes hear node 2.
     for count in [3, 12] {
         let mut network = Network::converged(Profile::Lan, 1, count, s(10));
@@ -173,7 +173,7 @@ fn digests_repair_a_lost_broadcast() {
 }
 
 #[test]
-fn partitions_heal() {
+fn views_converge_after_a_network_partition_ends() {
     for count in [4, 16] {
         for seed in 0..3 {
             let mut network = Network::converged(Profile::Lan, seed, count, s(10));

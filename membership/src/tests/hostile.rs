@@ -17,7 +17,7 @@ fn statement(n: usize, generation: u64, incarnation: u64) -> Statement {
 }
 
 /// Sends `record` from node 0 to node 1, and returns the error with which node 1 refuses it, if any.
-fn refusal(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<RecordError> {
+fn refusal_of_record(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<RecordError> {
     network.events.clear();
     network.inject(1, 0, Update::Record(record.into()));
     network.events.iter().find_map(|(_, n, e)| match e {
@@ -29,7 +29,7 @@ fn refusal(network: &mut Network, record: impl Into<Arc<Record>>) -> Option<Reco
 /// If records of older versions were refused, an updated daemon would forget the addresses of all members that aren't
 /// updated yet.
 #[test]
-fn members_of_an_older_version_stay_known() {
+fn members_with_an_older_wire_protocol_stay_in_the_view() {
     let supports = |protocols| {
         let statement = Statement { protocols, ..statement(2, 1, 1) };
         Record::sign_statement(&keypair(2), grant(2), statement).verify(overlay())
@@ -42,31 +42,31 @@ fn members_of_an_older_version_stay_known() {
 fn a_record_is_accepted_only_with_its_members_own_signature_and_grant() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
     let signed_by_another = Record::sign_statement(&keypair(0), grant(2), statement(2, 1, 9));
-    assert_eq!(refusal(&mut network, signed_by_another), Some(RecordError::Forged));
+    assert_eq!(refusal_of_record(&mut network, signed_by_another), Some(RecordError::Forged));
     let borrowed = Record::sign_statement(&keypair(9), grant(2), statement(9, 1, 1));
-    assert_eq!(refusal(&mut network, borrowed), Some(RecordError::Grant(GrantError::Borrowed)));
+    assert_eq!(refusal_of_record(&mut network, borrowed), Some(RecordError::Grant(GrantError::Borrowed)));
 
     let outsider = Keypair::from_secret([3; 32]);
     let foreign = Grant::by_root(&outsider, keypair(9).id(), Role::Member);
     let self_made = Record::sign_statement(&keypair(9), foreign.clone(), statement(9, 1, 1));
-    assert_eq!(refusal(&mut network, self_made), Some(RecordError::Grant(GrantError::Foreign)));
+    assert_eq!(refusal_of_record(&mut network, self_made), Some(RecordError::Grant(GrantError::Foreign)));
     let elsewhere = Statement { overlay: OverlayId::of_root(&outsider.id()), ..statement(9, 1, 1) };
     let elsewhere = Record::sign_statement(&keypair(9), foreign, elsewhere);
-    assert_eq!(refusal(&mut network, elsewhere), Some(RecordError::Foreign));
+    assert_eq!(refusal_of_record(&mut network, elsewhere), Some(RecordError::Foreign));
 
     let shutdown = Statement { state: AnnouncedState::Stopped, ..statement(2, 1, 9) };
     let retired = Record::sign_statement(&keypair(0), grant(2), shutdown);
-    assert_eq!(refusal(&mut network, retired), Some(RecordError::Forged));
+    assert_eq!(refusal_of_record(&mut network, retired), Some(RecordError::Forged));
     assert_eq!(network.state(1, 2), Some(State::Alive));
     assert!(network.is_complete());
-    assert_eq!(refusal(&mut network, record(9, 1, 1)), None, "a valid record is accepted");
+    assert_eq!(refusal_of_record(&mut network, record(9, 1, 1)), None, "a valid record is accepted");
 }
 
 #[test]
 fn a_large_jump_in_incarnation_is_refused() {
     let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
-    assert_eq!(refusal(&mut network, record(2, 1, 1 << 20)), Some(RecordError::Jump));
-    assert_eq!(refusal(&mut network, record(9, 1, u64::MAX)), Some(RecordError::Jump));
+    assert_eq!(refusal_of_record(&mut network, record(2, 1, 1 << 20)), Some(RecordError::Jump));
+    assert_eq!(refusal_of_record(&mut network, record(9, 1, u64::MAX)), Some(RecordError::Jump));
     // An accusation of an incarnation that never existed doesn't raise the accused's incarnation.
     let claim = Claim {
         id: network.id(1),
@@ -143,7 +143,7 @@ fn a_restored_node_with_an_old_generation_is_outdated_not_a_conflict() {
 }
 
 #[test]
-fn message_weight_bounds_the_encoded_size() {
+fn a_messages_size_estimate_is_at_least_its_encoded_size() {
     let root = root();
     let admin = keypair(1);
     let own = Grant::by_root(&root, admin.id(), Role::Admin);

@@ -10,14 +10,14 @@ impl Network {
     }
 }
 
-fn converged(count: usize) -> Network {
+fn converged_network(count: usize) -> Network {
     Network::converged(Profile::Lan, 1, count, s(10))
 }
 
 #[test]
 fn only_the_machine_whose_link_is_down_reports_itself_offline() {
     for count in [3, 4, 8] {
-        let mut network = converged(count);
+        let mut network = converged_network(count);
         assert!((0..count).all(|n| network.isolation(n).is_none()));
         let others: Vec<usize> = (1..count).collect();
         network.partition(&[0], &others);
@@ -40,7 +40,7 @@ fn only_the_machine_whose_link_is_down_reports_itself_offline() {
 
 #[test]
 fn with_one_silent_peer_a_machine_is_offline_only_if_it_has_no_network_address() {
-    let mut network = converged(2);
+    let mut network = converged_network(2);
     network.unplug(1);
     network.run(s(12));
     let result = network.isolation(0).unwrap();
@@ -55,9 +55,9 @@ fn with_one_silent_peer_a_machine_is_offline_only_if_it_has_no_network_address()
 
 #[test]
 fn peers_whose_processes_ended_or_left_do_not_make_a_machine_offline() {
-    let mut killed = converged(4);
+    let mut killed = converged_network(4);
     (1..4).for_each(|n| killed.kill(n));
-    let mut left = converged(4);
+    let mut left = converged_network(4);
     (1..4).for_each(|n| left.handle(n, Input::Stop));
     for network in [&mut killed, &mut left] {
         for _ in 0..100 {
@@ -69,7 +69,7 @@ fn peers_whose_processes_ended_or_left_do_not_make_a_machine_offline() {
 
 #[test]
 fn a_machine_that_slept_is_not_offline_when_it_wakes() {
-    let mut network = converged(4);
+    let mut network = converged_network(4);
     network.pause(0);
     network.run(s(3_600));
     network.resume(0);

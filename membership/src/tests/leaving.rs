@@ -45,7 +45,7 @@ fn a_leave_is_not_confirmed_until_a_peer_has_stored_it() {
 }
 
 #[test]
-fn the_later_of_two_leaving_members_learns_that_the_other_leaves() {
+fn the_second_member_to_start_leaving_learns_that_the_first_is_leaving() {
     for delay in [0, 10, 40, 200] {
         let mut network = Network::converged(Profile::Lan, delay, 3, s(5));
         network.handle(0, Input::Leaving(true));

@@ -6,7 +6,7 @@ use chinwag_base::Core;
 
 /// Creates a network for `open` members with public addresses and `hidden` members behind NATs, with a round trip of 60
 /// ms. No node is started yet.
-fn internet(seed: u64, open: usize, hidden: usize, nat: Nat) -> Network {
+fn network_with_nats(seed: u64, open: usize, hidden: usize, nat: Nat) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.latency_us = 28_000..32_000;
     network.nats = (open..open + hidden).map(|n| (n, nat)).collect();
@@ -31,18 +31,18 @@ fn request_hole_punch(network: &mut Network, n: usize, sender: usize, from: usiz
 }
 
 #[test]
-fn easy_nats_connect_directly_and_hard_ones_through_a_relay_within_two_seconds() {
+fn members_behind_nats_connect_by_hole_punching_or_else_by_relay_within_two_seconds() {
     for seed in 0..10 {
-        let easy = internet(seed, 1, 2, Nat::Easy).grow(3, s(2));
+        let easy = network_with_nats(seed, 1, 2, Nat::Easy).grow(3, s(2));
         assert_eq!(route(&easy, 1, 2), Some(Route::Internet));
-        let hard = internet(seed, 1, 2, Nat::Hard).grow(3, s(2));
+        let hard = network_with_nats(seed, 1, 2, Nat::Hard).grow(3, s(2));
         assert_eq!(route(&hard, 1, 2), Some(Route::Relay(hard.id(0))));
     }
 }
 
 #[test]
 fn hole_punching_makes_a_relayed_connection_direct_within_a_second() {
-    let mut network = internet(1, 1, 2, Nat::Hard).grow(3, s(300));
+    let mut network = network_with_nats(1, 1, 2, Nat::Hard).grow(3, s(300));
     assert_eq!(hole_punches(&network), 2 * 4, "after 0, 5, 35 and 155 seconds");
     network.nats = [(1, Nat::Easy), (2, Nat::Easy)].into();
     // Only node 1 sends a hole-punch request now.
@@ -54,7 +54,7 @@ fn hole_punching_makes_a_relayed_connection_direct_within_a_second() {
 #[ignore = "slow"]
 fn a_relay_failure_causes_no_accusation_of_the_members_behind_it() {
     for seed in 0..40 {
-        let mut network = internet(seed, 2, 5, Nat::Hard).grow(7, s(20) + ms(seed * 97));
+        let mut network = network_with_nats(seed, 2, 5, Nat::Hard).grow(7, s(20) + ms(seed * 97));
         let failed = usize::from(route(&network, 2, 3) == Some(Route::Relay(network.id(1))));
         network.unplug(failed);
         let other = Some(Route::Relay(network.id(1 - failed)));
@@ -72,7 +72,7 @@ fn a_relay_failure_causes_no_accusation_of_the_members_behind_it() {
 fn a_member_behind_a_relay_is_declared_down_also_if_the_relay_fails_with_it() {
     for seed in 0..10 {
         for (failed, within) in [(&[6][..], s(10)), (&[6, 0], s(20))] {
-            let mut network = internet(seed, 2, 5, Nat::Hard).grow(7, s(20));
+            let mut network = network_with_nats(seed, 2, 5, Nat::Hard).grow(7, s(20));
             failed.iter().for_each(|n| network.unplug(*n));
             network.wait_for(within, |network| (1..6).all(|n| network.state(n, 6) == Some(State::Down)));
         }
@@ -82,7 +82,7 @@ fn a_member_behind_a_relay_is_declared_down_also_if_the_relay_fails_with_it() {
 #[test]
 #[ignore = "slow"]
 fn members_of_a_partial_mesh_find_a_common_relay() {
-    let mut network = internet(1, 4, 56, Nat::Hard);
+    let mut network = network_with_nats(1, 4, 56, Nat::Hard);
     network.config.mesh_max = 16;
     let mut network = network.grow(60, s(120));
     for n in 4..32 {
@@ -93,7 +93,7 @@ fn members_of_a_partial_mesh_find_a_common_relay() {
 
 #[test]
 fn hole_punch_requests_are_forwarded_once_and_rate_limited() {
-    let mut network = internet(1, 1, 12, Nat::Hard).grow(13, s(100));
+    let mut network = network_with_nats(1, 1, 12, Nat::Hard).grow(13, s(100));
     assert!(matches!(request_hole_punch(&mut network, 0, 1, 1, 2)[..], [Output::Send { .. }]));
     assert_eq!(request_hole_punch(&mut network, 0, 3, 1, 2), []);
     let mut dials = |from| request_hole_punch(&mut network, 1, 0, from, 1).len();
@@ -114,7 +114,7 @@ fn on_a_lan_no_member_punches_holes_or_relays() {
 #[test]
 fn members_behind_nats_keep_using_the_only_public_relay_while_it_stalls() {
     for seed in 0..10 {
-        let mut network = internet(seed, 1, 3, Nat::Easy);
+        let mut network = network_with_nats(seed, 1, 3, Nat::Easy);
         network.nats.insert(3, Nat::Hard);
         let mut network = network.grow(4, s(20));
         network.pause(0);

@@ -9,7 +9,10 @@ fn no_other_member_declared_down(network: &Network, dead: usize) -> bool {
         .all(|n| !network.accusations(n).iter().any(|(_, _, e)| matches!(e, Event::Down { .. })))
 }
 
-fn detect(network: &mut Network, dead: usize) -> (std::time::Duration, std::time::Duration) {
+fn wait_for_suspicion_and_verdict(
+    network: &mut Network,
+    dead: usize,
+) -> (std::time::Duration, std::time::Duration) {
     let known = |n: &Network, a: usize| n.state(a, dead) == Some(State::Down);
     let suspected =
         network.wait_for(s(12), |n| n.running().iter().any(|&a| n.state(a, dead) != Some(State::Alive)));
@@ -19,19 +22,19 @@ fn detect(network: &mut Network, dead: usize) -> (std::time::Duration, std::time
 
 #[test]
 #[ignore = "slow"]
-fn a_crash_is_detected_everywhere() {
+fn a_crash_is_detected_by_every_member() {
     for (count, seeds) in [(16, 10), (64, 3)] {
         for seed in 0..seeds {
             let mut network = Network::converged(Profile::Lan, seed, count, s(20) + ms(seed * 137));
             network.unplug(5);
-            let (suspected, down) = detect(&mut network, 5);
+            let (suspected, down) = wait_for_suspicion_and_verdict(&mut network, 5);
             assert!(suspected <= ms(2_000), "{count}, seed {seed}: suspected after {suspected:?}");
             assert!(down <= ms(7_600), "{count}, seed {seed}: down after {down:?}");
             assert!(no_other_member_declared_down(&network, 5));
 
             let mut network = Network::converged(Profile::Lan, seed, count, s(20) + ms(seed * 137));
             network.kill(5);
-            let (_, down) = detect(&mut network, 5);
+            let (_, down) = wait_for_suspicion_and_verdict(&mut network, 5);
             assert!(down <= ms(1_500), "{count}, seed {seed}: killed, down after {down:?}");
             assert!(no_other_member_declared_down(&network, 5));
         }
@@ -44,7 +47,7 @@ fn a_killed_process_is_down_at_once_in_every_profile() {
         for count in [3, 12] {
             let mut network = Network::converged(profile, 3, count, s(30));
             network.kill(2);
-            let (_, down) = detect(&mut network, 2);
+            let (_, down) = wait_for_suspicion_and_verdict(&mut network, 2);
             assert!(down <= ms(1_500), "{profile:?}, {count} nodes: {down:?}");
             assert!(no_other_member_declared_down(&network, 2));
         }
@@ -55,7 +58,7 @@ fn a_killed_process_is_down_at_once_in_every_profile() {
 fn the_fast_profile_detects_a_crash_in_about_three_seconds() {
     let mut network = Network::converged(Profile::Fast, 3, 16, s(20));
     network.unplug(2);
-    let (suspected, down) = detect(&mut network, 2);
+    let (suspected, down) = wait_for_suspicion_and_verdict(&mut network, 2);
     assert!(suspected <= ms(750) && down <= ms(3_300), "{suspected:?}, {down:?}");
 }
 
@@ -89,7 +92,7 @@ fn after_a_large_join_every_member_is_observed() {
     network.wait_for(s(10), Network::is_complete);
     network.run(s(5));
     network.unplug(7);
-    let (suspected, down) = detect(&mut network, 7);
+    let (suspected, down) = wait_for_suspicion_and_verdict(&mut network, 7);
     assert!(suspected <= s(2) && down <= ms(7_600), "{suspected:?}, {down:?}");
     assert!(!network.events.iter().any(|(_, _, e)| matches!(e, Event::SelfStalled { .. })));
 }
@@ -110,10 +113,10 @@ fn a_crash_is_detected_without_a_full_mesh() {
         network.cut.clear();
         network.run(s(5));
         network.unplug(7);
-        let (_, down) = detect(&mut network, 7);
+        let (_, down) = wait_for_suspicion_and_verdict(&mut network, 7);
         assert!(down <= s(8), "{down:?}");
         network.kill(9);
-        let (_, down) = detect(&mut network, 9);
+        let (_, down) = wait_for_suspicion_and_verdict(&mut network, 9);
         assert!(down <= ms(1_500), "{down:?}");
         let wrong = |n: usize| network.accusations(n).iter().any(|(_, _, e)| matches!(e, Event::Down { .. }));
         assert!((0..24).filter(|n| ![7, 9].contains(n)).all(|n| !wrong(n)));

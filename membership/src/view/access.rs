@@ -128,7 +128,8 @@ fn review_members(
     let is_admitted = |record: &Arc<Record>| access.admits(record.grant());
     let (admitted, removed): (Vec<_>, Vec<_>) =
         view.records().filter(is_affected).cloned().partition(is_admitted);
-    let restored: Vec<_> = view.former().filter(is_affected).filter(|r| is_admitted(r)).cloned().collect();
+    let restored: Vec<_> =
+        view.former_records().filter(is_affected).filter(|r| is_admitted(r)).cloned().collect();
     for record in admitted {
         update_role(cx, view, record.id(), emit_events);
     }

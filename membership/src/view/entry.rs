@@ -166,11 +166,11 @@ impl Entry {
             State::Alive | State::Stopped => return None,
         };
         let (by, phi) = self.accuser()?;
-        Some(self.claim_with(verdict, by, phi))
+        Some(self.to_accusation(verdict, by, phi))
     }
 
     /// A claim about the member's known incarnation.
-    pub(crate) fn claim_with(&self, verdict: Verdict, by: NodeId, phi: f64) -> Claim {
+    pub(crate) fn to_accusation(&self, verdict: Verdict, by: NodeId, phi: f64) -> Claim {
         let Version { generation, incarnation, .. } = self.version;
         Claim { id: self.record.id(), generation, incarnation, verdict, by, phi_tenths: (phi * 10.0) as u16 }
     }

@@ -185,7 +185,9 @@ fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: 
         ClaimDecision::Accept if reject_accusation_if_heard(cx, links, from, id, state) => return false,
         // The claim was queued while we stalled, and may have been refuted since. If it still stands, the next digest
         // exchange delivers it again.
-        ClaimDecision::Accept if state == State::Down && links.are_inconclusive(cx) => return false,
+        ClaimDecision::Accept if state == State::Down && links.are_missing_acks_inconclusive(cx) => {
+            return false;
+        }
         ClaimDecision::Accept => {}
     }
     let (by, phi) = (claim.by, f64::from(claim.phi_tenths) / 10.0);

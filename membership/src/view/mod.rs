@@ -77,13 +77,13 @@ impl View {
         let id = record.id();
         self.former.remove(&id);
         let role = self.entries.get(&id).map_or(Role::Reader, Entry::role);
-        self.alter(&id, |entries| entries.insert(id, Entry::new(record, role, offline_for, now)));
+        self.change_entry(&id, |entries| entries.insert(id, Entry::new(record, role, offline_for, now)));
     }
 
     /// Makes the subject of a record a former member.
     fn remove(&mut self, record: Arc<Record>) {
         let id = record.id();
-        self.alter(&id, |entries| entries.remove(&id));
+        self.change_entry(&id, |entries| entries.remove(&id));
         if self.former.len() < FORMER_MEMBERS_MAX {
             self.former.insert(id, record);
         }
@@ -99,14 +99,16 @@ impl View {
 
     /// Applies a claim about the known incarnation.
     fn accuse(&mut self, id: &NodeId, state: State, by: NodeId, phi: f64, now: Moment) {
-        self.alter(id, |entries| entries.get_mut(id).map(|entry| entry.accuse(state, by, phi, now)));
+        self.change_entry(id, |entries| entries.get_mut(id).map(|entry| entry.accuse(state, by, phi, now)));
     }
 
     /// Sets or clears our own, ungossiped belief that a member is down. Returns whether it changed.
     fn set_unverified(&mut self, id: &NodeId, unverified: Option<Unverified>, now: Moment) -> bool {
         let differs = self.entries.get(id).is_some_and(|entry| entry.unverified() != unverified);
         if differs {
-            self.alter(id, |entries| entries.get_mut(id).map(|entry| entry.set_unverified(unverified, now)));
+            self.change_entry(id, |entries| {
+                entries.get_mut(id).map(|entry| entry.set_unverified(unverified, now))
+            });
         }
         differs
     }
@@ -142,7 +144,7 @@ impl View {
     }
 
     /// Changes an entry, and updates the digest, the rings and the names.
-    fn alter<T>(&mut self, id: &NodeId, change: impl FnOnce(&mut BTreeMap<NodeId, Entry>) -> T) {
+    fn change_entry<T>(&mut self, id: &NodeId, change: impl FnOnce(&mut BTreeMap<NodeId, Entry>) -> T) {
         let (digest_before, name_before) = self.digest_and_online_name(id);
         change(&mut self.entries);
         let (digest, name) = self.digest_and_online_name(id);
@@ -256,7 +258,7 @@ impl View {
     }
 
     /// The records of former members.
-    pub(crate) fn former(&self) -> impl Iterator<Item = &Arc<Record>> {
+    pub(crate) fn former_records(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.former.values()
     }
 

@@ -14,10 +14,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A cache of verified records. The default pool caches nothing; the clones of a shared pool use the same cache.
 #[derive(Debug, Clone, Default)]
-pub struct RecordPool(Option<Arc<Mutex<Verified>>>);
+pub struct RecordPool(Option<Arc<Mutex<VerifiedRecords>>>);
 
 #[derive(Debug, Default)]
-struct Verified {
+struct VerifiedRecords {
     records: BTreeMap<(NodeId, Version), Arc<Record>>,
     /// The keys of `records`, oldest first.
     order: VecDeque<(NodeId, Version)>,
@@ -56,7 +56,7 @@ impl RecordPool {
     }
 }
 
-impl Verified {
+impl VerifiedRecords {
     fn insert(&mut self, key: (NodeId, Version), record: Arc<Record>) {
         if self.records.insert(key, record).is_some() {
             return; // Another process with the same key signed a different record.
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn the_pool_of_verified_records_is_bounded() {
-        let mut verified = Verified::default();
+        let mut verified = VerifiedRecords::default();
         let record = record(1, 1, 1);
         for n in 0..VERIFIED_RECORDS_MAX as u64 + 10 {
             let version = Version { incarnation: Incarnation::new(n), ..record.version() };

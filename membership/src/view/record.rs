@@ -227,10 +227,10 @@ impl Record {
 
     /// Upper bound of the record's encoded size in bytes.
     pub fn weight(&self) -> usize {
-        const STATEMENT: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 3 + 5 + 6;
+        const STATEMENT_FIXED_BYTES: usize = 16 + 32 + 9 + 9 + 1 + 2 + 3 + 3 + 5 + 6;
         let addresses = self.statement.addresses.iter().map(|a| if a.socket.is_ipv4() { 10 } else { 22 });
         let tags = self.statement.tags.iter().map(|(tag, value)| tag.len() + value.len() + 2);
-        STATEMENT
+        STATEMENT_FIXED_BYTES
             + self.statement.name.as_str().len()
             + addresses.sum::<usize>()
             + tags.sum::<usize>()

@@ -119,43 +119,43 @@ mod tests {
     use super::*;
     use chinwag_base::Generation;
 
-    fn v(incarnation: u64, state: State) -> Version {
+    fn version(incarnation: u64, state: State) -> Version {
         Version { generation: Generation::new(1), incarnation: Incarnation::new(incarnation), state }
     }
 
     #[test]
     fn the_record_of_an_unknown_member_is_accepted_whether_alive_or_stopped() {
         for state in [State::Alive, State::Stopped] {
-            assert_eq!(on_record(None, v(3, state)), RecordDecision::Accept);
-            assert!(is_wanted(None, v(3, state)));
+            assert_eq!(on_record(None, version(3, state)), RecordDecision::Accept);
+            assert!(is_wanted(None, version(3, state)));
         }
     }
 
     #[test]
     fn a_record_may_skip_a_bounded_number_of_incarnations() {
-        let (known, step) = (Some(v(1, State::Suspect)), INCARNATION_STEP_MAX);
-        assert_eq!(on_record(known, v(1 + step, State::Alive)), RecordDecision::Accept);
-        assert_eq!(on_record(known, v(2 + step, State::Alive)), RecordDecision::TooFarAhead);
+        let (known, step) = (Some(version(1, State::Suspect)), INCARNATION_STEP_MAX);
+        assert_eq!(on_record(known, version(1 + step, State::Alive)), RecordDecision::Accept);
+        assert_eq!(on_record(known, version(2 + step, State::Alive)), RecordDecision::TooFarAhead);
     }
 
     #[test]
     fn a_claim_about_an_unknown_incarnation_requests_the_record() {
-        let known = Some(v(2, State::Suspect));
-        assert_eq!(on_claim(known, v(2, State::Down)), ClaimDecision::Accept);
-        assert_eq!(on_claim(known, v(2, State::Suspect)), ClaimDecision::Ignore);
-        assert_eq!(on_claim(known, v(1, State::Down)), ClaimDecision::Ignore);
-        assert_eq!(on_claim(known, v(3, State::Down)), ClaimDecision::RequestRecord);
-        assert_eq!(on_claim(None, v(1, State::Suspect)), ClaimDecision::RequestRecord);
-        assert_eq!(on_claim(None, v(1, State::Down)), ClaimDecision::RequestRecord);
+        let known = Some(version(2, State::Suspect));
+        assert_eq!(on_claim(known, version(2, State::Down)), ClaimDecision::Accept);
+        assert_eq!(on_claim(known, version(2, State::Suspect)), ClaimDecision::Ignore);
+        assert_eq!(on_claim(known, version(1, State::Down)), ClaimDecision::Ignore);
+        assert_eq!(on_claim(known, version(3, State::Down)), ClaimDecision::RequestRecord);
+        assert_eq!(on_claim(None, version(1, State::Suspect)), ClaimDecision::RequestRecord);
+        assert_eq!(on_claim(None, version(1, State::Down)), ClaimDecision::RequestRecord);
     }
 
     #[test]
     fn accusations_of_our_current_incarnation_are_refuted() {
-        let own = v(2, State::Alive);
-        assert_eq!(on_self(own, v(2, State::Down)), SelfDecision::Refute);
-        assert_eq!(on_self(own, v(1, State::Down)), SelfDecision::Ignore);
-        assert_eq!(on_self(own, v(3, State::Down)), SelfDecision::UnknownIncarnation);
-        assert_eq!(on_self(v(2, State::Stopped), v(2, State::Down)), SelfDecision::Ignore);
+        let own = version(2, State::Alive);
+        assert_eq!(on_self(own, version(2, State::Down)), SelfDecision::Refute);
+        assert_eq!(on_self(own, version(1, State::Down)), SelfDecision::Ignore);
+        assert_eq!(on_self(own, version(3, State::Down)), SelfDecision::UnknownIncarnation);
+        assert_eq!(on_self(version(2, State::Stopped), version(2, State::Down)), SelfDecision::Ignore);
         assert_eq!(refutation(own, Incarnation::new(2)), Some(Incarnation::new(3)));
         assert_eq!(refutation(own, Incarnation::new(1)), None, "a change of ours has refuted it meanwhile");
         let later = Version { generation: Generation::new(2), ..own };

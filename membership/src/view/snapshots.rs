@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Minimum time between two snapshots if the set of members has changed.
-const URGENT_INTERVAL: Duration = Duration::from_millis(50);
+const MEMBER_SET_CHANGE_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum time between two snapshots if only a member's record has changed.
-const INTERVAL: Duration = Duration::from_secs(1);
+const RECORD_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two snapshots that only add to the time for which members have been offline.
 const OFFLINE_TIME_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
@@ -62,7 +62,7 @@ impl Snapshots {
         let others = view.iter().filter(|(id, _)| **id != cx.me());
         let members = others
             .map(|(_, entry)| (entry.record(), entry.offline_for(cx.now()).unwrap_or_default()))
-            .chain(view.former().map(|record| (record, Duration::ZERO)))
+            .chain(view.former_records().map(|record| (record, Duration::ZERO)))
             .map(|(record, offline_for)| StoredMember { record: record.clone(), offline_for });
         let members = Arc::new(StoredMembers {
             members: members.collect(),
@@ -89,7 +89,7 @@ impl Snapshots {
 
     /// Schedules a snapshot after a change of the view. A change of the set of members is urgent.
     pub(crate) fn on_changed(&self, cx: &mut Context, is_urgent: bool) {
-        self.schedule(cx, if is_urgent { URGENT_INTERVAL } else { INTERVAL });
+        self.schedule(cx, if is_urgent { MEMBER_SET_CHANGE_INTERVAL } else { RECORD_CHANGE_INTERVAL });
     }
 
     /// Schedules a snapshot if members are offline, so that a crash loses little of their offline time.

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_higher_incarnation_refutes_and_a_higher_generation_revives() {
+    fn versions_are_ordered_by_generation_then_incarnation_then_state() {
         let v =
             |g, i, state| Version { generation: Generation::new(g), incarnation: Incarnation::new(i), state };
         assert!(v(1, 1, State::Suspect) > v(1, 1, State::Alive));

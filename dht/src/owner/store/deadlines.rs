@@ -59,7 +59,7 @@ impl Deadlines {
     }
 
     /// Hidden rows and tombstones with the end of their retention, the earliest first.
-    pub(in crate::owner) fn retained(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
+    pub(in crate::owner) fn by_retention_end(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
         self.retained.iter().copied()
     }
 
