@@ -58,7 +58,7 @@ impl Cell {
     /// Returns the unsigned change that `edit` makes to this cell as the write `dot`. The new item expires at `expires`.
     ///
     /// # Errors
-    /// [`CellError`] if the edit doesn't fit the cell, which includes a delete or removal of a missing value.
+    /// [`CellError`] if the edit is for the other kind of cell, exceeds a size limit, or deletes or removes a missing value.
     pub fn plan(
         &self,
         edit: &Edit,
@@ -113,7 +113,7 @@ impl Cell {
     /// Joins another cell into this one.
     ///
     /// # Errors
-    /// [`CellError::Full`] if the result is too large. The cell is then unchanged.
+    /// [`CellError::Full`] if the joined cell is too large. The cell is then unchanged.
     pub fn join(&mut self, other: &Cell) -> Result<(), CellError> {
         let mut joined = self.clone();
         joined.removals.join(&other.removals);
@@ -241,7 +241,7 @@ impl Cell {
         stamps.max()
     }
 
-    /// Approximate size in memory, and of the encoded cell.
+    /// Approximate size of the cell in bytes, in memory and encoded.
     pub fn weight(&self) -> usize {
         /// A signature and the id of the member that made it.
         const PROOF_BYTES: usize = 96;
@@ -270,7 +270,7 @@ impl<'de> Deserialize<'de> for Cell {
             removals: Removals,
         }
         let UncheckedCell { items, removals } = UncheckedCell::deserialize(deserializer)?;
-        // No removal can name such a dot, so the key could never be written again.
+        // No removal can name a dot with counter zero, so the key could never be written again.
         if items.keys().any(|dot| dot.counter == 0) {
             return Err(serde::de::Error::custom("a dot has the counter 0"));
         }

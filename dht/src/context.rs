@@ -1,4 +1,4 @@
-//! The context that every part of the DHT receives: time, settings, ids for requests, and the queue of outputs.
+//! The context that every component of the DHT receives: time, settings, ids for requests, and the queue of outputs.
 
 use crate::distance::Id;
 use crate::event::Event;
@@ -41,7 +41,7 @@ pub(crate) struct Context {
     uptime: UptimeClock,
     last_rpc: u64,
     last_load: u64,
-    /// Blob reads that the disk hasn't answered yet. All parts share one limit.
+    /// Blob reads that the disk hasn't answered yet. All components of the DHT share one limit.
     loads: BTreeMap<LoadId, (Id, LoadPurpose)>,
     outputs: VecDeque<Output>,
 }

@@ -1,8 +1,8 @@
 //! The coordinator's side of the DHT: runs each put, get and find from the first request to the last answer.
 //!
 //! An operation asks the owners, all at once or, for a blob, one after the other. For each one that exceeds its RTO, is
-//! suspected or can't be reached, the next member in the ranking is asked as well. The client is answered as soon as
-//! there is a quorum. The operation stays open a little longer, so that a read can repair owners with outdated records.
+//! suspected or can't be reached, the next member by XOR distance (a *stand-in*) is asked as well. The client is answered as
+//! soon as there is a quorum. The operation stays open a little longer, so that a read can repair owners with outdated records.
 //!
 //! This node may be an owner itself, and then often answers at once. So inputs only schedule [`Step`]s, and
 //! [`Coordinator::poll`] runs them until one needs the local store. The caller serves that request and polls again.
@@ -147,7 +147,7 @@ impl Coordinator {
     }
 }
 
-/// Answers.
+/// Answers of members.
 impl Coordinator {
     pub(crate) fn on_put_reply(
         &mut self,
@@ -275,7 +275,7 @@ impl Coordinator {
     }
 }
 
-/// Steps.
+/// Running the queued steps.
 impl Coordinator {
     /// Runs the scheduled steps until a step needs this node's store. Call this after every input, until it returns `None`.
     pub(crate) fn poll(&mut self, cx: &mut Context, members: &Members) -> Option<LocalRequest> {
@@ -292,7 +292,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends the request to the next member in the ranking. If that member is unreachable or suspected, also asks the
+    /// Sends the request to the next member by distance from the key. If that member is unreachable or suspected, also asks the
     /// one after it.
     fn ask_next(&mut self, cx: &mut Context, members: &Members, number: u64) {
         let Some(operation) = self.open.get_mut(&number) else { return };
@@ -444,7 +444,7 @@ impl Coordinator {
         }
     }
 
-    /// Frees a slot for a new operation.
+    /// Closes the oldest operation that is answered and only waits for late owners, to make room for a new one.
     fn close_oldest_lingering(&mut self, cx: &mut Context) {
         while let Some(number) = self.lingering.pop_front() {
             if self.open.contains_key(&number) {

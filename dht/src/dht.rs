@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The DHT of one node. See the crate documentation.
 ///
-/// Each part owns its state and calls no other part.
+/// Each component (coordinator, owner, hand-off) owns its state and calls no other component.
 pub struct Dht {
     cx: Context,
     members: Members,
@@ -36,7 +36,7 @@ impl Dht {
         seed: u64,
         now: Moment,
     ) -> Self {
-        // Random offset, so that daemons started together don't compare and scrub at the same time.
+        // Random offset, so that daemons started together don't compare digests and check blobs at the same time.
         let jitter = |every: Duration| every.mul_f64((seed % 1_000) as f64 / 1_000.0);
         let compare_at = now + jitter(config.compare_every);
         let scrub_at = now + config.scrub_every + jitter(config.scrub_every);
@@ -83,7 +83,7 @@ impl Dht {
         self.coordinator.open_requests()
     }
 
-    /// Number of unfinished comparisons and hand-offs, and of records that wait for their owners.
+    /// Number of unfinished digest comparisons and hand-offs, and of records that wait for their owners.
     pub fn pending_hand_offs(&self) -> usize {
         self.hand_off.pending_count()
     }
@@ -210,7 +210,7 @@ impl Dht {
         }
     }
 
-    /// Answers the puts of a finished batch.
+    /// Answers the puts of a finished disk write batch.
     fn acknowledge(&mut self, completions: Vec<Completion>) {
         for completion in completions {
             if let Some((attempt, result)) = self.owner.acknowledge(&mut self.cx, completion) {

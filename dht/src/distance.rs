@@ -1,5 +1,5 @@
-//! Kademlia's id space: 256-bit ids (section 2 of the paper). Their distance is the XOR of two ids, read as a number
-//! (section 2.1). It is never computed: [`Placement`](crate::placement::Placement) compares ids bit by bit.
+//! Kademlia's id space: 256-bit ids (section 2 of Maymounkov and Mazières, 2002). Their distance is the XOR of two ids, read as
+//! a number (section 2.1). It is never computed: [`Placement`](crate::placement::Placement) compares ids bit by bit.
 
 use chinwag_base::{NodeId, hex};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ impl Id {
         Id(Sha256::digest(preimage).into())
     }
 
-    /// The position of a member: the hash of its binary `PeerId`, as in other Kademlia implementations.
+    /// A member's position in the id space: the hash of its binary `PeerId`, as in other Kademlia implementations.
     pub fn of_node(node: &NodeId) -> Self {
         Id::hash(&node.to_peer_id_bytes())
     }

@@ -27,7 +27,8 @@ pub enum Event {
         /// The blob.
         key: RecordKey,
     },
-    /// No other owner could supply the bytes of a damaged blob. A later comparison between owners may still restore the blob.
+    /// No other owner could supply the bytes of a damaged blob. A later digest comparison between owners may still restore the
+    /// blob.
     Irreparable {
         /// The blob.
         key: RecordKey,

@@ -4,13 +4,13 @@
 //! shared records, so that one small message shows whether both hold the same. Sums are updated with every change. When
 //! members join or leave, ownership moves, and the sums are recomputed in slices.
 //!
-//! After a change of the membership has settled, and regularly, a node sends its sums ([`Message::Compare`]). A
-//! receiver with a different sum offers its shared records by id and digest ([`Message::Offer`]); the other side lists
-//! the missing ones ([`Message::Missing`]) and receives them. Both sides do this, so both end with the join. No iterative
-//! lookup and no publisher is needed: one exchange per pair of owners synchronises all records between them.
+//! After a change of the set of members has settled, and regularly, a node sends its sums ([`Message::Compare`]). A receiver
+//! with a different sum offers its shared records by id and digest ([`Message::Offer`]); the other side lists the missing ones
+//! ([`Message::Missing`]) and receives them. Both sides do this, so both end with the join. No iterative lookup and no
+//! publisher is needed: one exchange per pair of owners synchronises all records between them.
 //!
-//! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the
-//! membership has changed. Strays are offered to every owner, and deleted once all owners have them.
+//! A record on a node that isn't one of its owners is a *stray*: its owners were late when it was put, or the set of members
+//! has changed. Strays are offered to every owner, and deleted once all owners have them.
 
 //!
 //! # Leaving
@@ -41,7 +41,8 @@ use sums::{DigestSum, DigestSums};
 const SESSIONS_MAX: usize = 4;
 /// Pause of the hand-off to an owner that refused records because of a full disk or quota.
 const OWNER_FULL_BACKOFF: Duration = Duration::from_secs(30);
-/// Delay before a non-urgent difference of sums is checked again, because its cause may be a put in progress.
+/// Delay before a difference of digest sums in a regular comparison is checked again, because its cause may be a put in
+/// progress.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The content of a peer's [`Message::Compare`].
@@ -61,7 +62,7 @@ pub(crate) struct HandOff {
     recheck_at: BTreeMap<NodeId, Moment>,
     /// Members that refused records for lack of space, and until when the hand-off to each is paused.
     backoff_until: BTreeMap<NodeId, Moment>,
-    /// Members that wait for a session, including those in back-off.
+    /// Members that wait for a hand-off session, including those in back-off.
     queued: BTreeSet<NodeId>,
     sessions: BTreeMap<NodeId, Session>,
 }
@@ -99,9 +100,10 @@ impl HandOff {
         durable + store.staged_records()
     }
 
-    /// Returns the strays that all their owners confirmed at least a grace period ago.
+    /// Returns the strays (records held but not owned) that all their owners confirmed at least a grace period ago.
     pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
-        // Before the recount, a stray may be a record that this node owns again. A departure may be cancelled.
+        // Until the digest sums are recomputed, a stray may be a record that this node owns again. A departure may be
+        // cancelled.
         if self.sums.is_ready() && !members.is_leaving() {
             self.strays.deletable_ids(cx.now())
         } else {
@@ -154,7 +156,8 @@ impl HandOff {
         }
     }
 
-    /// Updates the sums and strays, unless a recount will still visit the record.
+    /// Updates the digest sums and the strays (records held but not owned), unless the running recomputation of the sums will
+    /// still visit the record.
     pub(crate) fn on_digest_changed(&mut self, members: &Members, change: DigestChange) {
         if self.sums.covers(change.id) {
             self.apply_to_sums_and_strays(members, change);
@@ -177,9 +180,10 @@ impl HandOff {
     }
 }
 
-/// Comparing sums.
+/// Comparing digest sums.
 impl HandOff {
-    /// Continues a recount, and sends the sums after it and at the regular interval. Returns whether it sent the regular ones.
+    /// Continues the recomputation of the digest sums, and sends the sums after it and at the regular interval. Returns whether
+    /// it sent the regular ones.
     pub(crate) fn compare_if_due(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
         if self.sums.start_recount_if_due(cx.now()) {
             self.strays.clear();
@@ -218,7 +222,8 @@ impl HandOff {
         cx.send(to, Message::Compare { strays, records, digest, urgent, answer, leaving });
     }
 
-    /// Queues a session if the peer's sum differs. Returns whether the peer is in sync: an equal sum, and no strays.
+    /// Queues a hand-off session if the peer's digest sum differs. Returns whether the peer is in sync: an equal sum, and no
+    /// strays.
     pub(crate) fn on_compare(
         &mut self,
         cx: &mut Context,

@@ -32,9 +32,9 @@ pub struct IndexEntry {
     /// Whether the entry counts towards the publisher's quota. A handed-off blob doesn't, because it has no signature
     /// and the sending owner could name any publisher.
     pub is_charged: bool,
-    /// The wall-clock time at which the entry expires and is hidden; `None` for never.
+    /// The wall-clock time at which the entry expires and is hidden from readers; `None` for never.
     pub expires: Option<WallTime>,
-    /// How long the entry is kept at least, even if it is hidden or a tombstone.
+    /// How long the entry is kept at least, even if it has expired or is a tombstone.
     pub retention: Retention,
 }
 
@@ -48,6 +48,7 @@ pub struct Retention {
 }
 
 impl Retention {
+    /// The uptime at which the retention ends.
     pub(crate) fn end(self) -> Uptime {
         self.since.plus_ms(self.ttl_ms)
     }
@@ -114,7 +115,7 @@ impl IndexEntry {
     /// Joins a newly received entry of the same key into this entry. The resulting retention covers every remaining value.
     ///
     /// # Errors
-    /// If the cell would be too large; the entry is unchanged.
+    /// If the joined cell would be too large; the entry is unchanged.
     pub fn join(&mut self, other: &IndexEntry) -> Result<(), CellError> {
         let longer = std::cmp::max_by_key(other.retention, self.retention, |retention| retention.end());
         match (&mut self.body, &other.body) {
@@ -170,7 +171,7 @@ impl IndexEntry {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    /// The tombstone of an expired cell, if it has replaced anything. All owners compute the same cell.
+    /// The tombstone of an expired cell, if the cell has removals. All owners compute the same cell.
     pub(crate) fn to_tombstone(&self, since: Uptime) -> Option<IndexEntry> {
         let cell = self.cell().filter(|cell| !cell.is_deleted())?.to_tombstone()?;
         let (publisher, retention) = (cell.publisher(), Retention { since, ttl_ms: TOMBSTONE_TTL_MS_MAX });

@@ -29,7 +29,7 @@ pub struct Config {
     pub owners: usize,
     /// Limits of this node's store.
     pub limits: StoreLimits,
-    /// Interval of regular comparisons.
+    /// Interval at which owners compare the digest sums of their shared records.
     pub compare_every: Duration,
     /// Interval at which one blob is read and checked against its hash.
     pub scrub_every: Duration,
@@ -53,18 +53,18 @@ pub struct Member {
     pub node: NodeId,
     /// Whether the member is online, which includes suspects. Only online members are owners and count in quorums.
     pub alive: bool,
-    /// Whether the member is suspected. If so, a stand-in is asked at the same time.
+    /// Whether the member is suspected. If so, the next-nearest member is asked at the same time.
     pub suspect: bool,
     /// The member's role. A reader's records are refused, whichever peer sends them.
     pub role: Role,
-    /// The member's round-trip time as measured by the membership.
+    /// The member's round-trip time as measured by the failure detector.
     pub rtt: Option<Duration>,
 }
 
 /// An input of [`Dht`](crate::Dht).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The deadline has passed.
+    /// The time that `next_deadline` returned has passed.
     Tick,
     /// A message from a peer.
     Message {
@@ -105,7 +105,7 @@ pub enum Input {
         /// The members.
         members: Vec<Member>,
     },
-    /// Changes of the membership.
+    /// Changes of the set of members.
     MembersChanged {
         /// New or changed members.
         members: Vec<Member>,
@@ -136,21 +136,21 @@ pub enum Input {
         /// The client's request id.
         request: RequestId,
     },
-    /// A batch is durable.
+    /// A batch of record changes is durable.
     Persisted {
-        /// The batch.
+        /// The id of the batch.
         batch: BatchId,
     },
-    /// A batch is certainly not durable.
+    /// A batch of record changes is certainly not durable.
     PersistFailed {
-        /// The batch.
+        /// The id of the batch.
         batch: BatchId,
         /// The reason.
         why: String,
     },
     /// A blob's bytes as read from disk; `None` if missing. The core verifies them.
     Loaded {
-        /// The read.
+        /// The id of the disk read.
         load: LoadId,
         /// The blob's bytes, or the read error.
         blob: Result<Option<Arc<[u8]>>, String>,
@@ -206,7 +206,7 @@ pub enum Output {
     },
     /// Write these changes durably and atomically, then answer `Persisted` or `PersistFailed`. One batch at a time.
     Persist {
-        /// The batch.
+        /// The id of the batch.
         batch: BatchId,
         /// The changes by id.
         changes: Vec<(Id, Change)>,
@@ -218,7 +218,7 @@ pub enum Output {
     },
     /// Read the bytes of this blob, then answer `Loaded`.
     Load {
-        /// The read.
+        /// The id of the disk read.
         load: LoadId,
         /// The blob.
         id: Id,
@@ -253,14 +253,15 @@ pub enum Outcome {
     Stored {
         /// The record's key.
         key: RecordKey,
-        /// Number of members that have stored the record durably so far, including stand-ins.
+        /// Number of members that have stored the record durably so far, including non-owners that were asked in place of late
+        /// owners.
         holders: usize,
         /// Number of owners.
         owners: usize,
     },
     /// The merged record of the owners; `None` if nothing is live. See [`Reply::unasked`].
     Found(Option<Record>),
-    /// A find has finished. [`Reply::trace`] lists the members that have the record.
+    /// A search for the record's holders has finished. [`Reply::trace`] lists the members that have the record.
     Traced,
 }
 
@@ -339,7 +340,7 @@ pub enum DhtError {
     /// The record is invalid. Nothing was done.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The edit doesn't fit the cell. Nothing was done.
+    /// The cell refuses the edit, for the reason in the `CellError`. Nothing was done.
     #[error(transparent)]
     Cell(#[from] CellError),
 }

@@ -11,8 +11,8 @@
 //!   d(x, z) <= d(x, y) + d(y, z). It is *unidirectional*: for a given x and distance there is exactly one y, so no two
 //!   members are equally near, and nodes with equal views list the same owners in the same order. A longer common
 //!   prefix always means a smaller distance.
-//! - **Owners** (section 2.3: "the k closest nodes"). The paper finds them by an iterative lookup, because a node knows
-//!   only O(log n) others in its k-buckets (section 2.2). Here membership provides the complete view, so `Placement`
+//! - **Owners** (section 2.3: "the k closest nodes"). The Kademlia paper finds them by an iterative lookup, because a node
+//!   knows only O(log n) others in its k-buckets (section 2.2). Here membership provides the complete view, so `Placement`
 //!   answers from memory, and an operation takes one hop.
 //! - **Expiry** (section 2.5). A record may expire. Records without an expiry are kept by their owners, which hand them
 //!   off when members join or leave; they needn't be republished.
@@ -35,11 +35,11 @@
 //! - **Hand-off**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
-//!   hold any record, so a miss names them ([`Reply::unasked`]).
+//!   hold any record, so a "not found" names them ([`Reply::unasked`]).
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
-//! # Parts
-//! [`Dht`] routes inputs to three parts: the `Coordinator` runs the operations of this node's clients, the `Owner` stores
+//! # Components
+//! [`Dht`] routes inputs to three components: the `Coordinator` runs the operations of this node's clients, the `Owner` stores
 //! records and answers requests, and `HandOff` synchronises them with the other owners. All three read `Members`.
 //!
 //! # Invariants

@@ -1,4 +1,5 @@
-//! The members and connected peers, their roles, and the resulting placement. The other parts of the DHT only read this state.
+//! The members and connected peers, their roles, and the resulting placement of records on owners. The other components of the
+//! DHT only read this state.
 
 use crate::context::Context;
 use crate::distance::Id;
@@ -31,7 +32,7 @@ pub(crate) struct Members {
     placement: Placement,
 }
 
-/// Changes.
+/// Changes of members and peers.
 impl Members {
     /// Creates the member list with this node as the only member.
     pub(crate) fn new(me: NodeId, owners_per_record: usize) -> Self {
@@ -192,8 +193,8 @@ impl Members {
     /// Whether an item or removal that `author` has signed is accepted from `peer`. All decisions about an author's
     /// rights are made here.
     ///
-    /// Most unknown authors are former members, whose values stay valid, or new ones, whose record hasn't arrived. Their values
-    /// are accepted from peers that may write themselves, and so are those of a reader that once could write.
+    /// Most unknown authors are former members, whose values stay valid, or new ones, whose member record hasn't arrived. Their
+    /// values are accepted from peers that may write themselves, and so are those of a reader that once could write.
     fn may_write(&self, author: &NodeId, peer: &NodeId) -> bool {
         match self.role_of(author) {
             Some(role) if role.may_write() => true,

@@ -52,8 +52,8 @@ pub enum Message {
         records: u64,
         /// The sum of their digests.
         digest: Digest,
-        /// Whether the membership has just changed. Otherwise a difference may be a put in progress, and is checked
-        /// again first.
+        /// Whether the set of members has just changed. Otherwise a difference may be a put in progress, and is checked again
+        /// first.
         urgent: bool,
         /// Whether this message answers a `Compare` with a different sum. Such an answer isn't answered again.
         answer: bool,
@@ -122,7 +122,7 @@ pub enum Refusal {
     /// The record names another publisher than its sender.
     #[error("a record is put by its publisher")]
     Publisher,
-    /// The owner is leaving the overlay, and would take the record with it.
+    /// The owner is leaving the overlay, and the record would be lost when it is gone.
     #[error("it is leaving the overlay")]
     Leaving,
 }

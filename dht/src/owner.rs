@@ -39,7 +39,7 @@ pub(crate) struct Owner {
     commits: Commits,
     expiry: Expiry,
     scrub_at: Moment,
-    /// The last record that the scrub has visited.
+    /// The last record that the scrub (the periodic hash check of blobs) has visited.
     scrub_cursor: Option<Id>,
 }
 
@@ -69,7 +69,8 @@ impl Owner {
         scrub.into_iter().chain(self.expiry.next_deadline(cx, &self.store)).min()
     }
 
-    /// Scrubs and expires records. Returns the changes of the records that were hidden or shown again.
+    /// Checks the next blob's hash and expires records. Returns the digest changes of the records that have expired, or are
+    /// valid again because the clock was set back.
     pub(crate) fn on_tick(&mut self, cx: &mut Context) -> Vec<DigestChange> {
         if self.scrub_at <= cx.now() {
             self.scrub_at = cx.now() + cx.config().scrub_every;
@@ -274,6 +275,7 @@ fn verify_blob(entry: &IndexEntry, blob: Option<Arc<[u8]>>) -> Result<Record, St
 
 /// The lifetime of tombstones: see `owner/expiry.rs`.
 impl Owner {
+    /// Continues from the uptime and sync times of an earlier process.
     pub(crate) fn resume(&mut self, cx: &mut Context, ages: Ages) {
         self.expiry = Expiry::resume(cx, ages);
     }

@@ -12,10 +12,10 @@ use chinwag_base::limits::{MEMBERS_MAX, OWNERS_MAX};
 /// Default number of owners per record. A majority survives the loss of two of five.
 pub const OWNERS_DEFAULT: usize = 5;
 
-/// A member with its position. Sorted by position; the id only resolves a collision.
+/// A member with its position in Kademlia's id space. Sorted by position; the node id only resolves a collision.
 type PlacedMember = (Id, NodeId);
 
-/// The positions of all members. Each is hashed once, when it is added.
+/// The positions of all members in Kademlia's id space. Each node id is hashed once, when it is added.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Placement {
     /// Sorted, without duplicates.
@@ -191,8 +191,8 @@ mod tests {
 
     #[test]
     fn keys_are_spread_evenly_over_members() {
-        // 64 members, 20,000 keys, k = 5: 1,562 keys per member on average. Positions are random, so shares differ, but
-        // no member has more than a few times the mean.
+        // 64 members, 20,000 keys, k = 5: 1,562 keys per member on average. Kademlia ids are random, so shares differ, but no
+        // member has more than a few times the mean.
         let members: Vec<_> = (0..64).map(|n| NodeId::from_bytes([n; 32])).collect();
         let placement: Placement = members.iter().copied().collect();
         let mut load = std::collections::BTreeMap::<NodeId, u32>::new();

@@ -113,7 +113,7 @@ pub struct Record {
     pub content: Content,
     /// The member whose quota the record uses: for a blob, the member that put it; for a cell, see [`Cell::publisher`].
     pub publisher: NodeId,
-    /// When each holder hides the record, by its own wall clock; `None` for never, and for a tombstone.
+    /// When each holder treats the record as expired, by its own wall clock; `None` for never, and for a tombstone.
     pub expires: Option<WallTime>,
     /// The minimum time for which the receiver keeps the record, regardless of its wall clock.
     pub ttl_ms: u64,

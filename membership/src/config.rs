@@ -1,4 +1,4 @@
-//! Configuration and initial state of a membership.
+//! Configuration and initial state of the `Membership` state machine.
 
 use crate::view::pool::RecordPool;
 use chinwag_base::{
@@ -7,7 +7,7 @@ use chinwag_base::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Timings of the failure detector, and the minimum stall that it tolerates.
+/// Timings of the failure detector, and the minimum stall (pause of a member's process) that it tolerates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
@@ -39,7 +39,7 @@ impl Profile {
         })
     }
 
-    /// Time between pushes while updates are queued.
+    /// Time between gossip frames while updates about members are queued.
     pub const fn push_interval(self) -> Duration {
         Duration::from_millis(match self {
             Profile::Fast => 50,
@@ -57,10 +57,10 @@ impl Profile {
     }
 }
 
-/// Settings of a membership. [`Config::new`] gives the defaults.
+/// Settings of the `Membership` state machine. [`Config::new`] gives the defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// The overlay's id. Records of other overlays are refused.
+    /// The overlay's id. Member records of other overlays are refused.
     pub overlay: OverlayId,
     /// The timings of the failure detector.
     pub profile: Profile,
@@ -70,9 +70,10 @@ pub struct Config {
     pub phi_down: f64,
     /// Offline time after which a member is dialled rarely.
     pub long_absence: Duration,
-    /// Minimum silence after which a member counts as down without NACKs, when too few indirect probers exist.
+    /// Minimum silence after which a member counts as down without NACKs (failed indirect probes), when too few indirect
+    /// probers exist.
     pub silence_min: Duration,
-    /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections.
+    /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections, for K = 8 observer rings.
     pub mesh_max: usize,
     /// The oldest and the newest wire protocol that this node advertises.
     pub protocols: (u16, u16),

@@ -1,8 +1,8 @@
-//! The context that every part of the membership receives: time, settings, random numbers, timers, connections and outputs.
+//! The context that every component of `Membership` receives: time, settings, random numbers, timers, connections and outputs.
 //!
-//! A part never calls another part. It reports an [`Effect`], which [`Membership`](crate::Membership) routes to the
-//! parts that it concerns. Outputs queue up behind pending effects, so they leave in the order in which they were
-//! caused.
+//! A component (detector, view, dialer, ...) never calls another one. It reports an [`Effect`], which
+//! [`Membership`](crate::Membership) routes to the components that it concerns. Outputs queue up behind pending effects, so
+//! they leave in the order in which they were caused.
 
 use crate::config::Config;
 use crate::connect::connections::Connections;
@@ -19,14 +19,15 @@ use rand_chacha::ChaCha8Rng;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A result or a request that one part of the membership passes to other parts.
+/// A result or a request that one component of `Membership` passes to other components.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Ping this member, or dial it if it isn't connected.
     Probe(NodeId, Purpose),
     /// Ping this member if it is connected.
     Ping(NodeId),
-    /// Send this member our belief about it, so that it can refute. The state overrides the one in our view.
+    /// Send this member the version that we hold for it, so that it can refute an accusation. The state overrides the one in
+    /// our view.
     SendBelief(NodeId, Option<State>),
     /// Dial this member at once, ignoring its back-off.
     Dial(NodeId),
@@ -50,7 +51,7 @@ pub(crate) enum Effect {
     /// A relay is connected again. Until now, the members behind the relay had no way to answer.
     RelayRestored,
 
-    /// Our belief about this member has changed, and must be broadcast.
+    /// This member's version (generation, incarnation, state) has changed in our view, and must be broadcast.
     BeliefChanged(NodeId),
     /// The view has accepted a newer record. `is_new`: the member was unknown.
     RecordAccepted { id: NodeId, is_new: bool },

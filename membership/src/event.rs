@@ -51,7 +51,7 @@ pub enum Event {
         by: NodeId,
         /// Phi of the verdict.
         phi: f64,
-        /// Decided by silence alone, because too few indirect probers exist. This belief is not gossiped.
+        /// Decided by silence alone, because too few indirect probers exist. Such a down state is not gossiped.
         unverified: bool,
     },
     /// A member has announced its shutdown. It stays a member.

@@ -9,12 +9,12 @@ use chinwag_base::{Incarnation, Moment, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// One piece of evidence for or against a member.
+/// One observation that suggests that a member is alive or down.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Evidence {
     /// A ping to the member timed out. This alone causes no suspicion.
     PingTimeout {
-        /// The timeout.
+        /// How long the ping waited for an ack.
         rto: Duration,
     },
     /// The member's connection to this node broke.
@@ -99,7 +99,7 @@ impl Evidence {
     }
 }
 
-/// One piece of evidence, with the number of repetitions.
+/// One entry of the evidence log, with the number of repetitions.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LoggedEvidence {
     /// First occurrence.

@@ -1,4 +1,4 @@
-//! Inputs and outputs of a membership.
+//! Inputs and outputs of the `Membership` state machine.
 
 use crate::connect::connections::Route;
 use crate::event::Event;
@@ -12,7 +12,8 @@ use std::time::Duration;
 /// An input of [`Membership`](crate::Membership).
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The deadline has passed. Only this input runs timers, so after a stall the driver should pass the queued frames first.
+    /// The time that `next_deadline` returned has passed. Only this input runs timers, so after a stall the driver should pass
+    /// the queued frames first.
     Tick,
     /// A frame from a member that the transport has authenticated and admitted.
     Message {
@@ -21,7 +22,7 @@ pub enum Input {
         /// The frame.
         message: Message,
     },
-    /// A frame of another protocol (state, records) arrived: a sign of life.
+    /// A frame of another protocol (replicated state, DHT) arrived: a sign of life.
     FrameReceived {
         /// The sender.
         peer: NodeId,
@@ -31,8 +32,8 @@ pub enum Input {
         /// The member.
         peer: NodeId,
     },
-    /// The route of a peer's connection, reported after `Connected` and when another connection takes over. The default
-    /// is [`Route::Local`].
+    /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer replaces the old one.
+    /// The default is [`Route::Local`].
     Route {
         /// The member.
         peer: NodeId,
@@ -91,11 +92,11 @@ pub enum Input {
     },
     /// A reading of the wall clock, about once a second. It decides when the grants of guests expire.
     Wall(WallTime),
-    /// Access changes that were signed on this node, or that a peer showed when it refused us.
+    /// Access changes (evictions, leaves, grants) that were signed on this node, or that a peer showed when it refused us.
     AccessChanges(Vec<Arc<AccessChange>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.
     Stored {
-        /// The snapshot's serial number.
+        /// The serial number of the snapshot of members and access list.
         serial: u64,
     },
     /// Begins or cancels an attempt to leave: peers are asked whether they are leaving too.
@@ -147,7 +148,7 @@ pub struct ReachResult {
 /// The answer to a client's request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
-    /// The result of a reach query; `None` if too many are open.
+    /// The result of a reach query; `None` if too many reach queries are open.
     Reach(Option<ReachResult>),
 }
 
@@ -158,7 +159,7 @@ pub enum Output {
     Send {
         /// The receiver.
         to: NodeId,
-        /// The lane.
+        /// The lane: the class of traffic (probe, gossip or bulk).
         lane: Lane,
         /// The frame.
         message: Message,
@@ -187,7 +188,7 @@ pub enum Output {
     /// Store this snapshot atomically in place of the previous one, then answer with `Stored`. A snapshot that still waits for the
     /// disk may be skipped.
     Store {
-        /// The snapshot's serial number.
+        /// The serial number of the snapshot of members and access list.
         serial: u64,
         /// The members and the access list.
         members: Arc<StoredMembers>,

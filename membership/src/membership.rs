@@ -36,8 +36,8 @@ const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
 /// The members of an overlay, as one node sees them. See the crate documentation for the algorithm and the order of
 /// calls.
 ///
-/// Each part owns its state and knows no other part. This type passes inputs to them, and routes the effects that they
-/// report.
+/// Each component (detector, view, dialer, ...) owns its state and knows no other component. This type passes inputs to them,
+/// and routes the effects that they report.
 #[derive(Debug)]
 pub struct Membership {
     cx: Context,
@@ -56,8 +56,8 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Creates a membership with this node and the `stored` members, which are dialled and, unless stopped, count as
-    /// down until they answer. `seed` seeds the random choices.
+    /// Creates the state machine with this node and the `stored` members, which are dialled and, unless stopped, count as down
+    /// until they answer. `seed` seeds the random choices.
     pub fn new(config: Config, mut me: Identity, stored: StoredMembers, seed: u64, now: Moment) -> Self {
         let id = me.keypair.id();
         // A node without stored members has a partial view, unless it is the overlay's founder.
@@ -275,7 +275,8 @@ impl Membership {
         }
     }
 
-    /// Runs after each input: updates subjects and topology to match the view, and schedules pushes and dials.
+    /// Runs after each input: updates the subjects (the members that this node pings) and the topology to match the view, and
+    /// schedules pushes and dials.
     fn run_after_input(&mut self) {
         self.apply_effects();
         let Membership { cx, view, .. } = self;
@@ -318,7 +319,7 @@ impl Membership {
         self.view_sync.send_hello(cx, view, peer);
         self.leaves.announce(cx, peer);
         self.on_frame(peer);
-        // Measures the round trip, and sends the peer our belief about it.
+        // Measures the round trip, and sends the peer the version that we hold for it.
         self.ping(peer, Purpose::Check, None);
         let Membership { cx, view, .. } = self;
         self.detector.send_deferred_requests(cx, peer);
@@ -411,7 +412,7 @@ impl Membership {
         }
     }
 
-    /// Sends a ping to a connected peer. `state` replaces the peer's state in the belief that the ping carries.
+    /// Sends a ping to a connected peer. `state` replaces the peer's state in the version that the ping carries.
     fn ping(&mut self, to: NodeId, purpose: Purpose, state: Option<State>) {
         if !self.cx.is_connected(&to) {
             return;
@@ -448,7 +449,8 @@ impl Membership {
         self.view_sync.on_digest(&mut self.cx, &self.view, from, ack.digest);
     }
 
-    /// Handles a peer's belief about this node. Returns whether the peer needs our record.
+    /// Handles the version (generation, incarnation, state) that a peer holds for this node. Returns whether the peer needs our
+    /// record.
     fn on_belief(&mut self, from: NodeId, belief: Option<Version>) -> bool {
         let Some(belief) = belief else { return true };
         let Membership { cx, view, .. } = self;
@@ -515,7 +517,7 @@ impl Membership {
         self.cx.me()
     }
 
-    /// Our own newest record.
+    /// This node's newest signed member record.
     pub fn record(&self) -> &Arc<Record> {
         self.view.own_record()
     }
@@ -578,7 +580,8 @@ impl Membership {
         self.view.digest()
     }
 
-    /// Whether the last snapshot is durable. That snapshot has the whole access list, because access changes are stored at once.
+    /// Whether the last snapshot of the view is durable. That snapshot has the whole access list, because access changes are
+    /// stored at once.
     pub fn is_stored(&self) -> bool {
         self.snapshots.is_durable()
     }
@@ -621,17 +624,17 @@ impl Membership {
         self.cx.evidence().of_member(id)
     }
 
-    /// Whether all members on other machines have been silent for longer than it takes to detect that one is down.
+    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one is down.
     pub fn isolation(&self, now: Moment) -> Option<Isolation> {
         self.detector.isolation(&self.cx, &self.view, now)
     }
 
-    /// The mean stall that this node advertises, so that observers allow for it.
+    /// The mean length of this process's stalls (pauses), which it advertises so that the members that ping it wait longer.
     pub fn stall_mean(&self) -> Duration {
         self.local.stall_mean()
     }
 
-    /// The phi threshold for a verdict.
+    /// The phi at which a member is declared down.
     pub fn phi_down(&self) -> f64 {
         self.cx.config().phi_down
     }
@@ -649,7 +652,7 @@ impl Membership {
         self.view.access().admits(record.grant())
     }
 
-    /// The current role of the node that presented the verified grant `shown`; `None` if the node is no member.
+    /// The current role of the node that presented the verified grant `shown`; `None` if the node isn't a member.
     pub fn role(&self, shown: &Grant) -> Option<Role> {
         self.view.access().role(shown)
     }

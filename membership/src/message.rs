@@ -16,11 +16,11 @@ use std::sync::Arc;
 /// A frame between two members.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Message {
-    /// Asks for an ack. Probe lane.
+    /// A ping, which asks for an ack. Probe lane.
     Ping(Ping),
     /// Answers a ping. Probe lane.
     Ack(Ack),
-    /// Asks the receiver to ping the subject over its own path. Probe lane.
+    /// Asks the receiver to ping a third member over its own path. Probe lane.
     PingReq(PingReq),
     /// The result of an indirect probe. Probe lane.
     PingReqReply(PingReqReply),
@@ -30,9 +30,9 @@ pub enum Message {
     Want(Vec<NodeId>),
     /// The first frame on a connection: the sender's record and view digest. Bulk lane.
     Hello(Hello),
-    /// Digests of the parts of the sender's view; answered with the parts that differ. Bulk lane.
+    /// Digests of the parts (id-prefix ranges) of the sender's view; answered with the parts that differ. Bulk lane.
     Summary(Summary),
-    /// Versions of all members in the parts that differ. Bulk lane.
+    /// Versions of all members in the parts (id-prefix ranges) of the view whose digests differ. Bulk lane.
     Parts(Parts),
     /// A section of the whole view, for a newcomer; the receiver doesn't gossip it. Bulk lane.
     View(Vec<Update>),
@@ -85,7 +85,8 @@ pub struct Ping {
     pub sequence: u64,
     /// Whether this is an observer's regular ping.
     pub purpose: Purpose,
-    /// The sender's belief about the receiver, so that an accused member can refute at once.
+    /// The receiver's version (generation, incarnation, state) in the sender's view, so that an accused member can refute at
+    /// once.
     pub belief: Option<Version>,
     /// Digest of the sender's view and access list.
     pub digest: Digest,
@@ -98,9 +99,9 @@ pub struct Ping {
 pub struct Ack {
     /// Sequence number of the ping.
     pub sequence: u64,
-    /// Milliseconds until this observer's next ping: the subject spaces its observers evenly.
+    /// Milliseconds until this observer's next ping: the pinged member spreads the pings of its observers evenly over time.
     pub next_ms: Option<u32>,
-    /// The sender's belief about the receiver.
+    /// The receiver's version (generation, incarnation, state) in the sender's view.
     pub belief: Option<Version>,
     /// Digest of the sender's view and access list.
     pub digest: Digest,
@@ -124,7 +125,7 @@ pub struct PingReqReply {
     pub subject: NodeId,
     /// Nonce of the request.
     pub nonce: u64,
-    /// The result.
+    /// The result of the prober's ping.
     pub result: ProbeResult,
 }
 
@@ -140,7 +141,7 @@ pub enum ProbeResult {
     Refused,
 }
 
-/// A belief about one member, as it is gossiped.
+/// A gossiped item about one member: its record, its version, or an accusation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Update {
     /// A member's signed record.
@@ -153,12 +154,12 @@ pub enum Update {
     Offline(Arc<Record>),
 }
 
-/// A belief about a member, without the signed record or the claim that supports it.
+/// A member's id and version, without the signed record or the claim that supports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberVersion {
     /// The member.
     pub id: NodeId,
-    /// The belief.
+    /// The member's generation, incarnation and state.
     pub version: Version,
 }
 
@@ -171,7 +172,7 @@ pub struct Claim {
     pub generation: Generation,
     /// The member's incarnation.
     pub incarnation: Incarnation,
-    /// Suspect or down.
+    /// Whether the member is accused of being suspect or down.
     pub verdict: Verdict,
     /// The member that reached the verdict.
     pub by: NodeId,
@@ -189,7 +190,7 @@ pub enum Verdict {
 }
 
 impl Claim {
-    /// The belief that this claim establishes.
+    /// The accused member's version (generation, incarnation, state) once this claim is accepted.
     pub fn version(&self) -> Version {
         Version {
             generation: self.generation,
@@ -215,10 +216,10 @@ pub struct Hello {
     pub newcomer: bool,
 }
 
-/// Digests of the 2^`bits` parts of a view.
+/// Digests of the 2^`bits` parts (id-prefix ranges) of a view.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
-    /// Number of id bits that select a part.
+    /// Number of leading bits of a member id that select a part of the view.
     pub bits: u8,
     /// One shortened digest per part.
     pub parts: Vec<u64>,
@@ -226,12 +227,12 @@ pub struct Summary {
     pub access_list: Digest,
 }
 
-/// All members in some parts of a view.
+/// All members in some parts (id-prefix ranges) of a view.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Parts {
-    /// Number of id bits that select a part.
+    /// Number of leading bits of a member id that select a part of the view.
     pub bits: u8,
-    /// The indices of the parts.
+    /// The id prefixes of the listed parts of the view.
     pub parts: Vec<u16>,
     /// All members in these parts that the sender knows.
     pub members: Vec<MemberVersion>,
@@ -275,11 +276,11 @@ pub struct ReachReport {
 pub struct UnreachablePeer {
     /// The member.
     pub id: NodeId,
-    /// The cause.
+    /// Why no frames arrive from the member.
     pub why: UnreachableReason,
 }
 
-/// The reason why one member doesn't hear another.
+/// The reason why one member receives no frames from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnreachableReason {
@@ -291,7 +292,7 @@ pub enum UnreachableReason {
     Down,
 }
 
-/// Maximum number of bits that select a part: enough for ten thousand members with about ten per part.
+/// Maximum number of leading id bits that select a part of the view: enough for ten thousand members with about ten per part.
 pub const PARTS_BITS_MAX: u8 = 10;
 
 impl Update {
@@ -304,7 +305,7 @@ impl Update {
         }
     }
 
-    /// The belief that this update conveys.
+    /// The member's generation, incarnation and state according to this update.
     pub fn version(&self) -> Version {
         match self {
             Update::Record(record) | Update::Offline(record) => record.version(),
@@ -331,8 +332,7 @@ const PROBE_HEADER_BYTES: usize = 1 + 9 + 6 + 20 + 19 + 3;
 pub(crate) const PIGGYBACK_BYTES_MAX: usize = PROBE_FRAME_BYTES_MAX - PROBE_HEADER_BYTES;
 
 impl Message {
-    /// The replacement slot: on a lane that keeps only the newest frame of each kind, frames of one slot replace each
-    /// other.
+    /// The message's key in a send queue that keeps only the newest frame per key: frames with equal slots replace each other.
     pub fn slot(&self) -> u8 {
         // Six bits of the subject's id, so that concurrent investigations don't replace each other's frames.
         let subject = |id: &NodeId| id.as_bytes()[31] % 64;

@@ -12,7 +12,7 @@ pub(crate) enum Timer {
     PingTimeout(NodeId),
     /// Start the next round of the investigation of this subject.
     InvestigationRound(NodeId),
-    /// The phi of this subject crosses a threshold.
+    /// The phi of this subject reaches the threshold for suspect or down.
     PhiThreshold(NodeId),
     /// Dial the indirect probers for this subject that aren't connected.
     DialProbers(NodeId),
@@ -26,7 +26,7 @@ pub(crate) enum Timer {
     NatTraversal(NodeId),
     /// Check the relayed connections.
     CheckRelays,
-    /// Push queued updates.
+    /// Gossip the queued updates about members.
     Push,
     /// Reconcile views that differ.
     Reconcile,

@@ -1,4 +1,4 @@
-//! Sets of dots, stored as runs: the causal context of a cell, and its removals.
+//! Sets of dots, stored as runs of consecutive counters: the causal context of a cell, and its removals.
 //!
 //! Each record has its own context. The replica's clock can't be used, because most members never see the record's
 //! writes, and their clocks would be full of gaps. Preguiça, Baquero and others, "Dotted Version Vectors: Efficient
@@ -84,12 +84,12 @@ impl CausalContext {
         }
     }
 
-    /// Number of runs.
+    /// Number of runs of consecutive counters, over all replicas.
     pub fn runs(&self) -> usize {
         self.0.values().map(Vec::len).sum()
     }
 
-    /// Approximate size in memory.
+    /// Approximate size in memory, in bytes.
     pub(crate) fn weight(&self) -> usize {
         const REPLICA_BYTES: usize = 48;
         self.0.len() * REPLICA_BYTES + self.runs() * size_of::<Run>()

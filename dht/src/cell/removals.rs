@@ -34,7 +34,7 @@ impl Removals {
         removals
     }
 
-    /// Adds a removal, unless another one includes it. Of two proofs for the same dots, the lesser is kept.
+    /// Adds a removal, unless another one includes it. Of two signatures for the same dots, the lesser is kept.
     pub(super) fn insert(&mut self, dots: &CausalContext, proof: RemovalSignature) {
         if let Some(ours) = self.0.get_mut(dots) {
             *ours = proof.min(*ours);

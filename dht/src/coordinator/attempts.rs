@@ -22,14 +22,14 @@ struct AttemptState {
 #[derive(Debug)]
 pub(super) struct Attempts {
     started_at: Moment,
-    /// Ranks below this are owners; the others are stand-ins.
+    /// Members with a distance rank below this are owners; the others are stand-ins, asked in place of late owners.
     owners: usize,
     entries: Vec<AttemptState>,
     /// Index of the current round's first entry.
     round_start: usize,
 }
 
-/// Changes.
+/// Recording requests and answers.
 impl Attempts {
     pub(super) fn new(now: Moment, owners: usize) -> Self {
         Attempts { started_at: now, owners, entries: Vec::new(), round_start: 0 }
@@ -106,7 +106,7 @@ impl Attempts {
     }
 }
 
-/// All rounds.
+/// Queries about all rounds.
 impl Attempts {
     pub(super) fn total(&self) -> usize {
         self.entries.len()
@@ -145,7 +145,7 @@ impl Attempts {
     }
 }
 
-/// The current round.
+/// Queries about the current round.
 impl Attempts {
     fn round(&self) -> &[AttemptState] {
         &self.entries[self.round_start..]

@@ -15,7 +15,8 @@ pub(super) struct CellCache {
     cells: BTreeMap<Id, (u64, Cell)>,
     by_age: BTreeMap<u64, Id>,
     age: u64,
-    /// The last used counter per slot. Several keys may share a slot, but each of its counters is used once.
+    /// The last used dot counter per slot (the first two bytes of a record id). Several keys may share a slot, but each of its
+    /// counters is used once.
     counters: BTreeMap<u16, u64>,
 }
 
@@ -54,7 +55,7 @@ impl CellCache {
     }
 }
 
-/// The key's counter slot, below [`COUNTERS_MAX`].
+/// The index of the dot counter that the key uses, below [`COUNTERS_MAX`].
 fn slot(id: &Id) -> u16 {
     const { assert!(COUNTERS_MAX == 1 << 16, "a slot is the first two bytes of an id") }
     let bytes = id.as_bytes();

@@ -1,6 +1,6 @@
 //! Timeouts of peers, from their round-trip times (RFC 6298).
 //!
-//! An owner that hasn't answered within its RTO is *late*: the next member in the ranking is asked as well, and the
+//! An owner that hasn't answered within its RTO is *late*: the next member by distance from the key is asked as well, and the
 //! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs one message.
 
 use chinwag_base::{NodeId, RttEstimator};

@@ -1,4 +1,4 @@
-//! One operation: its ranking of members, its quorum, and the decision after each answer.
+//! One operation: its members ranked by distance from the key, its quorum, and the decision after each answer.
 
 use super::attempts::Attempts;
 use super::work::{Answer, ReportedCopy, RoundKind};
@@ -307,7 +307,7 @@ impl Operation {
     }
 }
 
-/// Results.
+/// The operation's result.
 impl Operation {
     /// Marks the operation as answered, and returns the reply.
     pub(super) fn finish(

@@ -17,11 +17,11 @@ pub(crate) enum LocalRequest {
 #[derive(Debug)]
 pub(super) enum Step {
     Local(Box<LocalRequest>),
-    /// Ask the next member in the ranking.
+    /// Ask the next member by distance from the key.
     AskNext(u64),
-    /// Check the quorum.
+    /// Check whether the operation has reached its quorum, and decide its next action.
     Advance(u64),
-    /// The request was lost.
+    /// The request of this attempt didn't reach its member.
     Unreachable(AttemptId),
     /// Set a timer to repeat lost requests.
     RetryLater(u64),

@@ -11,7 +11,7 @@ use chinwag_base::WallTime;
 /// A client's edit of a cell, with the expiry of the new value.
 pub(super) type TimedEdit = (Edit, Option<WallTime>);
 
-/// The kind and the data of an operation's current round: a put, a get or a find.
+/// The kind and the data of an operation's current round: a put, a get, or a find (which members hold the record).
 #[derive(Debug)]
 pub(super) enum RoundKind {
     Put {

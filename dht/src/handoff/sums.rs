@@ -7,7 +7,8 @@ use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Delay between a change of the placement and the recount, because members often join and leave in bursts.
+/// Delay between a change of the placement and the recount (recomputation of all sums), because members often join and leave in
+/// bursts.
 const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 
 /// Number of shared records, and the sum of their digests.
@@ -36,6 +37,7 @@ impl Default for DigestSums {
 }
 
 impl DigestSums {
+    /// Whether the digest sums cover all records.
     pub(super) fn is_ready(&self) -> bool {
         self.state == RecountState::Ready
     }
@@ -91,7 +93,7 @@ impl DigestSums {
         is_due
     }
 
-    /// Advances a running recount by one slice of the store. Returns the records that the caller must add to the sums.
+    /// Advances a running recount by a bounded number of records. Returns the records that the caller must add to the sums.
     pub(super) fn next_slice(&mut self, store: &Store) -> Option<Vec<DigestChange>> {
         let RecountState::Recounting { cursor } = self.state else { return None };
         let records = store.after(cursor).take(SCAN_RECORDS_MAX);

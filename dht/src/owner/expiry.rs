@@ -36,7 +36,7 @@ pub struct Ages {
 /// The changes of the store in one expiry step.
 #[derive(Default)]
 pub(super) struct ExpiryStep {
-    /// Records that were hidden or shown again.
+    /// Records that have expired, or are valid again because the clock was set back.
     pub(super) toggled: Vec<DigestChange>,
     /// Records with a newly staged change, which must be committed.
     pub(super) staged: Vec<Id>,
@@ -58,7 +58,7 @@ impl Expiry {
         Expiry { synced: BTreeMap::new(), all_synced: Uptime::ZERO, are_members_known: true, next_step: now }
     }
 
-    /// Continues from the ages of an earlier process.
+    /// Continues from the uptime and sync times of an earlier process.
     pub(super) fn resume(cx: &mut Context, ages: Ages) -> Self {
         cx.resume_uptime(ages.uptime);
         Expiry { synced: ages.synced, ..Expiry::new(cx.now()) }
@@ -123,7 +123,7 @@ impl Expiry {
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
             step.toggled.push(store.track_digest(id, |store| store.toggle_hidden(id)));
         }
-        // Delete nothing while rows wait to be toggled: a hidden record may be about to be shown again.
+        // Delete nothing while rows wait to be hidden or shown: a hidden record may be about to be shown again.
         if store.deadlines().to_toggle(wall).next().is_some() {
             return step;
         }
@@ -146,7 +146,7 @@ impl Expiry {
     }
 }
 
-/// Hidden records and tombstones without a staged change, by the end of their retention.
+/// Expired records and tombstones without a staged change, by the end of their retention.
 fn unstaged_by_retention_end(store: &Store) -> impl Iterator<Item = (Uptime, Id)> + '_ {
     store.deadlines().by_retention_end().filter(|(_, id)| store.staged(id).is_none())
 }

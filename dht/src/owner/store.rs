@@ -58,13 +58,13 @@ pub enum PutError {
     /// The index is full.
     #[error("this owner holds at most {records_max} records")]
     Records {
-        /// The limit.
+        /// The limit that was reached.
         records_max: usize,
     },
     /// The memory limit for cells and index is reached.
     #[error("this owner holds at most {bytes_max} bytes of records in memory, and has {bytes}")]
     Memory {
-        /// The limit.
+        /// The limit that was reached.
         bytes_max: usize,
         /// The current size.
         bytes: usize,
@@ -72,7 +72,7 @@ pub enum PutError {
     /// The disk limit for blobs is reached.
     #[error("this owner holds at most {bytes_max} bytes of blobs, and has {bytes}")]
     Blobs {
-        /// The limit.
+        /// The limit that was reached.
         bytes_max: usize,
         /// The current size.
         bytes: usize,
@@ -80,13 +80,13 @@ pub enum PutError {
     /// The publisher's limit for the number of records is reached.
     #[error("an owner holds at most {records_max} records of one publisher")]
     PublisherRecords {
-        /// The limit.
+        /// The limit that was reached.
         records_max: usize,
     },
     /// The publisher's size limit is reached.
     #[error("an owner holds at most {bytes_max} bytes of one publisher's records, and has {bytes}")]
     PublisherBytes {
-        /// The limit.
+        /// The limit that was reached.
         bytes_max: usize,
         /// The current size of the publisher's records.
         bytes: usize,
@@ -143,7 +143,7 @@ pub(crate) struct DigestChange {
     pub(crate) after: Option<Digest>,
 }
 
-/// A durable row.
+/// A durable index entry, with its form for other owners.
 #[derive(Debug, Clone)]
 struct Row {
     entry: Arc<IndexEntry>,
@@ -187,7 +187,7 @@ impl Store {
         self.rows.get(id)?.shown.as_ref().map(|(_, digest)| *digest)
     }
 
-    /// The latest row, staged or durable, hidden or not.
+    /// The latest row, staged or durable, expired or not.
     fn latest_row(&self, id: &Id) -> Option<&Arc<IndexEntry>> {
         match self.staged.get(id) {
             Some(Change::Write { entry, .. }) => Some(entry),
@@ -205,9 +205,9 @@ impl Store {
         }
     }
 
-    /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the durable
-    /// state. New values replace those that are hidden at `now`. A client's put must not exceed the size limit of a cell; records
-    /// handed off by owners (`forwarded`) were already acknowledged and may.
+    /// Stages the join of `record` with the latest row. Returns `None` if that changes nothing beyond the durable state. New
+    /// values replace those that have expired at `now`. A client's put must not exceed the size limit of a cell; records handed
+    /// off by owners (`forwarded`) were already acknowledged and may.
     ///
     /// # Errors
     /// [`PutError`]; nothing has changed.
@@ -291,7 +291,7 @@ impl Store {
         is_free
     }
 
-    /// Hides a visible row, or shows a hidden one. The disk is not involved.
+    /// Hides a row from readers because it has expired, or shows a hidden one again. The disk is not involved.
     pub(super) fn toggle_hidden(&mut self, id: Id) {
         let Some(is_hidden) = self.rows.get(&id).map(|row| row.is_hidden) else { return };
         if let Some(entry) = self.remove(&id) {
@@ -366,7 +366,7 @@ impl Store {
         rows.filter_map(|(id, row)| row.shown.as_ref().map(|(entry, digest)| (id, entry, *digest)))
     }
 
-    /// Number and size of the durable records, including hidden ones.
+    /// Number and size of the durable records, including expired ones.
     pub fn usage(&self) -> Usage {
         self.all
     }

@@ -8,7 +8,7 @@ use chinwag_base::limits::{TOMBSTONE_TTL_MS, TOMBSTONE_TTL_MS_MAX};
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A world with rare comparisons and scrubs, so that simulating years is cheap.
+/// A simulated overlay with rare digest comparisons and blob checks, so that simulating years is cheap.
 fn world_of(nodes: u8) -> World {
     let every = ms(6 * HOUR_MS);
     World::new(nodes, Config { compare_every: every, scrub_every: every, ..Config::default() }, 1)

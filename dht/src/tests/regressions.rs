@@ -82,7 +82,7 @@ fn puts_of_one_key_are_refused_once_too_many_wait_for_a_slow_disk() {
             Output::Send { message: Message::PutReply { result: PutResult::Refused(_), .. }, .. }
         )
     };
-    // Each put replaces the previous one: the cell stays small, and each waiter keeps its own change.
+    // Each put replaces the previous one: the cell stays small, and each put that waits for the disk keeps its own change.
     let refused = (1..=10_000).any(|n| {
         let cell = testing::put(2, n.max(2) - 1, "");
         let cell = testing::change(&cell, &Edit::Set(big.clone()), 2, n);
@@ -178,7 +178,7 @@ fn an_acknowledged_add_to_a_nearly_full_set_is_visible_to_all_members() {
     assert!(world.owners_agree(&cell("k")), "{:?}", world.sent);
 }
 
-/// Node 1 and the owners of a record that node 1 stores as a stray.
+/// Node 1 and the owners of a record that node 1 stores without owning it.
 struct StrayHarness {
     dht: Dht,
     /// The record's digest before and after a change.

@@ -1,9 +1,9 @@
 //! The dialer: decides which members to dial, and when to retry.
 //!
-//! Every unconnected member has a plan: it is dialled at once when new, then with a back-off from one second to one
-//! minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop rejoins by
-//! itself, also if its own dials don't get through. After a long absence they are dialled up to ten minutes apart, so no
-//! isolation is permanent. Dials for the failure detector ignore the plan.
+//! Every unconnected member has a *plan*, the time of its next dial: it is dialled at once when new, then with a back-off from
+//! one second to one minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop
+//! rejoins by itself, also if its own dials don't get through. After a long absence they are dialled up to ten minutes apart,
+//! so no isolation is permanent. Dials for the failure detector ignore the plan.
 
 use crate::connect::connections::Route;
 use crate::context::{Context, Effect};
@@ -25,7 +25,8 @@ const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Longest wait for a member that has been offline for [`Config::long_absence`](crate::Config::long_absence).
 const BACKOFF_ABSENT_MAX: Duration = Duration::from_secs(600);
-/// Maximum concurrent dials to long-absent members, so that these dials don't take the slots of members that may be back.
+/// Maximum concurrent dials to long-absent members, so that these dials don't use up the dial limit at the expense of members
+/// that may be back.
 const LONG_ABSENT_DIALS_MAX: usize = 2;
 /// Of two members that discover each other, the one with the larger id waits this long for the other's dial.
 const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
@@ -33,9 +34,10 @@ const TIE_BREAK_DELAY: Duration = Duration::from_millis(500);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of peers that are known only from invites and discovery.
 const SEEDS_MAX: usize = 64;
-/// Concurrent dials for investigations and indirect probes, on top of the planned dials.
+/// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
 
+/// When a peer is dialled next, and how many dials in a row have failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct PlannedDial {
     due: Moment,
@@ -51,7 +53,7 @@ pub(crate) struct Dialer {
     seeds: BTreeMap<NodeId, Vec<Address>>,
 }
 
-/// Plans.
+/// Planning dials.
 impl Dialer {
     pub(crate) fn plan_now(&mut self, cx: &Context, peer: NodeId) {
         self.plans.set(peer, PlannedDial { due: cx.now(), failures: 0 });
@@ -185,13 +187,13 @@ impl Dialer {
         cx.effect(Effect::TraverseNat(peer));
         self.running.insert(peer, cx.now());
         if let Some(plan) = self.plans.get(&peer) {
-            // The dial's outcome sets the next plan; until then the plan must not become due.
+            // The dial's outcome sets the time of the next dial; until then no further dial of this peer must become due.
             self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, ..plan });
         }
     }
 }
 
-/// Results.
+/// Results of dials.
 impl Dialer {
     /// Ends the dial of a peer that has connected. Returns whether a dial was running.
     pub(crate) fn on_connected(&mut self, peer: &NodeId) -> bool {

@@ -18,7 +18,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const CONNECTION_AGE_MIN: Duration = Duration::from_secs(5);
 /// Above this number of connections, unused ones are closed at once, to make room for newcomers that know only our address.
 const CONNECTIONS_HIGH_WATERMARK: usize = CONNECTIONS_MAX / 2;
-/// The minimum age of a connection before it is closed above [`CONNECTIONS_HIGH_WATERMARK`]: enough to send a view.
+/// The minimum age of a connection before it is closed above [`CONNECTIONS_HIGH_WATERMARK`]: enough to send our view of all
+/// members.
 const CONNECTION_AGE_MIN_ABOVE_WATERMARK: Duration = Duration::from_millis(400);
 /// Maximum number of connections closed per housekeeping run.
 const CLOSES_PER_RUN_MAX: usize = 64;

@@ -44,7 +44,7 @@ const PUNCH_INTERVALS_S: [u64; 4] = [5, 30, 120, 600];
 const RATE_WINDOW: Duration = Duration::from_secs(10);
 /// Dials per window in answer to hole-punch requests, so that a member can't aim this node's packets at a host.
 const PUNCH_DIALS_MAX: u32 = 8;
-/// Dials per window to new addresses of one member, so that it can't aim this node's packets at a host. One move
+/// Dials per window to new addresses of one member, so that it can't aim this node's packets at a host. One change of network
 /// changes a member's record twice.
 const NEW_ADDRESS_DIALS_MAX: u32 = 4;
 
@@ -129,7 +129,7 @@ impl NatTraversal {
         }
     }
 
-    /// Dials an unconnected peer through relays, and punches a hole if that is due.
+    /// Dials an unconnected peer through relays, and sends a hole-punch request if one is due.
     pub(crate) fn attempt(
         &mut self,
         cx: &mut Context,
@@ -273,7 +273,7 @@ pub(crate) fn schedule(cx: &mut Context, peer: NodeId) {
     }
 }
 
-/// The members to ask for a circuit to `peer`, best first: publicly reachable ones, then by round trip.
+/// The members to ask to relay a connection to `peer`, best first: publicly reachable ones, then by round trip.
 fn choose_relays(cx: &mut Context, view: &View, links: &Links, peer: NodeId) -> Vec<NodeId> {
     let assigned = connect_assigned_relays(cx, view, peer);
     let connections = cx.connections();

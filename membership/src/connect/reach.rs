@@ -7,10 +7,10 @@
 //! neighbour delays no report. And each report takes the first two paths on which the query arrived, in case one of them
 //! is cut in the other direction.
 //!
-//! A member reports which peers it *hears*, since that is all it knows for certain; combining the reports distinguishes
-//! a path that is cut one way from one cut both ways. Reports are information for people: no decision uses them. The
-//! pings of a query are ordinary ones, and a failed one may open an investigation as usual. Forwarding members could
-//! alter a report, because it isn't signed.
+//! A member reports which peers it *hears* (receives frames from), since that is all it knows for certain; combining the
+//! reports distinguishes a path that is cut one way from one cut both ways. Reports are information for people: no decision
+//! uses them. The pings of a query are ordinary ones, and a failed one may open an investigation as usual. Forwarding members
+//! could alter a report, because it isn't signed.
 
 use crate::context::{Context, Effect};
 use crate::io::{Output, ReachResult, Reply};
@@ -28,17 +28,17 @@ use std::time::Duration;
 
 /// Interval at which silent peers are pinged again, since a datagram may be lost in either direction.
 const PING_INTERVAL: Duration = Duration::from_millis(150);
-/// Time after which a member reports the peers that it doesn't hear. At 20 % loss each way, all of these pings fail
-/// once in twenty thousand times.
+/// Time after which a member reports the peers from which it has received no frame. At 20 % loss each way, all of these pings
+/// fail once in twenty thousand times.
 pub(crate) const LISTEN_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Time for which the origin waits for reports: two listening times plus the travel time.
+/// Time for which the origin waits for reports: twice `LISTEN_TIMEOUT` plus the travel time.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
-/// Number of return paths of a report.
+/// Number of peers through which a report is sent back to the query's origin.
 const RETURN_PATHS: usize = 2;
 /// Time for which another member's query is tracked, to recognise duplicates and route its reports.
 const QUERY_TTL: Duration = Duration::from_secs(6);
 
-/// Recent queries, including our own.
+/// Recent reach queries, including our own.
 #[derive(Debug, Default)]
 pub(crate) struct ReachQueries(Vec<TrackedQuery>);
 
@@ -49,7 +49,7 @@ struct TrackedQuery {
     next_ping: Moment,
     /// The peers from which the query arrived, in order. Empty for our own query.
     via: Vec<NodeId>,
-    /// Number of expected peers heard since the start.
+    /// Number of expected peers from which a frame has arrived since the query started.
     heard: u32,
     /// Expected peers from which no frame has arrived yet. Empty once this node's report is sent.
     silent: BTreeSet<NodeId>,
@@ -167,7 +167,7 @@ impl ReachQueries {
         self.0.len()
     }
 
-    /// Floods a new query, and probes all peers that this node should hear.
+    /// Floods a new query, and probes all peers from which this node expects frames.
     fn track(
         &mut self,
         cx: &mut Context,

@@ -16,8 +16,8 @@ use crate::timers::Timer;
 use crate::view::View;
 use chinwag_base::NodeId;
 
-/// The check of a suspect starts this many initial timeouts before the expected verdict: enough for a dial, an indirect
-/// probe and its reply.
+/// The check of a suspect starts this many initial RTOs before the expected verdict: enough for a dial, an indirect probe and
+/// its reply.
 const CHECK_RTOS_BEFORE_VERDICT: u32 = 2;
 
 /// A claim that a member is down, kept until our own evidence confirms or contradicts the claim.

@@ -22,7 +22,7 @@ const LOSS_MAX: f64 = 0.5;
 pub(crate) const STALL_MEAN_MAX: Duration = Duration::from_secs(2);
 /// Half-life of a recorded stall.
 const STALL_HALF_LIFE: Duration = Duration::from_secs(600);
-/// The advertised mean is the longest recorded stall divided by this, so that such a stall alone reaches a phi of 3.5.
+/// The advertised mean is the longest recorded stall divided by this ratio, so that such a stall alone reaches a phi of 3.5.
 const LONGEST_TO_MEAN_STALL_RATIO: u32 = 8;
 /// Upper bound for a displayed phi.
 const PHI_MAX: f64 = 99.9;

@@ -14,7 +14,7 @@ use chinwag_base::limits::INDIRECT_PROBES_MAX;
 use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 
-/// Timeouts allowed for a dial, which takes several round trips (connection, encryption, admission).
+/// Number of RTOs allowed for a dial, which takes several round trips (connection, encryption, admission).
 const DIAL_TIMEOUT_RTOS: u32 = 5;
 
 /// A peer's ping-req that waits for the result of this node's probe.
@@ -26,7 +26,7 @@ struct OpenPingReq {
     deadline: Moment,
 }
 
-/// The open requests, by subject.
+/// The open ping-reqs of peers, by the member to probe.
 #[derive(Debug, Default)]
 pub(super) struct IndirectProbes(BTreeMap<NodeId, Vec<OpenPingReq>>);
 

@@ -32,7 +32,7 @@ const SILENCE_FACTOR: u32 = 4;
 /// Delay added to the time at which a threshold is reached, so that rounding can't make the check too early.
 const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 
-/// The evidence about one subject.
+/// The failed probes and NACKs collected about one silent member, the subject.
 #[derive(Debug, Default)]
 pub(super) struct Investigation {
     /// Time at which the first unanswered ping was sent.
@@ -79,9 +79,9 @@ pub(super) struct Investigations {
     claims: BTreeMap<NodeId, PendingClaim>,
 }
 
-/// Opening and closing.
+/// Opening and closing investigations.
 impl Investigations {
-    /// Opens an investigation, unless one is open, the subject is offline, or the limit is reached.
+    /// Opens an investigation, unless one is open, the subject is offline, or too many are open.
     pub(super) fn open(
         &mut self,
         cx: &mut Context,
@@ -158,7 +158,7 @@ impl Investigations {
     }
 }
 
-/// Rounds.
+/// Rounds of probing.
 impl Investigations {
     /// Runs one round: a probe of our own, and requests for indirect probes.
     pub(super) fn start_round(&mut self, cx: &mut Context, view: &View, links: &Links, subject: NodeId) {
@@ -279,7 +279,8 @@ impl Investigations {
         }
     }
 
-    /// Applies the thresholds to the evidence so far, and schedules the time at which silence alone changes the result.
+    /// Applies the phi thresholds for suspect and down to the evidence so far, and schedules the time at which silence alone
+    /// changes the result.
     pub(super) fn evaluate(&self, cx: &mut Context, view: &View, links: &Links, subject: NodeId) {
         let now = cx.now();
         let Some(investigation) = self.open.get(&subject) else { return };

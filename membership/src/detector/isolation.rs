@@ -15,8 +15,8 @@ use crate::view::version::State;
 use chinwag_base::{Address, Moment, NodeId, address};
 use std::time::Duration;
 
-/// Periods beyond the time that detection needs: the last sign of life may have come just after a ping, and the next
-/// ping may have been lost.
+/// Protocol periods that isolation waits beyond the time needed to detect a down member: the last sign of life may have come
+/// just after a ping, and the next ping may have been lost.
 const ISOLATION_MARGIN_PERIODS: u32 = 2;
 
 /// The finding that no member on another machine answers.
@@ -56,7 +56,7 @@ impl IsolationMonitor {
         self.contact = (self.last_contact(cx, view, links) + lasted).min(cx.now());
     }
 
-    /// Whether all members on other machines have been silent for longer than it takes to detect that one is down.
+    /// `Some` if all members on other machines have been silent for longer than it takes to detect that one is down.
     pub(super) fn check(&self, cx: &Context, view: &View, links: &Links, now: Moment) -> Option<Isolation> {
         let silent = now.since(self.last_contact(cx, view, links));
         let stall = cx.config().profile.stall_floor();

@@ -20,7 +20,7 @@ struct Link {
     last_confirmed: Option<Moment>,
     /// Time at which a ping last timed out.
     last_timeout: Option<Moment>,
-    /// Time at which we last sent this peer our belief about its state, outside the regular pings.
+    /// Time at which we last sent this peer the version that we hold for it, outside the regular pings.
     last_belief_sent: Option<Moment>,
     rtt: RoundTrip,
     arrivals: Arrivals,
@@ -32,7 +32,7 @@ struct Link {
     is_refused: bool,
 }
 
-/// Measurements of the paths to all peers. Only the detector changes them; other parts read them.
+/// Measurements of the paths to all peers. Only the detector changes them; other components read them.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     links: BTreeMap<NodeId, Link>,
@@ -43,7 +43,7 @@ pub(crate) struct Links {
     last_reset: Option<Moment>,
 }
 
-/// Changes.
+/// Recording pings, acks and connections.
 impl Links {
     /// Records that a ping is being sent to `to`. Returns the ping's sequence number.
     pub(super) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
@@ -109,7 +109,7 @@ impl Links {
         (0..lost).for_each(|_| self.loss.sample(true));
     }
 
-    /// Rate limit for sending a peer our belief about it: returns true at most once per RTO.
+    /// Rate limit for sending a peer the version that we hold for it, so that it can refute: returns true at most once per RTO.
     pub(super) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
         let rto = self.rto(cx, &to);
         let last = &mut self.links.entry(to).or_default().last_belief_sent;

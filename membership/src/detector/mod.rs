@@ -1,7 +1,7 @@
 //! The failure detector: measures the paths to peers, and decides which members are suspect or down.
 //!
-//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a timeout is verified through
-//! other members before it counts. [`Detector`] chooses the subjects and pings them, and composes these parts:
+//! As in SWIM (Das, Gupta, Motivala 2002, section 3), members are pinged in turn, and a timeout is verified through other
+//! members before it counts. [`Detector`] chooses the subjects and pings them, and composes these modules:
 //!
 //! - `links`: round trips, loss and unanswered pings per peer;
 //! - `schedule`: the ping slots of the members that observe this node;
@@ -70,7 +70,7 @@ impl Detector {
         }
     }
 
-    /// Recomputes the subjects from the rings.
+    /// Recomputes the subjects (the members that this node pings) from the hash rings.
     pub(crate) fn choose_subjects(&mut self, cx: &mut Context, view: &View) {
         let subjects = view.rings().subjects();
         for former in self.subjects.difference(&subjects) {
@@ -109,12 +109,12 @@ impl Detector {
         self.links.on_ping_sent(cx, to)
     }
 
-    /// Whether to send a peer our belief about it now, outside the regular pings: at most once per timeout.
+    /// Whether to send a peer the version that we hold for it now, outside the regular pings: at most once per RTO.
     pub(crate) fn may_prompt_refutation(&mut self, cx: &Context, to: NodeId) -> bool {
         cx.is_connected(&to) && self.links.may_prompt_refutation(cx, to)
     }
 
-    /// Assigns a slot to an observer that pings now. Returns the milliseconds until that slot.
+    /// Schedules the next ping of an observer that pings now. Returns the milliseconds until that ping.
     pub(crate) fn next_ping_ms(&mut self, cx: &Context, observer: NodeId) -> u32 {
         let next = self.schedule.next(cx.now(), observer, cx.period());
         u32::try_from(next.as_millis()).unwrap_or(u32::MAX)
@@ -220,6 +220,7 @@ impl Detector {
         self.investigations.start_round(cx, view, &self.links, subject);
     }
 
+    /// Declares `subject` suspect or down if its investigation has enough evidence.
     pub(crate) fn evaluate(&self, cx: &mut Context, view: &View, subject: NodeId) {
         self.investigations.evaluate(cx, view, &self.links, subject);
     }
@@ -320,7 +321,7 @@ impl Detector {
         self.forget(cx, &id);
     }
 
-    /// Drops the evidence about a node that is no member. Its link measurements are kept while it is connected.
+    /// Drops the evidence about a node that isn't a member. Its link measurements are kept while it is connected.
     fn forget(&mut self, cx: &mut Context, id: &NodeId) {
         cx.forget_evidence(id);
         if !cx.is_connected(id) {
@@ -381,6 +382,7 @@ impl Detector {
         self.schedule.is_observer(peer) || self.is_investigating(peer) || self.indirect_probes.contains(peer)
     }
 
+    /// Whether this node is probing `id`, directly and through other members, after a timeout or an accusation.
     pub(crate) fn is_investigating(&self, id: &NodeId) -> bool {
         self.investigations.contains(id)
     }

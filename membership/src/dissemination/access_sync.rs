@@ -66,7 +66,7 @@ impl AccessSync {
         self.last_full_sync.remove(peer);
     }
 
-    /// The connected peers that are known to have our newest change.
+    /// The connected peers that are known to have our newest access change.
     pub(crate) fn peers_with_newest_access_change(&self) -> &BTreeSet<NodeId> {
         &self.informed
     }

@@ -1,9 +1,9 @@
 //! The broadcast queue: updates are piggybacked on pings and acks, and pushed while they are new.
 //!
-//! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows with log
-//! N, least-sent first. In addition, queued updates are pushed at once to three random members, and again at each
-//! interval, so a change reaches all members after a few round trips instead of a few periods. The queue holds ids
-//! only; a frame carries the belief at the time of sending.
+//! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows with log N,
+//! least-sent first. In addition, queued updates are pushed at once to three random members, and again at each interval, so a
+//! change reaches all members after a few round trips instead of a few periods. The queue holds ids only; a frame carries the
+//! member's version at the time of sending.
 //!
 //! An update that peers already have leaves the queue sooner: receiving it counts as [`SENDS_PER_DUPLICATE`] sends
 //! (feedback with a counter: Demers and others, "Epidemic Algorithms for Replicated Database Maintenance", PODC 1987,
@@ -20,7 +20,7 @@ use chinwag_base::limits::UPDATES_PER_FRAME_MAX;
 use chinwag_base::{Lane, Moment, NodeId};
 use std::time::Duration;
 
-/// Random members that receive each push.
+/// Number of random members that receive each pushed frame of updates.
 const FANOUT: usize = 3;
 /// Number of sends of an update that carry the full record. Later sends carry only the version, and a receiver without
 /// the record requests it.
@@ -49,7 +49,7 @@ pub(crate) struct BroadcastQueue {
 }
 
 impl BroadcastQueue {
-    /// Queues our belief about a member.
+    /// Queues an update with a member's current version.
     pub(crate) fn enqueue(&mut self, id: NodeId) {
         self.sends.set(id, 0);
         self.needs_push = true;

@@ -1,7 +1,7 @@
 //! Anti-entropy for the view: an exchange when a connection opens, and reconciliation when digests differ.
 //!
-//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's parts, then
-//! the versions in the parts that differ, and then send only the records that one side lacks, so the cost is
+//! A newcomer gets the whole view, offline members included. Other peers compare the digests of the view's *parts* (id-prefix
+//! ranges), then the versions in the parts that differ, and then send only the records that one side lacks, so the cost is
 //! proportional to the difference. Without this, a large join would leave a few views incomplete.
 
 use crate::context::{Context, Effect};
@@ -214,7 +214,7 @@ impl ViewSync {
     /// Answers a peer's `Summary` with the versions of all members in the parts of the view whose digests differ.
     pub(crate) fn on_summary(&self, cx: &mut Context, view: &View, from: NodeId, summary: &Summary) {
         if view.part_bits() > summary.bits.saturating_add(2) {
-            // Our view is much larger: finer parts give smaller answers.
+            // Our view is much larger: longer id prefixes give smaller answers.
             return send_summary(cx, view, from);
         }
         let ours = view.part_digests(summary.bits);
@@ -231,7 +231,8 @@ impl ViewSync {
         send_parts(cx, from, summary.bits, differing);
     }
 
-    /// Sends the records that the peer lacks in these parts. Returns the peer's versions that our view must merge.
+    /// Sends the records that the peer lacks in these parts (id-prefix ranges) of the view. Returns the peer's versions that
+    /// our view must merge.
     pub(crate) fn on_parts(&self, cx: &mut Context, view: &View, from: NodeId, parts: Parts) -> Vec<Update> {
         let mut theirs = parts.members;
         // A correct peer sends the members sorted and without duplicates, but any order is tolerated.
@@ -287,7 +288,7 @@ fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<M
     }
 }
 
-/// Sends our beliefs about these members, in as many frames of `kind` as needed.
+/// Sends the updates that describe these members, in as many frames of `kind` as needed.
 fn send_updates(cx: &mut Context, view: &View, to: NodeId, ids: &[NodeId], kind: fn(Vec<Update>) -> Message) {
     let (mut frame, mut bytes) = (Vec::new(), 0);
     for entry in ids.iter().filter_map(|id| view.get(id)) {

@@ -1,4 +1,4 @@
-//! Long absences, shutdowns across restarts, false deaths, and repeated accusations.
+//! Long absences, shutdowns across restarts, false down claims, and repeated accusations.
 
 use crate::tests::network::{Network, World, as_admin, identity, keypair, ms, overlay, record, s};
 use crate::*;
@@ -80,7 +80,7 @@ fn a_long_absent_member_is_dialled_rarely() {
     assert!((s(450)..=s(751)).contains(&gap(2 * HOUR, 6 * HOUR)), "to ten minutes");
 }
 
-/// Four members, of which 1 is stopped and 2 is down.
+/// Four members, of which node 1 is stopped and node 2 is down.
 fn network_with_two_offline_members(seed: u64) -> Network {
     let mut network = Network::new(Profile::Lan, seed);
     network.admins.insert(0);
@@ -325,7 +325,7 @@ fn member_record_changes_are_stored_once_a_second_and_before_shutdown() {
     }
     run(&mut alone, now, now + ms(1_200), |_, at, out| note(at, out));
     now += ms(1_200);
-    // These last records arrive just before the process exits.
+    // These last member records arrive just before the process exits.
     (303..=305).for_each(|incarnation| receive(&mut alone, now, incarnation));
     alone.handle(now, Input::Stop);
     run(&mut alone, now, now + ms(500), |_, at, out| note(at, out));

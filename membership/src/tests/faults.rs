@@ -57,7 +57,7 @@ fn an_isolated_node_does_not_cause_healthy_members_to_be_declared_down() {
         network.run(s(25));
         assert!(others.iter().all(|&n| network.state(n, 2) == Some(State::Down)), "{}", network.describe());
         assert!(others.iter().all(|&n| network.accusations(n).is_empty()), "{}", network.describe());
-        // The isolated node finally marks the other members down by silence alone. That belief is unverified and not gossiped.
+        // The isolated node finally marks the other members down by silence alone. That state is unverified and not gossiped.
         network.run(s(20));
         for n in others {
             assert!(

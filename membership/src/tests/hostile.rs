@@ -26,7 +26,7 @@ fn refusal_of_record(network: &mut Network, record: impl Into<Arc<Record>>) -> O
     })
 }
 
-/// If records of older versions were refused, an updated daemon would forget the addresses of all members that aren't
+/// If records with an older wire protocol were refused, an updated daemon would forget the addresses of all members that aren't
 /// updated yet.
 #[test]
 fn members_with_an_older_wire_protocol_stay_in_the_view() {

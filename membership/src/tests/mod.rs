@@ -1,4 +1,4 @@
-//! Scenario tests with several memberships.
+//! Scenario tests with several nodes, each a `Membership` state machine.
 
 mod absence;
 mod basics;

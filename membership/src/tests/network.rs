@@ -1,4 +1,4 @@
-//! A small network in virtual time for scenario tests: memberships, frames in flight, and faults.
+//! A small network in virtual time for scenario tests: `Membership` state machines, frames in flight, and faults.
 
 use crate::context::Context;
 use crate::view::access::Access;
@@ -59,7 +59,7 @@ pub(crate) fn record(n: usize, generation: u64, incarnation: u64) -> Arc<Record>
     Arc::new(Record::sign(&Config::new(overlay()), &me, incarnation, AnnouncedState::Alive, ms(300)))
 }
 
-/// The context and the view of node 0, connected to `count - 1` live members, for tests of single parts.
+/// The context and the view of node 0, connected to `count - 1` live members, for tests of single components.
 pub(crate) fn context_and_view(count: usize) -> (Context, View) {
     let (me, now) = (keypair(0).id(), Moment::from_millis(10_000));
     let mut cx = Context::new(Config::new(overlay()), me, 1, now);
@@ -93,7 +93,7 @@ pub(crate) struct Node {
 /// The router in front of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Nat {
-    /// The NAT lets in a dial from a peer that the node is dialling, unless that peer's NAT is hard.
+    /// The NAT lets in a dial from a peer that the node is dialling, unless that peer is behind a `Nat::Hard`.
     Easy,
     /// The NAT lets in no dial.
     Hard,
@@ -243,7 +243,7 @@ impl Network {
         (0..self.nodes.len()).filter(|n| self.hosts.runs(*n)).collect()
     }
 
-    /// Node `n`'s belief about node `of`.
+    /// Node `of` as node `n` sees it.
     pub(crate) fn belief(&self, n: usize, of: usize) -> Option<crate::Member> {
         self.membership(n).member(self.now(), &self.id(of))
     }

@@ -9,6 +9,7 @@ fn no_other_member_declared_down(network: &Network, dead: usize) -> bool {
         .all(|n| !network.accusations(n).iter().any(|(_, _, e)| matches!(e, Event::Down { .. })))
 }
 
+/// Returns the times until some node stops considering `dead` alive, and until all nodes consider it down.
 fn wait_for_suspicion_and_verdict(
     network: &mut Network,
     dead: usize,

@@ -37,8 +37,8 @@ impl Access {
         self.digest
     }
 
-    /// The grant that this node presents to peers: the grant that gives its current rights, or the issued grant if it
-    /// is no member.
+    /// The grant that this node presents to peers: the grant that gives its current rights, or the issued grant if it isn't a
+    /// member.
     pub(crate) fn own_grant(&self) -> &Grant {
         self.rights(&self.issued).unwrap_or(&self.issued)
     }
@@ -53,7 +53,7 @@ impl Access {
         self.rights(shown).is_ok()
     }
 
-    /// The role of a grant's subject; `None` if the subject is no member.
+    /// The role of a grant's subject; `None` if the subject isn't a member.
     pub(crate) fn role(&self, shown: &Grant) -> Option<Role> {
         self.rights(shown).ok().map(Grant::role)
     }
@@ -92,7 +92,7 @@ pub(crate) fn merge(
 
 /// Applies a reading of the wall clock to the guests.
 pub(crate) fn on_wall(cx: &mut Context, view: &mut View, wall: WallTime) {
-    // The first reading removes the guests that expired before this process started, which is not worth an event.
+    // The first wall-clock reading removes the guests that expired before this process started, which is not worth an event.
     let emit_events = std::mem::replace(&mut view.access_mut().wall, wall) != WallTime::default();
     review_members(cx, view, AccessList::depends_on_time, emit_events);
 }

@@ -8,7 +8,7 @@ use chinwag_base::{Address, Digest, Moment, Name, NodeId, Role};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reason why this node counts a member as down without a verdict. This belief is not gossiped.
+/// The reason why this node counts a member as down without a verdict. Such a down state is not gossiped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unverified {
     /// The member is silent, and too few indirect probers exist.
@@ -22,7 +22,7 @@ pub(crate) struct Entry {
     record: Arc<Record>,
     /// Derived from the access list and the wall clock.
     role: Role,
-    /// This node's belief about the member, which is gossiped.
+    /// The member's generation, incarnation and state, as this node gossips them.
     version: Version,
     unverified: Option<Unverified>,
     /// Time of the last change while the member was online, or else of the entry's creation.
@@ -35,7 +35,7 @@ pub(crate) struct Entry {
     incarnation_digest: Digest,
 }
 
-/// Changes. Only the view has mutable access to an entry, and updates its derived state.
+/// Changes of the entry. Only the view has mutable access to an entry, and updates its derived state.
 impl Entry {
     /// An entry for a verified record. `offline_for` is `None` if the record is a sign of life.
     pub(super) fn new(record: Arc<Record>, role: Role, offline_for: Option<Duration>, now: Moment) -> Self {
@@ -109,10 +109,12 @@ impl Entry {
         self.version.state
     }
 
+    /// Why this node counts the member as down without a verdict, if it does.
     pub(crate) fn unverified(&self) -> Option<Unverified> {
         self.unverified
     }
 
+    /// Whether the member is known only from disk, or from a peer that doesn't know it to be alive.
     pub(crate) fn is_not_yet_heard(&self) -> bool {
         self.unverified == Some(Unverified::NotYetHeard)
     }
@@ -169,13 +171,13 @@ impl Entry {
         Some(self.to_accusation(verdict, by, phi))
     }
 
-    /// A claim about the member's known incarnation.
+    /// An accusation by `by` that the member is suspect or down at its known incarnation.
     pub(crate) fn to_accusation(&self, verdict: Verdict, by: NodeId, phi: f64) -> Claim {
         let Version { generation, incarnation, .. } = self.version;
         Claim { id: self.record.id(), generation, incarnation, verdict, by, phi_tenths: (phi * 10.0) as u16 }
     }
 
-    /// The updates that a peer needs to adopt our belief about the member.
+    /// The updates that a peer needs to adopt our version of the member's entry.
     pub(crate) fn updates(&self) -> Vec<Update> {
         let kind =
             if self.is_down() && !self.is_gossiped_online() { Update::Offline } else { Update::Record };

@@ -147,7 +147,7 @@ impl LocalMember {
     }
 }
 
-/// Beliefs of peers about this node.
+/// Updates and versions that peers send about this node.
 impl LocalMember {
     /// Handles an update about this node. Returns whether the record that the update refers to should be requested.
     pub(crate) fn on_update(
@@ -166,8 +166,8 @@ impl LocalMember {
         }
     }
 
-    /// Handles a peer's belief about this node, and refutes an accusation. Returns whether to request the record: the
-    /// belief is of a newer generation, and only a signature proves that another process has used our key.
+    /// Handles the version that a peer holds for this node, and refutes an accusation. Returns whether to request the record:
+    /// that version is of a newer generation, and only a signature proves that another process has used our key.
     pub(crate) fn on_belief(
         &mut self,
         cx: &mut Context,
@@ -210,8 +210,8 @@ impl LocalMember {
 
     /// Handles a record with our key that this process didn't sign.
     ///
-    /// Generations follow the wall clock, so a higher one needn't have started later. It is a running copy only if it
-    /// has displaced this process in the peers' views, and is neither stopped nor down.
+    /// Generations follow the wall clock, so a higher one needn't have started later. The record belongs to a second running
+    /// process only if it has displaced this process in the peers' views, and is neither stopped nor down.
     fn on_record_with_own_key(&self, cx: &mut Context, record: &Record) {
         let Version { generation, state, .. } = record.version();
         if generation <= self.identity.generation || record.verify(cx.config().overlay).is_err() {
@@ -253,7 +253,7 @@ impl LocalMember {
         &self.identity.grant
     }
 
-    /// The mean stall that observers allow for.
+    /// The mean length of this process's stalls, as advertised to its observers.
     pub(crate) fn stall_mean(&self) -> Duration {
         self.stall_mean
     }

@@ -11,7 +11,8 @@ pub struct Liveness {
     pub id: NodeId,
     /// The member's state.
     pub state: State,
-    /// Whether the member is known only from an earlier run of this node. Such a member counts as down until it is heard.
+    /// Whether the member is known only from an earlier run of this node. Such a member counts as down until a sign of life
+    /// arrives.
     pub remembered: bool,
     /// As [`Member::phi`].
     pub phi: f64,
@@ -19,11 +20,11 @@ pub struct Liveness {
     pub heard: Option<Duration>,
     /// Whether a connection to the member is open.
     pub connected: bool,
-    /// Whether this node is one of the member's observers.
+    /// Whether this node is one of the member's observers, which ping it regularly.
     pub observed: bool,
 }
 
-/// This node's belief about one member at one moment.
+/// One member as this node sees it at one moment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Member {
     /// The member's id.
@@ -34,7 +35,8 @@ pub struct Member {
     pub name_conflict: bool,
     /// The member's state.
     pub state: State,
-    /// Whether the member counts as down by silence alone, or wasn't heard since this node started. This belief is not gossiped.
+    /// Whether the member counts as down by silence alone, or wasn't heard since this node started. Such a down state is not
+    /// gossiped.
     pub unverified: bool,
     /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over this node's
     /// restarts; `None` if the member is online.
@@ -65,10 +67,10 @@ pub struct Member {
     pub suspected_by: Vec<NodeId>,
     /// Estimated time until the member is declared down, if it stays silent.
     pub down_in: Option<Duration>,
-    /// The mean stall that the member advertises.
+    /// The mean length of its process's stalls (pauses) that the member advertises.
     pub stall_mean: Duration,
     /// Whether a connection to the member is open.
     pub connected: bool,
-    /// Whether this node is one of the member's observers.
+    /// Whether this node is one of the member's observers, which ping it regularly.
     pub observed: bool,
 }

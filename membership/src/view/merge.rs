@@ -176,7 +176,8 @@ fn bare_version(
     is_wanted && !reject_accusation_if_heard(cx, links, from, id, version.state)
 }
 
-/// Handles a claim. Returns whether the record that the claim refers to should be requested.
+/// Handles a peer's claim that a member is suspect or down. Returns whether the record that the claim refers to should be
+/// requested.
 fn claim(cx: &mut Context, view: &mut View, links: &Links, from: NodeId, claim: Claim) -> bool {
     let (id, state) = (claim.id, claim.version().state);
     match rumour::on_claim(view.version(&id), claim.version()) {
@@ -238,7 +239,7 @@ pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: S
     cx.effect(Effect::Down { id, was_down });
 }
 
-/// Marks a member as down by silence alone. This belief is not gossiped.
+/// Marks a member as down by silence alone. Such a down state is not gossiped.
 pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, silent: Duration, phi: f64) {
     let Some(entry) = view.get(&id) else { return };
     let (name, incarnation) = (entry.name().clone(), entry.version().incarnation);

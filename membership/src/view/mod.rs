@@ -1,8 +1,7 @@
 //! The view: all members, as this node sees them.
 //!
-//! A member stays in the view, alive or not, for as long as a grant admits it. Every part reads the [`View`]. It
-//! changes through `merge` (other members), `local` (this node) and `access` (roles and removals), and `snapshots`
-//! stores it.
+//! A member stays in the view, alive or not, for as long as a grant admits it. Every component reads the [`View`]. It changes
+//! through `merge` (other members), `local` (this node) and `access` (roles and removals), and `snapshots` stores it.
 
 pub(crate) mod access;
 pub(crate) mod entry;
@@ -52,7 +51,7 @@ pub(crate) struct View {
     changed: BTreeSet<NodeId>,
 }
 
-/// Changes.
+/// Changes of the view.
 impl View {
     /// An empty view of the node `me`.
     pub(crate) fn new(me: NodeId, access: Access, is_partial: bool) -> Self {
@@ -102,7 +101,7 @@ impl View {
         self.change_entry(id, |entries| entries.get_mut(id).map(|entry| entry.accuse(state, by, phi, now)));
     }
 
-    /// Sets or clears our own, ungossiped belief that a member is down. Returns whether it changed.
+    /// Sets or clears the ungossiped mark that this node counts a member as down without a verdict. Returns whether it changed.
     fn set_unverified(&mut self, id: &NodeId, unverified: Option<Unverified>, now: Moment) -> bool {
         let differs = self.entries.get(id).is_some_and(|entry| entry.unverified() != unverified);
         if differs {
@@ -122,7 +121,7 @@ impl View {
         &mut self.access
     }
 
-    /// Adapts the mesh to the rings. Returns the members that this node must dial in addition.
+    /// Adapts the mesh to the rings. Returns the members that this node must newly dial.
     pub(crate) fn update_topology(&mut self, mesh_max: usize) -> Vec<NodeId> {
         let was_partial = self.topology.is_partial();
         let new_neighbours = self.topology.update(&self.rings, mesh_max);
@@ -184,7 +183,7 @@ impl View {
         self.entries.contains_key(id)
     }
 
-    /// Our belief about a member.
+    /// A member's generation, incarnation and state in this view.
     pub(crate) fn version(&self, id: &NodeId) -> Option<Version> {
         self.get(id).map(Entry::version)
     }
@@ -212,7 +211,7 @@ impl View {
         self.topology.includes(id) || !self.is_online(id)
     }
 
-    /// The mean stall that a member advertises, at least the profile's floor.
+    /// The mean stall that a member advertises, at least the profile's minimum.
     pub(crate) fn stall_mean(&self, config: &Config, id: &NodeId) -> Duration {
         let floor = config.profile.stall_floor();
         self.get(id).map_or(floor, |entry| entry.stall_mean(floor))

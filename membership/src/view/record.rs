@@ -32,7 +32,7 @@ pub enum AnnouncedState {
 pub struct Statement {
     /// The overlay.
     pub overlay: OverlayId,
-    /// The subject.
+    /// The subject: the member that the statement describes and that signs it.
     pub id: NodeId,
     /// The subject's generation.
     pub generation: Generation,
@@ -182,7 +182,8 @@ impl Record {
             return Err(RecordError::TooLarge);
         }
         tag::check(&s.tags).map_err(|_| RecordError::Tags)?;
-        // Members of older versions stay known, with their addresses: they are refused at admission until they are updated.
+        // Members with an older wire protocol stay known, with their addresses: they are refused at admission until they are
+        // updated.
         if s.protocols.0 > PROTOCOL_VERSION {
             return Err(RecordError::Protocol);
         }
@@ -213,7 +214,7 @@ impl Record {
         &self.grant
     }
 
-    /// The belief that the record establishes.
+    /// The generation, incarnation and state that the record announces.
     pub fn version(&self) -> Version {
         Version {
             generation: self.statement.generation,

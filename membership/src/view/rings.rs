@@ -137,7 +137,7 @@ impl Rings {
         self.members
     }
 
-    /// Our subjects. Each ring skips at most seven members, so eight successors are enough.
+    /// The members that this node pings. Each ring skips at most seven members, so eight successors are enough.
     pub(crate) fn subjects(&self) -> BTreeSet<NodeId> {
         let mut subjects = BTreeSet::new();
         for ring in &self.rings {

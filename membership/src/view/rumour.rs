@@ -8,8 +8,8 @@
 //! - a claim is accepted only for the incarnation whose record is known. For any other one, the receiver requests the
 //!   record first. So no claim can refer to a member or an incarnation that never existed.
 //!
-//! A member stays in the view in every state, so an old rumour never brings it back to life. In the functions below, `known` is the
-//! current belief about the member, or `None` if it is unknown.
+//! A member stays in the view in every state, so an old rumour never brings it back to life. In the functions below, `known` is
+//! the member's current version in the view, or `None` if it is unknown.
 //!
 //! `merge` and `local` call these functions and then act on the result (timers, dials, events); the
 //! model checker runs the same functions through every order of arrival.
@@ -25,7 +25,7 @@ pub enum RecordDecision {
     Stale,
     /// Refuse the record: the incarnation is too far above the known one.
     TooFarAhead,
-    /// Accept the record if the signature is valid: the member is in the view with this belief.
+    /// Accept the record if the signature is valid: the member is in the view with this version.
     Accept,
 }
 
@@ -40,15 +40,15 @@ pub enum ClaimDecision {
     Accept,
 }
 
-/// The decision on a peer's belief about this node.
+/// The decision on the version that a peer holds for this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SelfDecision {
-    /// Ignore the belief: it is no accusation or is outdated, or this node has stopped.
+    /// Ignore the version: it is no accusation or is outdated, or this node has stopped.
     Ignore,
-    /// Request the record: the belief names a newer generation, so another process uses our key.
+    /// Request the record: the version names a newer generation, so another process uses our key.
     NewerGeneration,
-    /// Refuse the belief, because this node never had that incarnation. Refuting it would let one liar raise our
-    /// incarnation in steps that peers refuse.
+    /// Refuse the version, because this node never had that incarnation. Refuting it would let one liar raise our incarnation
+    /// in steps that peers refuse.
     UnknownIncarnation,
     /// Refute the accusation.
     Refute,
@@ -63,6 +63,7 @@ pub fn on_record(known: Option<Version>, received: Version) -> RecordDecision {
     }
 }
 
+/// Whether the incarnation of `received` is too far above the `known` one.
 fn is_jump(known: Version, received: Version) -> bool {
     known.generation == received.generation
         && received.incarnation.get() > known.incarnation.get().saturating_add(INCARNATION_STEP_MAX)
@@ -88,7 +89,7 @@ pub fn is_wanted(known: Option<Version>, received: Version) -> bool {
     known.is_none_or(|version| received > version)
 }
 
-/// Decides how to react to a peer's belief about this node; `own` is the version of our newest record.
+/// Decides how to react to the version that a peer holds for this node; `own` is the version of our newest record.
 pub fn on_self(own: Version, received: Version) -> SelfDecision {
     let is_accused = matches!(received.state, State::Suspect | State::Down);
     if received.generation != own.generation {

@@ -1,8 +1,8 @@
-//! Beliefs about a member, and their order.
+//! A member's version (generation, incarnation, state), and the order of versions.
 //!
-//! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation by state. Here
-//! a restart has a new *generation*, which ranks above all incarnations of the previous one. Beliefs are therefore
-//! totally ordered, merging takes the larger one, and every order of arrival gives the same result.
+//! SWIM (Das, Gupta, Motivala 2002, section 4.2) orders rumours by incarnation, and at equal incarnation by state. Here a
+//! restart has a new *generation*, which ranks above all incarnations of the previous one. Versions are therefore totally
+//! ordered, merging takes the larger one, and every order of arrival gives the same result.
 
 use chinwag_base::{Generation, Incarnation};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ pub enum State {
 }
 
 impl State {
-    /// Whether the member takes part: it is observed, and asked for indirect probes.
+    /// Whether the member takes part in the protocol: it is observed, and asked for indirect probes.
     pub const fn is_online(self) -> bool {
         matches!(self, State::Alive | State::Suspect)
     }
@@ -40,12 +40,12 @@ impl fmt::Display for State {
     }
 }
 
-/// A belief about one member. Of two versions, the larger wins.
+/// A member's generation, incarnation and state. Of two versions, the larger wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// The member's generation.
     pub generation: Generation,
-    /// The member's version number within that generation.
+    /// The member's SWIM incarnation number within that generation.
     pub incarnation: Incarnation,
     /// The member's state at that incarnation.
     pub state: State,

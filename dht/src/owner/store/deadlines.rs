@@ -1,4 +1,4 @@
-//! The rows of a store, indexed by the times at which they are hidden or deleted.
+//! The rows of a store, indexed by the times at which they are hidden (as expired) or deleted.
 
 use crate::distance::Id;
 use crate::index_entry::IndexEntry;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 pub(in crate::owner) struct Deadlines {
     /// Visible rows, by expiry.
     visible: BTreeSet<(WallTime, Id)>,
-    /// Hidden rows, by expiry.
+    /// Rows that are hidden as expired, by expiry.
     hidden: BTreeSet<(WallTime, Id)>,
     /// Hidden rows and tombstones, by the end of their retention.
     retained: BTreeSet<(Uptime, Id)>,
@@ -63,7 +63,7 @@ impl Deadlines {
         self.retained.iter().copied()
     }
 
-    /// Tombstones that wait for members, with their arrival, the oldest first.
+    /// Tombstones that wait for all members to be in sync, with their arrival, the oldest first.
     pub(in crate::owner) fn unsynced(&self) -> impl Iterator<Item = (Uptime, Id)> + '_ {
         self.unsynced.iter().copied()
     }
