@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_check_is_healthy_without_problems() {
+    fn a_check_report_is_healthy_if_no_finding_needs_action() {
         let check = |findings| Check::new(None, "/d".into(), None, None, findings);
         assert!(check(vec![Finding::good("rows", "a"), Finding::unknown("live", "b")]).healthy);
         assert!(!check(vec![Finding::bad("rows", "one is damaged", "chinwag leave")]).healthy);

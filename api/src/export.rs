@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_any_flipped_bit_is_refused() {
+    fn an_export_with_any_flipped_bit_is_refused() {
         let file = encode(&cells()).into_bytes();
         for bit in 0..8 * (file.len() - 1) {
             let mut flipped = file.clone();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_one_of_its_lines_is_refused() {
+    fn an_export_with_a_missing_line_is_refused() {
         let file = encode(&cells());
         for line in file.split_inclusive('\n') {
             assert!(read(file.replace(line, "").as_bytes()).is_err(), "without {line}");

@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_has_an_exit_code_and_an_error_status() {
+    fn each_error_kind_has_an_exit_code_and_an_http_error_status() {
         for (place, (kind, exit, status)) in Kind::TABLE.into_iter().enumerate() {
             assert_eq!(kind as usize, place, "{kind:?} is in its own row");
             assert_ne!(exit, Exit::Yes, "{kind:?}");

@@ -54,13 +54,17 @@ pub fn plain(words: &str) -> String {
         if let Some((found, expected)) =
             words.strip_prefix(prefix).and_then(|rest| rest.rsplit_once(", expected "))
         {
-            return format!("{} is expected, not {}", expected_in_json(expected), found_in_json(found));
+            return format!(
+                "{} is expected, not {}",
+                describe_expected_type(expected),
+                describe_found_value(found)
+            );
         }
     }
     words.to_owned()
 }
 
-fn found_in_json(found: &str) -> String {
+fn describe_found_value(found: &str) -> String {
     let found = found.replacen("integer ", "the number ", 1).replacen("floating point ", "the number ", 1);
     let found = found.replacen("string ", "the text ", 1).replacen("boolean ", "", 1);
     match found.as_str() {
@@ -71,7 +75,7 @@ fn found_in_json(found: &str) -> String {
     }
 }
 
-fn expected_in_json(expected: &str) -> String {
+fn describe_expected_type(expected: &str) -> String {
     match expected {
         "a string" | "a borrowed string" => "a text in quotation marks".into(),
         "a map" => "an object".into(),
@@ -114,29 +118,32 @@ mod tests {
 
     #[test]
     fn parse_errors_name_json_types_instead_of_rust_types() {
-        fn why<T: DeserializeOwned>(body: &str) -> String {
+        fn parse_error_text<T: DeserializeOwned>(body: &str) -> String {
             let failure = parse::<T>(body.as_bytes()).map(|_| ()).unwrap_err();
             assert_eq!(failure.kind, Kind::BadRequest);
             failure.because.join("; ")
         }
-        assert_eq!(why::<JoinRequest>(""), "it is empty, and JSON is expected");
-        assert_eq!(why::<JoinRequest>(r#"{"token":"#), "the JSON ends too early");
-        assert_eq!(why::<JoinRequest>("{token}"), "it is not JSON: key must be a string (line 1, column 2)");
-        assert_eq!(why::<JoinRequest>("{}"), "`token` is missing (line 1, column 2)");
+        assert_eq!(parse_error_text::<JoinRequest>(""), "it is empty, and JSON is expected");
+        assert_eq!(parse_error_text::<JoinRequest>(r#"{"token":"#), "the JSON ends too early");
         assert_eq!(
-            why::<JoinRequest>(r#"{"token":5}"#),
+            parse_error_text::<JoinRequest>("{token}"),
+            "it is not JSON: key must be a string (line 1, column 2)"
+        );
+        assert_eq!(parse_error_text::<JoinRequest>("{}"), "`token` is missing (line 1, column 2)");
+        assert_eq!(
+            parse_error_text::<JoinRequest>(r#"{"token":5}"#),
             "a text in quotation marks is expected, not the number `5` (line 1, column 10)"
         );
         assert_eq!(
-            why::<JoinRequest>("[7]"),
+            parse_error_text::<JoinRequest>("[7]"),
             "a text in quotation marks is expected, not the number `7` (line 1, column 2)"
         );
         assert!(
-            why::<InviteRequest>(r#"{"uses":-1}"#)
+            parse_error_text::<InviteRequest>(r#"{"uses":-1}"#)
                 .contains("a whole number from 0 on is expected, not the number `-1`")
         );
         assert!(
-            why::<KeysQuery>(r#"{"patern":"x"}"#)
+            parse_error_text::<KeysQuery>(r#"{"patern":"x"}"#)
                 .starts_with("there is no field `patern`; there is `pattern`, ")
         );
         for body in [

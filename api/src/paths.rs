@@ -99,12 +99,12 @@ fn key_path(base: &str, key: &str, field: &[String]) -> String {
 }
 
 /// Parses the key and the field path from a cell's path; `None` if there is no key, or an escape is malformed.
-pub fn cell_of(path: &str) -> Option<(String, Vec<String>)> {
+pub fn parse_cell_path(path: &str) -> Option<(String, Vec<String>)> {
     parse_key_path(CELLS, path)
 }
 
-/// Like [`cell_of`], for a trace's path.
-pub fn trace_of(path: &str) -> Option<(String, Vec<String>)> {
+/// Like [`parse_cell_path`], for a trace's path.
+pub fn parse_trace_path(path: &str) -> Option<(String, Vec<String>)> {
     parse_key_path(TRACE, path)
 }
 
@@ -167,10 +167,10 @@ mod tests {
         assert_eq!(cell("app/größe ?", &[]), "/v1/cells/app%2Fgr%C3%B6%C3%9Fe%20%3F");
         let field = ["a/b".to_owned(), "c".to_owned()];
         assert_eq!(cell("k", &field), "/v1/cells/k/a%2Fb/c");
-        assert_eq!(cell_of("/v1/cells/k/a%2Fb/c"), Some(("k".into(), field.clone().into())));
-        assert_eq!(trace_of(&trace("k", &field)), Some(("k".into(), field.into())));
+        assert_eq!(parse_cell_path("/v1/cells/k/a%2Fb/c"), Some(("k".into(), field.clone().into())));
+        assert_eq!(parse_trace_path(&trace("k", &field)), Some(("k".into(), field.into())));
         for bad in ["/v1/cells", "/v1/cells/%", "/v1/cells/k/%f"] {
-            assert_eq!(cell_of(bad), None, "{bad}");
+            assert_eq!(parse_cell_path(bad), None, "{bad}");
         }
         assert_eq!(unescape("app%2fa").as_deref(), Some("app/a"));
         for bad in ["%", "%2", "%zz", "%ff"] {
@@ -188,7 +188,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn escaping_round_trips(text in "\\PC{0,40}") {
+        fn percent_encoding_round_trips(text in "\\PC{0,40}") {
             let escaped = escape(&text);
             prop_assert_eq!(unescape(&escaped), Some(text.into()));
         }

@@ -281,7 +281,7 @@ mod tests {
         }
     }
 
-    fn at(ip: &str) -> Address {
+    fn address_with_ip(ip: &str) -> Address {
         Address::new(Transport::Tcp, SocketAddr::new(ip.parse().unwrap(), 7171))
     }
 
@@ -337,7 +337,7 @@ mod tests {
             // A member sorts its own addresses without knowing which machine will dial them.
             ("", "192.168.1.7 2001:db8::1 fd00::1 172.17.0.1 169.254.1.1 127.0.0.1 fe80::1"),
         ] {
-            let parse = |text: &str| text.split_whitespace().map(at).collect::<Vec<_>>();
+            let parse = |text: &str| text.split_whitespace().map(address_with_ip).collect::<Vec<_>>();
             let (own, wanted) = (parse(own), parse(theirs));
             let mut sorted = wanted.clone();
             sorted.sort();

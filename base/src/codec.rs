@@ -55,19 +55,19 @@ pub fn decode<const LIMIT: usize, T: DeserializeOwned>(bytes: &[u8]) -> Result<T
     // bincode's limit counts memory, where an eight-byte number may be encoded in one byte. So a valid frame may count
     // eight times its size. The steps exist because the limit is a type parameter.
     let (value, read) = match bytes.len() {
-        0..=1_024 => bounded::<{ 8 * 1_024 }, T>(bytes),
-        1_025..=16_384 => bounded::<{ 8 * 16_384 }, T>(bytes),
-        16_385..=262_144 => bounded::<{ 8 * 262_144 }, T>(bytes),
-        _ => bounded::<{ 8 * 4_194_304 }, T>(bytes),
+        0..=1_024 => decode_with_memory_limit::<{ 8 * 1_024 }, T>(bytes),
+        1_025..=16_384 => decode_with_memory_limit::<{ 8 * 16_384 }, T>(bytes),
+        16_385..=262_144 => decode_with_memory_limit::<{ 8 * 262_144 }, T>(bytes),
+        _ => decode_with_memory_limit::<{ 8 * 4_194_304 }, T>(bytes),
     }
-    .map_err(|e| DecodeError::Malformed(short(&e.to_string())))?;
+    .map_err(|e| DecodeError::Malformed(truncate_error_text(&e.to_string())))?;
     if read != bytes.len() {
         return Err(DecodeError::Trailing(bytes.len() - read));
     }
     Ok(value)
 }
 
-fn bounded<const MEMORY: usize, T: DeserializeOwned>(
+fn decode_with_memory_limit<const MEMORY: usize, T: DeserializeOwned>(
     bytes: &[u8],
 ) -> Result<(T, usize), bincode::error::DecodeError> {
     let config = bincode::config::standard().with_limit::<MEMORY>();
@@ -75,7 +75,7 @@ fn bounded<const MEMORY: usize, T: DeserializeOwned>(
 }
 
 /// Truncates an error text, so that a peer can't choose its length in the log.
-fn short(text: &str) -> String {
+fn truncate_error_text(text: &str) -> String {
     const CHARS_MAX: usize = 120;
     crate::key::printable(text).chars().take(CHARS_MAX).collect()
 }
@@ -142,13 +142,13 @@ mod tests {
 
     type Nested = Vec<BTreeMap<String, Option<Vec<u64>>>>;
 
-    fn nested() -> impl Strategy<Value = Nested> {
+    fn nested_collections() -> impl Strategy<Value = Nested> {
         use prop::collection::{btree_map, vec};
         vec(btree_map(".{0,20}", prop::option::of(vec(any::<u64>(), 0..20)), 0..5), 0..5)
     }
 
     #[test]
-    fn false_lengths_and_trailing_bytes_are_refused() {
+    fn length_prefixes_beyond_the_input_and_trailing_bytes_are_refused() {
         // A length of 2^63 without any bytes.
         let claim = [&[253u8][..], &(1u64 << 63).to_le_bytes()].concat();
         assert!(matches!(decode::<1_024, Vec<u8>>(&claim), Err(DecodeError::Malformed(_))));
@@ -204,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn round_trip(value in nested()) {
+        fn nested_collections_round_trip(value in nested_collections()) {
             prop_assert_eq!(decode::<65_536, Nested>(&encode(&value)), Ok(value));
         }
 

@@ -132,7 +132,7 @@ impl Key {
     }
 
     /// A bound for range scans: the lowest key that sorts after this key's root and all of the root's fields.
-    pub fn after_root(&self) -> Key {
+    pub fn bound_after_root_fields(&self) -> Key {
         Key(format!("{}{}", self.root_str(), char::from(FIELD as u8 + 1)).into())
     }
 
@@ -147,7 +147,7 @@ impl Key {
     }
 
     /// If this key is beneath `other`: the next field name on the path from `other`.
-    pub fn step_from<'a>(&'a self, other: &Key) -> Option<&'a str> {
+    pub fn next_field_below<'a>(&'a self, other: &Key) -> Option<&'a str> {
         let rest = self.0.strip_prefix(&*other.0)?.strip_prefix(FIELD)?;
         rest.split(FIELD).next()
     }
@@ -335,7 +335,7 @@ mod tests {
             city.parents().map(|key| key.to_string()).collect::<Vec<_>>(),
             ["app/user[address]", "app/user"]
         );
-        assert_eq!((city.step_from(&root), city.step_from(&name)), (Some("address"), None));
+        assert_eq!((city.next_field_below(&root), city.next_field_below(&name)), (Some("address"), None));
         assert_eq!(root.field("a/b").unwrap().root().field("x").unwrap().namespace(), "app");
         assert_eq!("plain".parse::<Key>().unwrap().field("a/b").unwrap().namespace(), "");
         let near: Vec<Key> =
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_bounded() {
+    fn values_over_the_size_limit_are_refused() {
         assert!(Value::new(vec![0; VALUE_BYTES_MAX]).is_ok());
         assert!(matches!(Value::new(vec![0; VALUE_BYTES_MAX + 1]), Err(KeyError::ValueTooLong { .. })));
     }

@@ -112,7 +112,7 @@ pub const WAIT_UNREACHABLE_MS: u64 = 1_000;
 pub const SYNC_STUCK_MS: u64 = 60_000;
 /// Minimum time between two disk writes of the members' acknowledged clocks. After a crash, writes acknowledged within this
 /// time may be reported as existing only on this machine.
-pub const ACKNOWLEDGED_STORE_MS: u64 = 10_000;
+pub const ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS: u64 = 10_000;
 /// Clients with an open `--wait`. Each costs a row and a scan per acknowledgement.
 pub const WAITS_MAX: usize = 4_096;
 
@@ -218,7 +218,7 @@ pub const INBOX_PEER_BYTES_MAX: usize = 1024 * 1024;
 pub const INBOX_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Share of the driver's time spent answering one peer's requests for entries and cells. A new member takes about ten times
 /// longer to store an answer than the sender takes to build it, so the limit barely delays it.
-pub const ANSWER_PERCENT_MAX: u32 = 10;
+pub const ANSWER_TIME_PERCENT_MAX: u32 = 10;
 /// Driver time that answers to one peer's requests may take in a single burst: enough for more than 160,000 cells.
 pub const ANSWER_BURST_MS_MAX: u64 = 250;
 /// Undecodable frames after which a connection is closed.
@@ -339,19 +339,19 @@ pub const CELL_REMOVALS_MAX: usize = 1_024;
 pub const JOINED_CELL_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 4 * 3;
 /// Write counters that a DHT coordinator keeps, selected by a key's id. Keys that share a counter have gaps in their causal
 /// contexts.
-pub const COUNTERS_MAX: usize = 65_536;
+pub const DHT_WRITE_COUNTERS_MAX: usize = 65_536;
 /// Open DHT operations of clients. Each keeps a record in memory and queries several owners.
 pub const DHT_OPERATIONS_MAX: usize = 4_096;
 /// Total size in bytes of the open DHT operations.
 pub const DHT_OPERATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Recently seen cells cached by a coordinator, so that the next put needs no read.
-pub const SEEN_CELLS_MAX: usize = 1_024;
+pub const DHT_CACHED_CELLS_MAX: usize = 1_024;
 /// Records waiting for an owner's disk; further puts are refused.
 pub const STAGED_RECORDS_MAX: usize = 4_096;
 /// Bytes of records waiting for an owner's disk.
 pub const STAGED_RECORD_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Concurrent blob reads from disk; further requests are answered "busy".
-pub const LOADS_MAX: usize = 256;
+pub const BLOB_READS_MAX: usize = 256;
 /// Records scanned per `handle` call when comparing owners: some microseconds each.
 pub const SCAN_RECORDS_MAX: usize = 256;
 /// Records in one offer to another owner.
@@ -370,7 +370,7 @@ pub const PUSH_PEERS_MAX: usize = 32;
 /// first entry.
 pub const INITIAL_EAGER_PEERS: usize = 12;
 /// Entries whose first sender along the tree is recorded, to recognise superfluous connections.
-pub const RELAYED_MAX: usize = 4_096;
+pub const TREE_FIRST_SENDERS_MAX: usize = 4_096;
 /// Peers asked at the same time for an announced entry that didn't arrive. More than one, because a frame was already lost and
 /// a request may be lost too.
 pub const GRAFTS_AT_ONCE_MAX: usize = 3;
@@ -398,7 +398,7 @@ pub const REPORT_PARTS_MAX: usize = BULK_QUEUE_BYTES_MAX / CLOCK_PART_BYTES_MAX 
 /// Size of the clock in one acknowledgement, in bytes.
 pub const ACK_BYTES_MAX: usize = 64 * 1024;
 /// Ranges of refused dots that are in back-off before they are requested again.
-pub const REFUSED_RUNS_MAX: usize = 4_096;
+pub const REFUSED_DOT_RANGES_MAX: usize = 4_096;
 /// Symbols in one sketch: 1.5 MiB in memory, which can decode a difference of about 48,000. Up to this length the
 /// arithmetic of `crdt::sketch` fits 64 bits.
 pub const SKETCH_SYMBOLS_MAX: usize = 65_536;

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_ordered_by_severity() {
+    fn member_health_values_are_ordered_by_severity() {
         let values = [
             MemberHealth::BLANK,
             MemberHealth::STOPPED,
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_has_a_kind_and_round_trips() {
+    fn every_byte_decodes_to_a_health_kind_and_round_trips() {
         let kinds: Vec<HealthKind> = (0..=255).map(|byte| MemberHealth::from_byte(byte).kind()).collect();
         assert!(kinds.is_sorted());
         assert!((0..=255).all(|byte| MemberHealth::from_byte(byte).byte() == byte));

@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn matching_agrees_with_the_reference(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
+        fn pattern_matching_agrees_with_a_naive_implementation(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
             let (p, k): (Vec<char>, Vec<char>) = (pattern.chars().collect(), key.chars().collect());
             prop_assert_eq!(matches(&pattern, &key), matches_naively(&p, &k));
         }

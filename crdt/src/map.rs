@@ -33,7 +33,7 @@ impl Replica {
         let own = self.store().lease_index().shown(key, cell).read();
         let mut fields = Vec::new();
         while let Some(&(next, cell)) = rest.peek()
-            && let Some(name) = next.step_from(key)
+            && let Some(name) = next.next_field_below(key)
         {
             let read = if next.as_str().len() == key.as_str().len() + 1 + name.len() {
                 rest.next();
@@ -102,7 +102,7 @@ impl Replica {
         // The scan starts at `after` where possible, so later pages cost no more than the first.
         let from = after.parse::<Key>().ok().filter(|after| after.as_str() >= prefix);
         let all = from.is_none().then(|| self.keys_with_prefix(prefix));
-        let rest = from.map(|from| self.roots(Bound::Included(from.after_root()), prefix));
+        let rest = from.map(|from| self.roots(Bound::Included(from.bound_after_root_fields()), prefix));
         rest.into_iter().flatten().chain(all.into_iter().flatten()).filter(move |key| key.as_str() > after)
     }
 
@@ -125,7 +125,7 @@ impl Replica {
             let root = matching.find(|(key, cell)| self.shows(key, cell))?.0.root();
             // One search skips the other fields of a map.
             if cells.peek().is_some_and(|(next, _)| next.is_beneath(&root)) {
-                cells = self.store().range(root.after_root()..).peekable();
+                cells = self.store().range(root.bound_after_root_fields()..).peekable();
             }
             Some(root)
         })

@@ -274,7 +274,7 @@ impl Handle {
                     .hint("chinwag doctor    examines its store"))
             }
             StopReason::Superseded | StopReason::Outdated(_) => {
-                let failure = self.state.data_dir().superseded();
+                let failure = self.state.data_dir().superseded_failure();
                 Err(match self.state.data_dir().check_not_superseded() {
                     Ok(()) => failure
                         .because("that could not be recorded on the disk: a start here stops the other copy"),

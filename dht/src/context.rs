@@ -4,7 +4,7 @@ use crate::distance::Id;
 use crate::event::Event;
 use crate::io::{Config, LoadId, Output};
 use crate::message::{Message, RpcId};
-use chinwag_base::limits::LOADS_MAX;
+use chinwag_base::limits::BLOB_READS_MAX;
 use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
 use std::collections::{BTreeMap, VecDeque};
@@ -129,7 +129,7 @@ impl Context {
     }
 
     pub(crate) fn can_load(&self) -> bool {
-        self.loads.len() < LOADS_MAX
+        self.loads.len() < BLOB_READS_MAX
     }
 
     /// Requests a blob's bytes from the disk.

@@ -2,7 +2,7 @@
 
 use crate::Spans;
 use chinwag_base::Moment;
-use chinwag_base::limits::REFUSED_RUNS_MAX;
+use chinwag_base::limits::REFUSED_DOT_RANGES_MAX;
 use chinwag_crdt::Dot;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) struct Backoff {
 impl Backoff {
     /// Adds a refused dot; the first dot sets the shared deadline. A full set is cleared, so its dots are requested again early.
     pub(crate) fn insert(&mut self, dot: Dot, now: Moment, delay: Duration) {
-        if self.dots.runs() >= REFUSED_RUNS_MAX {
+        if self.dots.runs() >= REFUSED_DOT_RANGES_MAX {
             self.dots = Spans::default();
         }
         self.expire(now);

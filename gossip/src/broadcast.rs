@@ -28,7 +28,7 @@ use crate::context::Context;
 use crate::message::{fits, frames, parts};
 use crate::state::State;
 use crate::{Message, Path};
-use chinwag_base::limits::{ACK_BYTES_MAX, INITIAL_EAGER_PEERS, PUSH_PEERS_MAX, RELAYED_MAX};
+use chinwag_base::limits::{ACK_BYTES_MAX, INITIAL_EAGER_PEERS, PUSH_PEERS_MAX, TREE_FIRST_SENDERS_MAX};
 use chinwag_base::{Lane, Moment, NodeId, ReplicaId};
 use chinwag_crdt::{Bundle, Dot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -103,7 +103,7 @@ impl Broadcast {
     }
 
     fn record_first_copy(&mut self, dot: Dot, from: Option<NodeId>) {
-        if self.order.len() >= RELAYED_MAX
+        if self.order.len() >= TREE_FIRST_SENDERS_MAX
             && let Some(oldest) = self.order.pop_front()
         {
             self.copies.remove(&oldest);

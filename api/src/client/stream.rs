@@ -96,7 +96,7 @@ impl Client {
     /// # Errors
     /// An error reply, or a transport error.
     pub async fn events(&self) -> Result<Events, Failure> {
-        self.events_of(EventsQuery::default()).await
+        self.events_with_query(EventsQuery::default()).await
     }
 
     /// Like [`Client::events`], but `query` can set a minimum level and request past events. Past events precede
@@ -104,7 +104,7 @@ impl Client {
     ///
     /// # Errors
     /// An error reply, or a transport error.
-    pub async fn events_of(&self, query: EventsQuery) -> Result<Events, Failure> {
+    pub async fn events_with_query(&self, query: EventsQuery) -> Result<Events, Failure> {
         Ok(Stream::of(self.open(&(paths::EVENTS.to_owned() + &paths::query(&query))).await?))
     }
 }

@@ -303,12 +303,14 @@ impl AccessList {
     /// # Errors
     /// Why the node is not a member at `now`.
     pub fn rights<'a>(&'a self, presented: &'a Grant, now: WallTime) -> Result<&'a Grant, Exclusion<'a>> {
-        if let Some(grant) =
-            self.grants(presented).filter(|grant| end(grant) > now).max_by_key(|grant| precedence(grant))
+        if let Some(grant) = self
+            .grants(presented)
+            .filter(|grant| expiry_or_max(grant) > now)
+            .max_by_key(|grant| precedence(grant))
         {
             return Ok(grant);
         }
-        Err(match self.grants(presented).max_by_key(|grant| (end(grant), grant.role())) {
+        Err(match self.grants(presented).max_by_key(|grant| (expiry_or_max(grant), grant.role())) {
             Some(last) => Exclusion::Ended(last),
             None => Exclusion::Removed(self.removal_that_voids(presented)),
         })
@@ -374,13 +376,13 @@ impl AccessList {
     }
 }
 
-fn end(grant: &Grant) -> WallTime {
+fn expiry_or_max(grant: &Grant) -> WallTime {
     grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX))
 }
 
 /// Orders grants by role, then by end, then by the rank of their signer.
 fn precedence(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
-    (grant.role(), end(grant), Reverse(grant.admins().count()))
+    (grant.role(), expiry_or_max(grant), Reverse(grant.admins().count()))
 }
 
 /// Orders grants before evictions. A member whose inviter is evicted gets a new grant, which peers must receive before the
@@ -527,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn the_grant_with_the_highest_role_and_latest_end_applies() {
+    fn the_grant_with_the_highest_role_and_latest_expiry_applies() {
         let until =
             |ms| Grant::by_admin(&key(1), &founder(), key(2).id(), Role::Member, Some(NOW.plus_ms(ms)));
         let [guest, longer] = [1, 2].map(|ms| until(ms).unwrap());

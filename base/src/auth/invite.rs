@@ -328,7 +328,7 @@ mod tests {
             overlay_name: "home".parse().unwrap(),
             overlay: OverlayHint::of(OverlayId::of_root(&id(9))),
             secret: Secret::from_bytes([5; 10]),
-            addresses: at(&["/ip4/192.168.1.20/tcp/7171", "/ip4/192.168.1.20/udp/7171/quic-v1"]),
+            addresses: parse_addresses(&["/ip4/192.168.1.20/tcp/7171", "/ip4/192.168.1.20/udp/7171/quic-v1"]),
         }
     }
 
@@ -336,7 +336,7 @@ mod tests {
         Keypair::from_secret([seed; 32]).id()
     }
 
-    fn at(addresses: &[&str]) -> Vec<Address> {
+    fn parse_addresses(addresses: &[&str]) -> Vec<Address> {
         addresses.iter().map(|address| address.parse().unwrap()).collect()
     }
 
@@ -379,23 +379,28 @@ mod tests {
     #[test]
     fn a_token_round_trips_any_addresses() {
         for addresses in [
-            at(&[]),
-            at(&["/ip4/10.0.0.1/tcp/9"]),
-            at(&["/ip4/10.0.0.1/tcp/9", "/ip4/10.0.0.1/udp/9/quic-v1"]),
-            at(&["/ip4/10.0.0.1/tcp/9", "/ip4/10.0.0.1/udp/9/quic-v1", "/ip6/fd00::2/udp/9/quic-v1"]),
-            at(&["/ip4/10.0.0.1/tcp/9", "/ip4/10.0.0.1/udp/8/quic-v1"]),
+            parse_addresses(&[]),
+            parse_addresses(&["/ip4/10.0.0.1/tcp/9"]),
+            parse_addresses(&["/ip4/10.0.0.1/tcp/9", "/ip4/10.0.0.1/udp/9/quic-v1"]),
+            parse_addresses(&[
+                "/ip4/10.0.0.1/tcp/9",
+                "/ip4/10.0.0.1/udp/9/quic-v1",
+                "/ip6/fd00::2/udp/9/quic-v1",
+            ]),
+            parse_addresses(&["/ip4/10.0.0.1/tcp/9", "/ip4/10.0.0.1/udp/8/quic-v1"]),
         ] {
             let invite = Invite { addresses, ..invite() };
             assert_eq!(invite.to_string().parse(), Ok(invite));
         }
-        let both =
-            |n: u8| at(&[&format!("/ip4/10.0.0.{n}/tcp/9"), &format!("/ip4/10.0.0.{n}/udp/9/quic-v1")]);
+        let both = |n: u8| {
+            parse_addresses(&[&format!("/ip4/10.0.0.{n}/tcp/9"), &format!("/ip4/10.0.0.{n}/udp/9/quic-v1")])
+        };
         let full = Invite { addresses: (0..ADDRESSES_MAX as u8 / 2).flat_map(both).collect(), ..invite() };
         assert_eq!(full.to_string().parse(), Ok(full));
     }
 
     #[test]
-    fn a_proof_is_valid_between_two_nodes_in_one_direction() {
+    fn an_invite_proof_is_valid_between_two_nodes_in_one_direction() {
         let key = Secret::from_bytes([5; 10]).key();
         let (joiner, inviter, other) = (id(1), id(2), id(3));
         let shown = key.joiner_proof(&joiner, &inviter);

@@ -65,8 +65,9 @@ impl LogsArgs {
         client: &Client,
         since: u64,
     ) -> Result<(), Abort> {
-        let mut events =
-            client.events_of(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) }).await?;
+        let mut events = client
+            .events_with_query(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) })
+            .await?;
         let mut past = Vec::new();
         while let EventItem::Event(event) = events.next().await? {
             past.push(event);

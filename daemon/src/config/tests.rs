@@ -46,7 +46,7 @@ fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
 }
 
 #[test]
-fn the_book_and_the_packaged_file_list_each_setting() {
+fn the_docs_and_the_packaged_config_file_list_each_setting() {
     let read =
         |path: &str| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
     let (book, packaged) = (read("../docs/src/operating/running.md"), read("../packaging/config.toml"));
@@ -79,7 +79,7 @@ fn a_flag_overrides_only_the_same_setting_in_the_config_file() {
 }
 
 #[test]
-fn a_variable_overrides_the_file_and_a_flag_overrides_the_variable() {
+fn an_env_variable_overrides_the_config_file_and_a_flag_overrides_both() {
     // Setting a variable is unsafe, so the test uses a variable that cargo sets.
     let log = |words: &[&str]| {
         let matches = command().mut_arg("log", |flag| flag.env("CARGO_PKG_NAME")).get_matches_from(words);
@@ -92,7 +92,7 @@ fn a_variable_overrides_the_file_and_a_flag_overrides_the_variable() {
 }
 
 #[test]
-fn a_switch_takes_on_or_off_and_is_on_without_a_value() {
+fn a_boolean_flag_takes_on_or_off_and_is_on_without_a_value() {
     let mdns = |file, flags| load(file, flags).unwrap().mdns;
     assert!(mdns("", "") && !mdns("mdns = false", ""));
     assert!(mdns("mdns = false", "--mdns on") && mdns("mdns = false", "--mdns --relay off"));
@@ -112,7 +112,7 @@ fn the_name_precedence_is_flag_then_config_file_then_saved_name_then_host_name()
 }
 
 #[test]
-fn tags_of_the_flag_are_merged_into_those_of_the_file() {
+fn command_line_tags_are_merged_into_the_config_file_tags() {
     let tags = |file, flags| load(file, flags).map(|config| config.tags);
     assert_eq!(tags("", ""), Ok(Tags::new()));
     let merged = tags("[tags]\nrole = 'db'\nrack = '2'", "--tags role=web,zone=a");
@@ -122,20 +122,20 @@ fn tags_of_the_flag_are_merged_into_those_of_the_file() {
 }
 
 #[test]
-fn join_conflicts_with_init_from_any_source() {
+fn the_join_flag_conflicts_with_the_init_setting_wherever_init_is_set() {
     assert!(load("", "--init home --join @invite").unwrap_err().contains("cannot be used with"));
     assert!(load("init = 'home'", "--join @invite").unwrap_err().contains("cannot be used with"));
 }
 
 #[test]
-fn a_relative_path_in_the_file_is_relative_to_the_file() {
+fn a_relative_path_in_the_config_file_is_relative_to_that_file() {
     let config = load("invite_to = 'invite'", "").unwrap();
     assert_eq!(config.invite_to, Some(config.data.join("invite")));
     assert_eq!(load("invite_to = '/a/b'", "").unwrap().invite_to, Some("/a/b".into()));
 }
 
 #[test]
-fn an_unknown_key_is_reported_with_its_position_and_the_nearest_name() {
+fn an_unknown_config_key_is_reported_with_its_line_and_the_most_similar_key() {
     let error = parse_file("name = 'ada'\n  lisen = ['127.0.0.1:0']\n").unwrap_err();
     assert!(error.starts_with("c.toml:2:3: there is no setting `lisen`"), "{error}");
     assert!(error.contains("try: listen"), "{error}");
@@ -145,7 +145,7 @@ fn an_unknown_key_is_reported_with_its_position_and_the_nearest_name() {
 }
 
 #[test]
-fn an_invalid_value_is_reported_with_its_position() {
+fn an_invalid_config_value_is_reported_with_its_line_and_column() {
     for (text, expected) in [
         ("profile = 'quick'", "c.toml:1:11: unknown variant"),
         ("name = 'a b'", "c.toml:1:8: a name has"),
@@ -162,7 +162,7 @@ fn an_invalid_value_is_reported_with_its_position() {
 }
 
 #[test]
-fn the_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
+fn the_config_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
     let name = |bytes: &[u8]| load(bytes, "").map(|config| config.name.to_string());
     assert_eq!(name(b"\xef\xbb\xbfname = 'ada'\r\nmdns = false\r\n").as_deref(), Ok("ada"));
     assert!(name(b"\xff\xfen\0").unwrap_err().contains("the file is UTF-16 text"));

@@ -99,7 +99,8 @@ impl Engine {
             recovery::check_grant(credentials, keypair.id())?;
         }
         // A node that has just joined (it has a `seed`) is not expected to have database files yet.
-        let missing = crate::store::missing::at_start(data_dir, credentials.is_some() && seed.is_none());
+        let missing =
+            crate::store::missing::lost_files_at_start(data_dir, credentials.is_some() && seed.is_none());
         let opened = storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation } = opened;
         let record_store = records::open(&data_dir.records_path())?;

@@ -4,7 +4,7 @@ use crate::config::{Config, ProfileName};
 use crate::events::{LogEvent, Reporter};
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::members;
-use crate::store::state::BadRow;
+use crate::store::state::QuarantinedRow;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Generation, Grant, Keypair, Name, NodeId};
@@ -42,8 +42,8 @@ pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
 }
 
 /// Returns one log event for each run of rows with the same damage, because a lost journal has thousands of bad rows.
-pub(super) fn quarantined(bad_rows: &[BadRow]) -> impl Iterator<Item = LogEvent> {
-    bad_rows.chunk_by(BadRow::eq).map(|same| {
+pub(super) fn quarantined(bad_rows: &[QuarantinedRow]) -> impl Iterator<Item = LogEvent> {
+    bad_rows.chunk_by(QuarantinedRow::eq).map(|same| {
         let event = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
         event.with("rows", same.len()).with("why", same[0].why.as_str())
     })

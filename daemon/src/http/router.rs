@@ -120,7 +120,7 @@ async fn write(daemon: Daemon, body: Body) -> ApiResult {
 }
 
 async fn cell(daemon: Daemon, headers: HeaderMap, uri: Uri, Query(query): Query<CellQuery>) -> ApiResult {
-    let (key, field) = paths::cell_of(uri.path()).ok_or_else(invalid_path)?;
+    let (key, field) = paths::parse_cell_path(uri.path()).ok_or_else(invalid_path)?;
     // chinwag's own client always escapes slashes in keys, so it needs no hint about unescaped slashes.
     let is_own_client =
         headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"chinwag/"));
@@ -135,7 +135,7 @@ async fn cells(daemon: Daemon, Query(query): Query<CellsQuery>) -> ApiResult {
 }
 
 async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
-    let (key, field) = paths::trace_of(uri.path()).ok_or_else(invalid_path)?;
+    let (key, field) = paths::parse_trace_path(uri.path()).ok_or_else(invalid_path)?;
     json(ops::trace::trace(&daemon, &key, &field).await)
 }
 

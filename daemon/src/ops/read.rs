@@ -5,7 +5,7 @@ use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::events::bus::Subscription;
-use crate::store::convert::{cell_kind, cell_of, content};
+use crate::store::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::{
     Cell, CellKind, CellQuery, Cells, CellsQuery, Failure, KeyRow, Keys, KeysQuery, Kind, paths,
@@ -70,7 +70,7 @@ fn no_such_key(key: &Key, candidates: &[Key], may_be_unescaped: bool) -> Failure
 pub(crate) fn to_cell(node: &Node, reporter: &Reporter, key: &Key, read: &Read, siblings: bool) -> Cell {
     let replica = node.gossip().replica();
     let content = content(read, siblings, &|dot| reporter.name(&dot.replica.node));
-    Cell { version: replica.version(key), ..cell_of(key, content, &replica.expiries(key)) }
+    Cell { version: replica.version(key), ..to_api_cell(key, content, &replica.expiries(key)) }
 }
 
 /// Returns one page of cells. A former member may still call it, to export its keys.

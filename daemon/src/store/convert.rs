@@ -8,7 +8,7 @@ use chinwag_crdt::{Dot, Kind, Lease, Read};
 pub(crate) const ID_SUFFIX_CHARS: usize = 4;
 
 /// The API cell of a key or field, without a version.
-pub(crate) fn cell_of(key: &Key, content: Content, expiries: &[chinwag_crdt::Expiry]) -> Cell {
+pub(crate) fn to_api_cell(key: &Key, content: Content, expiries: &[chinwag_crdt::Expiry]) -> Cell {
     let field = |key: &Key| key.fields().map(str::to_owned).collect();
     let expiry = |expiry: &chinwag_crdt::Expiry| Expiry {
         field: field(&expiry.key),

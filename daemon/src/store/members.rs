@@ -130,7 +130,7 @@ mod tests {
         OverlayId::of_root(&root().id())
     }
 
-    fn with_an_eviction() -> Arc<StoredMembers> {
+    fn members_with_an_eviction() -> Arc<StoredMembers> {
         let node = Keypair::from_secret([2; 32]).id();
         let eviction = Removal::by_root(&root(), node, "bob".parse().unwrap(), WallTime::default());
         Arc::new(StoredMembers {
@@ -140,12 +140,12 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_or_corrupt_file_is_an_error() {
+    fn a_truncated_or_corrupt_members_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("members");
         assert_eq!(read(&path, overlay()), Ok(None));
-        write(&path, overlay(), &with_an_eviction()).unwrap();
-        assert_eq!(read(&path, overlay()).unwrap().as_ref(), Some(&*with_an_eviction()));
+        write(&path, overlay(), &members_with_an_eviction()).unwrap();
+        assert_eq!(read(&path, overlay()).unwrap().as_ref(), Some(&*members_with_an_eviction()));
         let other = OverlayId::of_root(&Keypair::from_secret([3; 32]).id());
         assert_eq!(read(&path, other), Ok(None));
         let bytes = std::fs::read(&path).unwrap();
@@ -161,7 +161,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("missing/members");
         let mut writer = MembersWriter::start(path.clone(), overlay());
-        writer.store(1, with_an_eviction());
+        writer.store(1, members_with_an_eviction());
         assert!(matches!(writer.next_result().await, Some(Err(_))));
         std::fs::create_dir(path.parent().unwrap()).unwrap();
         while writer.next_result().await != Some(Ok(1)) {}

@@ -16,7 +16,7 @@ fn is_missing_or_empty(path: &Path) -> bool {
 }
 
 /// The files of an earlier start that are now missing or empty, each with the consequence. Call it before they are opened.
-pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
+pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'static str)> {
     let (store, records) = (data_dir.store_path(), data_dir.records_path());
     let journal = journal_path(&store);
     let has_store = !is_missing_or_empty(&store);
@@ -44,7 +44,7 @@ pub(crate) fn at_start(data_dir: &DataDir, is_member: bool) -> Vec<(PathBuf, &'s
 }
 
 /// The first file that a running daemon needs for its next start and that has been deleted or emptied: a message, and a hint.
-pub(crate) fn while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
+pub(crate) fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
     const EXPORT: &str = "chinwag export > FILE    saves the keys";
     const RESTORE: &str = "restore the file from a backup";
     let problem =
@@ -82,9 +82,12 @@ mod tests {
     fn data_dir() -> (tempfile::TempDir, DataDir) {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(dir.path()).unwrap();
-        assert_eq!(at_start(&data_dir, true), [], "a first start misses nothing");
+        assert_eq!(lost_files_at_start(&data_dir, true), [], "a first start misses nothing");
         FILES.iter().for_each(|file| fs::write(data_dir.path().join(file), "content").unwrap());
-        assert_eq!((at_start(&data_dir, true), while_running(&data_dir, true)), (vec![], None));
+        assert_eq!(
+            (lost_files_at_start(&data_dir, true), lost_file_while_running(&data_dir, true)),
+            (vec![], None)
+        );
         (dir, data_dir)
     }
 
@@ -93,7 +96,8 @@ mod tests {
         for file in &FILES[..3] {
             let (_dir, data_dir) = data_dir();
             let path = data_dir.path().join(file);
-            let named = || at_start(&data_dir, true).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
+            let named =
+                || lost_files_at_start(&data_dir, true).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
             fs::write(&path, "").unwrap();
             assert_eq!(named().contains(&path), file.ends_with(".redb"), "{file} is empty");
             fs::remove_file(&path).unwrap();
@@ -104,7 +108,7 @@ mod tests {
     #[test]
     fn at_start_reports_the_missing_credentials_of_a_former_member() {
         let (_dir, data_dir) = data_dir();
-        let [(path, _)] = &at_start(&data_dir, false)[..] else { panic!("one file") };
+        let [(path, _)] = &lost_files_at_start(&data_dir, false)[..] else { panic!("one file") };
         assert!(path.ends_with("overlay.toml"));
     }
 
@@ -113,7 +117,7 @@ mod tests {
     fn while_running_reports_each_lost_file() {
         for file in FILES.into_iter().filter(|file| *file != "store.journal") {
             let (_dir, data_dir) = data_dir();
-            let is_named = || while_running(&data_dir, true).unwrap().0.contains(file);
+            let is_named = || lost_file_while_running(&data_dir, true).unwrap().0.contains(file);
             fs::write(data_dir.path().join(file), "").unwrap();
             assert!(is_named(), "{file} is empty");
             fs::remove_file(data_dir.path().join(file)).unwrap();

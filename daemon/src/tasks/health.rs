@@ -63,7 +63,7 @@ async fn check_free_space(state: &State) {
 }
 
 fn check_files(state: &State, is_member: bool) {
-    let deleted = missing::while_running(state.data_dir(), is_member);
+    let deleted = missing::lost_file_while_running(state.data_dir(), is_member);
     let problem = deleted.map(|(message, hint)| Problem::new(ProblemKind::Deleted, message, hint));
     state.reported().set(ProblemKind::Deleted, problem);
 }

@@ -3,7 +3,7 @@
 
 use crate::cell::Cell;
 use crate::distance::Id;
-use chinwag_base::limits::{COUNTERS_MAX, SEEN_CELLS_MAX};
+use chinwag_base::limits::{DHT_CACHED_CELLS_MAX, DHT_WRITE_COUNTERS_MAX};
 use std::collections::BTreeMap;
 
 /// Cells above this size aren't cached.
@@ -36,7 +36,7 @@ impl CellCache {
         self.age += 1;
         self.cells.insert(id, (self.age, cell.clone()));
         self.by_age.insert(self.age, id);
-        if self.cells.len() > SEEN_CELLS_MAX
+        if self.cells.len() > DHT_CACHED_CELLS_MAX
             && let Some((_, oldest)) = self.by_age.pop_first()
         {
             self.cells.remove(&oldest);
@@ -55,9 +55,9 @@ impl CellCache {
     }
 }
 
-/// The index of the dot counter that the key uses, below [`COUNTERS_MAX`].
+/// The index of the dot counter that the key uses, below [`DHT_WRITE_COUNTERS_MAX`].
 fn slot(id: &Id) -> u16 {
-    const { assert!(COUNTERS_MAX == 1 << 16, "a slot is the first two bytes of an id") }
+    const { assert!(DHT_WRITE_COUNTERS_MAX == 1 << 16, "a slot is the first two bytes of an id") }
     let bytes = id.as_bytes();
     u16::from_be_bytes([bytes[0], bytes[1]])
 }
@@ -83,7 +83,7 @@ mod tests {
             let n = turn % 5_000;
             assert!(used.insert((n, mint(n))), "key {n}");
         }
-        assert!(cache.counters.len() <= COUNTERS_MAX);
+        assert!(cache.counters.len() <= DHT_WRITE_COUNTERS_MAX);
     }
 
     #[test]
@@ -91,10 +91,10 @@ mod tests {
         let mut cache = CellCache::default();
         let id = |n: usize| Id::hash(&n.to_be_bytes());
         let cell = crate::testing::put(1, 1, "x");
-        for n in 0..=SEEN_CELLS_MAX {
+        for n in 0..=DHT_CACHED_CELLS_MAX {
             cache.insert(id(n), &cell);
         }
         assert!(cache.get(&id(0)).is_none() && cache.get(&id(1)).is_some());
-        assert_eq!((cache.cells.len(), cache.by_age.len()), (SEEN_CELLS_MAX, SEEN_CELLS_MAX));
+        assert_eq!((cache.cells.len(), cache.by_age.len()), (DHT_CACHED_CELLS_MAX, DHT_CACHED_CELLS_MAX));
     }
 }

@@ -30,38 +30,40 @@ fn choose_runtime(xdg_runtime_dir: Option<OsString>, is_own: impl Fn(&Path) -> b
     // Cron jobs have no $XDG_RUNTIME_DIR, and must find the daemon of the user's session.
     let session = xdg_runtime_dir.map(PathBuf::from).filter(|path| path.is_absolute());
     let session = session.unwrap_or_else(|| Path::new(SESSIONS_DIR).join(uid.to_string()));
-    if is_own(&session) { session.join(APP) } else { in_tmp(uid) }
+    if is_own(&session) { session.join(APP) } else { runtime_dir_in_tmp(uid) }
 }
 
 pub(super) fn runtime_candidates() -> Vec<PathBuf> {
     let (user, sessions) = (User::current(), Path::new(SESSIONS_DIR));
-    let mut dirs: Vec<PathBuf> = of_user(sessions, user.uid()).chain([SERVICE_DIR.into()]).collect();
+    let mut dirs: Vec<PathBuf> =
+        runtime_dirs_of_user(sessions, user.uid()).chain([SERVICE_DIR.into()]).collect();
     if user.is_superuser() {
         let sudo_caller = std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
-        dirs.extend(of_all_users(sessions, sudo_caller));
+        dirs.extend(runtime_dirs_of_all_users(sessions, sudo_caller));
     }
     dirs
 }
 
 /// The runtime directory of a user without a session. A daemon also moves there when its user logs out.
-fn in_tmp(uid: u32) -> PathBuf {
+fn runtime_dir_in_tmp(uid: u32) -> PathBuf {
     format!("/tmp/{APP}-{uid}").into()
 }
 
-fn of_user(sessions: &Path, uid: u32) -> impl Iterator<Item = PathBuf> + use<> {
+fn runtime_dirs_of_user(sessions: &Path, uid: u32) -> impl Iterator<Item = PathBuf> + use<> {
     // Any user can create a directory in /tmp with another user's uid in its name.
-    let tmp = Some(in_tmp(uid)).filter(|path| path.symlink_metadata().is_ok_and(|meta| meta.uid() == uid));
+    let tmp = Some(runtime_dir_in_tmp(uid))
+        .filter(|path| path.symlink_metadata().is_ok_and(|meta| meta.uid() == uid));
     [sessions.join(uid.to_string()).join(APP)].into_iter().chain(tmp)
 }
 
 /// The directories of the user that called `sudo`, then those of the other users with a session.
-fn of_all_users(sessions: &Path, sudo_caller: Option<u32>) -> Vec<PathBuf> {
+fn runtime_dirs_of_all_users(sessions: &Path, sudo_caller: Option<u32>) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(sessions).into_iter().flatten().take(SESSIONS_MAX);
     let mut uids: Vec<u32> =
         entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect();
     uids.sort_unstable();
     uids.retain(|uid| Some(*uid) != sudo_caller);
-    sudo_caller.into_iter().chain(uids).flat_map(|uid| of_user(sessions, uid)).collect()
+    sudo_caller.into_iter().chain(uids).flat_map(|uid| runtime_dirs_of_user(sessions, uid)).collect()
 }
 
 #[cfg(test)]
@@ -86,8 +88,8 @@ mod tests {
             std::fs::create_dir(dir.path().join(user)).unwrap();
         }
         let of = |uid: u32| dir.path().join(format!("{uid}/chinwag"));
-        let dirs = of_all_users(dir.path(), Some(4_294_967_002));
+        let dirs = runtime_dirs_of_all_users(dir.path(), Some(4_294_967_002));
         assert_eq!(dirs, [of(4_294_967_002), of(4_294_967_001), of(4_294_967_003)]);
-        assert!(of_all_users(&dir.path().join("missing"), None).is_empty());
+        assert!(runtime_dirs_of_all_users(&dir.path().join("missing"), None).is_empty());
     }
 }

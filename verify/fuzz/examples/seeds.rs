@@ -458,13 +458,13 @@ fn texts() {
         write("glob", &format!("pattern-{n}"), format!("{pattern}\n{key}").as_bytes());
     }
 
-    use chinwag_api::client::file::manifest::{Child, MAGIC, Manifest, full};
+    use chinwag_api::client::file::manifest::{Child, MAGIC, Manifest, full_child_bytes};
     let child = |n: u8, len| Child { hash: chinwag_api::BlobHash::from_bytes([n; 32]), len };
     for (name, height, children) in [
         ("empty", 0, vec![]),
         ("chunk", 0, vec![child(1, 5)]),
-        ("chunks", 0, vec![child(1, full(0)), child(2, full(0)), child(3, 77)]),
-        ("tall", 2, vec![child(1, full(2)), child(2, 1)]),
+        ("chunks", 0, vec![child(1, full_child_bytes(0)), child(2, full_child_bytes(0)), child(3, 77)]),
+        ("tall", 2, vec![child(1, full_child_bytes(2)), child(2, 1)]),
     ] {
         let blob = Manifest::new(height, children).expect("a manifest").to_blob();
         write("manifest", name, &blob[MAGIC.len()..]);

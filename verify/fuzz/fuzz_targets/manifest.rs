@@ -2,7 +2,7 @@
 //! its children add up.
 #![no_main]
 
-use chinwag_api::client::file::manifest::{CHILDREN_MAX, HEIGHT_MAX, MAGIC, Manifest, full};
+use chinwag_api::client::file::manifest::{CHILDREN_MAX, HEIGHT_MAX, MAGIC, Manifest, full_child_bytes};
 use chinwag_fuzz::{alloc, assert_allocation};
 use libfuzzer_sys::fuzz_target;
 
@@ -17,6 +17,6 @@ fuzz_target!(|bytes: &[u8]| {
         let children = manifest.into_children();
         assert!(height <= HEIGHT_MAX && children.len() <= CHILDREN_MAX);
         assert_eq!(children.iter().map(|child| child.len).sum::<u64>(), len);
-        assert!(children.iter().all(|child| (1..=full(height)).contains(&child.len)));
+        assert!(children.iter().all(|child| (1..=full_child_bytes(height)).contains(&child.len)));
     }
 });

@@ -51,7 +51,8 @@ pub async fn cat(
             }
         }
         let Some(next) = fetches.pop_front() else { break };
-        let bytes = next.chunk().await.map_err(|failure| incomplete(failure, got.bytes, total))?;
+        let bytes =
+            next.chunk().await.map_err(|failure| incomplete_output_failure(failure, got.bytes, total))?;
         writer.write_all(&bytes).await.map_err(|e| output_failure(&e))?;
         got.bytes += bytes.len() as u64;
         got.chunks += 1;
@@ -135,7 +136,7 @@ impl Drop for ChunkFetch {
     }
 }
 
-fn incomplete(failure: Failure, written: u64, total: u64) -> Failure {
+fn incomplete_output_failure(failure: Failure, written: u64, total: u64) -> Failure {
     failure.because(format!("{written} of {total} bytes were received"))
 }
 

@@ -60,7 +60,7 @@ pub enum ManifestError {
 }
 
 /// The number of file bytes below a full child of a manifest of this height.
-pub fn full(height: u8) -> u64 {
+pub fn full_child_bytes(height: u8) -> u64 {
     (0..height).fold(CHUNK_BYTES as u64, |bytes, _| bytes.saturating_mul(CHILDREN_MAX as u64))
 }
 
@@ -72,7 +72,7 @@ impl Manifest {
     pub fn new(height: u8, children: Vec<Child>) -> Result<Self, ManifestError> {
         let len = children.iter().try_fold(0u64, |sum, child| sum.checked_add(child.len));
         let len = len.ok_or(ManifestError::Shape("it is longer than any file"))?;
-        let full = full(height);
+        let full = full_child_bytes(height);
         let Some((last, rest)) = children.split_last() else {
             return match height {
                 0 => Ok(Manifest { height, len: 0, children }),
@@ -147,7 +147,8 @@ mod tests {
     #[test]
     fn a_manifest_with_the_maximum_number_of_children_fits_a_blob() {
         for height in 0..HEIGHT_MAX {
-            let manifest = Manifest::new(height, vec![child(7, full(height)); CHILDREN_MAX]).unwrap();
+            let manifest =
+                Manifest::new(height, vec![child(7, full_child_bytes(height)); CHILDREN_MAX]).unwrap();
             let blob = manifest.to_blob();
             assert!(blob.len() <= RECORD_BYTES_MAX, "{} bytes", blob.len());
             assert_eq!(Manifest::from_blob(&blob), Ok(manifest));
@@ -166,7 +167,7 @@ mod tests {
             (0, vec![child(1, whole + 1)]),
             (0, vec![child(1, whole); CHILDREN_MAX + 1]),
             (HEIGHT_MAX + 1, vec![child(1, 1)]),
-            (HEIGHT_MAX, vec![child(1, full(HEIGHT_MAX)); CHILDREN_MAX]),
+            (HEIGHT_MAX, vec![child(1, full_child_bytes(HEIGHT_MAX)); CHILDREN_MAX]),
         ] {
             let refused = Manifest::new(height, children);
             assert!(matches!(refused, Err(ManifestError::Shape(_))), "{refused:?}");
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_integer_in_a_long_form_is_refused() {
+    fn an_integer_not_in_its_shortest_encoding_is_refused() {
         let shortest = Manifest::new(0, vec![child(1, 5)]).unwrap().to_blob();
         let at = MAGIC.len() + 1;
         assert_eq!(shortest[at], 5, "the length of the file");

@@ -41,17 +41,19 @@ struct TestEnv {
     fake: Fake,
 }
 
-fn test_env(wrong: impl Fn(&FakeRequest) -> Option<FakeResponse> + Send + Sync + 'static) -> TestEnv {
+fn test_env(
+    override_response: impl Fn(&FakeRequest) -> Option<FakeResponse> + Send + Sync + 'static,
+) -> TestEnv {
     let dir = tempfile::tempdir().unwrap();
     let blobs = Blobs::default();
     let kept = blobs.clone();
     let fake = Fake::listen(&dir.path().join("s"), move |request| {
-        wrong(request).unwrap_or_else(|| respond(&kept, request))
+        override_response(request).unwrap_or_else(|| respond(&kept, request))
     });
     TestEnv { client: Client::new(dir.path().join("s")), _dir: dir, blobs, fake }
 }
 
-fn noise(len: usize) -> Vec<u8> {
+fn pseudo_random_bytes(len: usize) -> Vec<u8> {
     let mut x = 1u32;
     let mut next = || {
         x ^= x << 13;
@@ -77,7 +79,7 @@ async fn files_of_all_sizes_round_trip() {
     let env = test_env(|_| None);
     for (len, chunks) in [(0, 0), (1, 1), (CHUNK_BYTES, 1), (CHUNK_BYTES + 1, 2), (20 * CHUNK_BYTES + 7, 21)]
     {
-        let file = noise(len);
+        let file = pseudo_random_bytes(len);
         let added = put(&env, &file).await;
         assert_eq!((added.bytes, added.chunks, added.manifests), (len as u64, chunks, 1));
         assert_eq!(added.expires_unix_ms, Some(9));
@@ -114,7 +116,7 @@ impl tokio::io::AsyncRead for GrowingFile {
 async fn a_growing_file_is_added_up_to_its_first_eof() {
     let env = test_env(|_| None);
     for len in [7, CHUNK_BYTES, CHUNK_BYTES + 7] {
-        let (file, more) = (noise(len), noise(2 * CHUNK_BYTES));
+        let (file, more) = (pseudo_random_bytes(len), pseudo_random_bytes(2 * CHUNK_BYTES));
         let mut growing = GrowingFile(vec![file.clone(), more]);
         let added = add(&env.client, &mut growing, &Default::default(), |_| {}).await.unwrap();
         assert_eq!(added.bytes, len as u64);
@@ -174,7 +176,7 @@ async fn a_chunk_is_retried_after_a_transient_error() {
         let busy = || FakeResponse::error(&Failure::new(Kind::Busy, "too many requests"));
         (failed.fetch_add(1, Ordering::Relaxed) % 5 == 1).then(busy)
     });
-    let file = noise(6 * CHUNK_BYTES);
+    let file = pseudo_random_bytes(6 * CHUNK_BYTES);
     let added = put(&env, &file).await;
     assert!(get(&env, added.hash).await.unwrap().0 == file);
     assert!(env.fake.requests().len() > 14);
@@ -189,7 +191,7 @@ async fn refused_missing_or_corrupt_chunks_fail_without_bad_output() {
     assert_eq!((refused.kind, refusing.fake.requests().len()), (Kind::ReadOnly, 1), "not tried again");
 
     let env = test_env(|_| None);
-    let file = noise(3 * CHUNK_BYTES);
+    let file = pseudo_random_bytes(3 * CHUNK_BYTES);
     let added = put(&env, &file).await;
     let second = BlobHash::of(&file[CHUNK_BYTES..2 * CHUNK_BYTES]);
     env.blobs.lock().unwrap().get_mut(&second).unwrap()[7] ^= 1;

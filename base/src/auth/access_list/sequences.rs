@@ -27,7 +27,7 @@ struct Signed {
 }
 
 impl Signed {
-    fn about(n: u8, invited: Terms) -> Self {
+    fn for_key_number(n: u8, invited: Terms) -> Self {
         let [root, admin, key] = [0, 1, 2 + n].map(|n| Keypair::from_secret([n; 32]));
         let own = Grant::by_root(&root, admin.id(), Role::Admin);
         let grant = |(role, end): Terms| {
@@ -94,7 +94,8 @@ fn explore(keys: &[Signed], list: &AccessList, models: &[Model], steps: usize) -
 fn a_nodes_role_is_the_highest_of_its_valid_grants_until_it_is_removed() {
     for first in [(Role::Reader, None), (Role::Member, Some(20))] {
         let invited = |n| if n == 0 { first } else { (Role::Reader, Some(10)) };
-        let keys: Vec<Signed> = (0..=STEPS_MAX as u8).map(|n| Signed::about(n, invited(n))).collect();
+        let keys: Vec<Signed> =
+            (0..=STEPS_MAX as u8).map(|n| Signed::for_key_number(n, invited(n))).collect();
         let states = explore(&keys, &AccessList::default(), &[Model::invited(&keys[0])], 0);
         assert_eq!(states, 1 + 8 + 64 + 512 + 4_096);
     }

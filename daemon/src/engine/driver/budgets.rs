@@ -1,10 +1,10 @@
 //! Limits the driver's time for each peer's requests for entries and cells, and for duplicate entries that the peer sends.
 //!
 //! Such frames are cheap for the peer to send, but take up to a millisecond to handle. So each lane of a peer has a token bucket
-//! of time, with a capacity of [`ANSWER_BURST_MS_MAX`] and a refill rate of [`ANSWER_PERCENT_MAX`] of real time. While a bucket
+//! of time, with a capacity of [`ANSWER_BURST_MS_MAX`] and a refill rate of [`ANSWER_TIME_PERCENT_MAX`] of real time. While a bucket
 //! is empty, the lane's frames wait in the inbox. A new connection doesn't refill the bucket.
 
-use chinwag_base::limits::{ANSWER_BURST_MS_MAX, ANSWER_PERCENT_MAX};
+use chinwag_base::limits::{ANSWER_BURST_MS_MAX, ANSWER_TIME_PERCENT_MAX};
 use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(crate) struct Budgets {
 impl Budgets {
     /// Charges a lane for a frame. Returns whether its bucket is empty now.
     pub(crate) fn charge(&mut self, source: Source, now: Moment, took: Duration) -> bool {
-        let refill = |time: Duration| time * 100 / ANSWER_PERCENT_MAX;
+        let refill = |time: Duration| time * 100 / ANSWER_TIME_PERCENT_MAX;
         self.full_at.retain(|_, at| *at > now);
         let full_at = self.full_at.entry(source).or_insert(now);
         *full_at += refill(took.min(CHARGE_MAX));
@@ -66,7 +66,7 @@ mod tests {
                 assert_eq!([now - MS, now, now].map(|at| budgets.pop_refilled(at)), [None, Some(PEER), None]);
             }
         }
-        let allowed = ANSWER_BURST_MS_MAX + 1_000 * u64::from(ANSWER_PERCENT_MAX);
+        let allowed = ANSWER_BURST_MS_MAX + 1_000 * u64::from(ANSWER_TIME_PERCENT_MAX);
         assert!(answers.abs_diff(allowed) <= 1, "{answers}");
         assert!(
             !budgets.charge((NodeId::from_bytes([2; 32]), Lane::Bulk), now, MS),

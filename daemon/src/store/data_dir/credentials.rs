@@ -1,6 +1,6 @@
 //! `overlay.toml`: the overlay that this node belongs to, and its grant.
 
-use super::{DataDir, SMALL_FILE_BYTES_MAX, other_format, read_small};
+use super::{DataDir, SMALL_FILE_BYTES_MAX, format_mismatch_failure, read_small};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Grant, Keypair, OverlayId, OverlayName, Role, RootCode, codec, hex};
 use serde::{Deserialize, Serialize};
@@ -83,7 +83,7 @@ impl DataDir {
         let path = self.path().join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
         if let Some(found) = format_of(&text).filter(|found| *found != CREDENTIALS_FORMAT) {
-            return Err(other_format(&path, found, CREDENTIALS_FORMAT));
+            return Err(format_mismatch_failure(&path, found, CREDENTIALS_FORMAT));
         }
         let damaged = |why: String| {
             Failure::new(Kind::Storage, format!("{} is damaged", path.display()))

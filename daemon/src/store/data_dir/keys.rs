@@ -113,13 +113,13 @@ impl DataDir {
     /// If the directory is marked as superseded and still has the same key.
     pub(crate) fn check_not_superseded(&self) -> Result<(), Failure> {
         match (read_small(&self.path().join(SUPERSEDED))?, self.identity()?) {
-            (Some(id), Some(key)) if id.trim() == key.id().to_string() => Err(self.superseded()),
+            (Some(id), Some(key)) if id.trim() == key.id().to_string() => Err(self.superseded_failure()),
             _ => Ok(()),
         }
     }
 
     /// The error of a daemon that was superseded by a newer process with the same key.
-    pub(crate) fn superseded(&self) -> Failure {
+    pub(crate) fn superseded_failure(&self) -> Failure {
         let file = self.path().join(SUPERSEDED);
         Failure::new(Kind::Superseded, "a newer process has taken over this node's key")
             .because(format!("{} was copied, and the copy was started", self.path().display()))

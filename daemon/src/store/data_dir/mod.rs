@@ -60,7 +60,7 @@ pub(crate) struct DataDir {
 }
 
 /// The error for a file of a data directory whose format is `found`, where this build reads only `ours`.
-pub(crate) fn other_format(path: &Path, found: u64, ours: u64) -> Failure {
+pub(crate) fn format_mismatch_failure(path: &Path, found: u64, ours: u64) -> Failure {
     let (version, hint) = if found > ours {
         ("a newer", "run the newer chinwagd again, or another data directory: --data DIR")
     } else {

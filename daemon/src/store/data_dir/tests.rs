@@ -32,7 +32,7 @@ fn key_and_credentials_survive_reopening_and_are_private() {
 }
 
 #[test]
-fn setting_the_store_aside_is_atomic_and_reversible() {
+fn renaming_the_store_for_a_join_is_atomic_and_reversible() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (credentials, _) =
         DataDir::open(other.path()).unwrap().init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
@@ -72,7 +72,7 @@ fn a_members_missing_identity_key_is_an_error_and_is_not_regenerated() {
 }
 
 #[test]
-fn a_second_process_is_refused_with_the_pid_of_the_first() {
+fn opening_a_locked_data_directory_fails_with_the_lock_holders_pid() {
     let dir = tempfile::tempdir().unwrap();
     let _home = DataDir::open(dir.path()).unwrap();
     // A second open file has a lock of its own, as in a second process.
@@ -93,7 +93,7 @@ fn credentials_of_another_format_are_reported_as_a_version_mismatch() {
 }
 
 #[test]
-fn a_superseded_directory_is_refused_until_it_has_a_new_key() {
+fn a_directory_superseded_by_its_copy_is_refused_until_it_has_a_new_key() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     data_dir.keypair(|| [1; 32]).unwrap();

@@ -30,7 +30,7 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     }
     let reader = RecordReader { db: SharedDatabase::new(db, opener(path)) };
     let examined = reader.examine(blobs);
-    examined.map(Some).map_err(|why| super::unreadable(path, &why))
+    examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why))
 }
 
 impl RecordReader {

@@ -24,8 +24,8 @@ mod threads;
 pub(crate) use examine::{ExaminedRecords, examine};
 pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 
-use crate::store::state::BadRow;
-use crate::store::state::database::{META, open_database, read_guarded, unreadable};
+use crate::store::state::QuarantinedRow;
+use crate::store::state::database::{META, open_database, read_guarded, unusable_database_failure};
 use crate::store::state::rows::Checksummed as _;
 use chinwag_api::Failure;
 use chinwag_dht::{Id, IndexEntry};
@@ -52,7 +52,7 @@ pub(crate) struct Opened {
     /// The index.
     pub(crate) records: Vec<IndexEntry>,
     /// Damaged index rows, now in the quarantine.
-    pub(crate) bad_rows: Vec<BadRow>,
+    pub(crate) bad_rows: Vec<QuarantinedRow>,
 }
 
 /// The database and its commit counter.
@@ -84,7 +84,7 @@ fn opener(path: &Path) -> Opener {
 fn load_index(
     db: &Database,
     records: &mut Vec<IndexEntry>,
-    bad_rows: &mut Vec<BadRow>,
+    bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<u64, redb::Error> {
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
@@ -106,7 +106,7 @@ fn load_index(
         for (id, bytes, why) in bad {
             quarantine.insert(id.as_slice(), bytes.as_slice())?;
             index.remove(id.as_slice())?;
-            bad_rows.push(BadRow { table: "index", why });
+            bad_rows.push(QuarantinedRow { table: "index", why });
         }
         commits
     };

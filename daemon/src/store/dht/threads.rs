@@ -28,7 +28,7 @@ pub(crate) enum RecordStorageEvent {
 }
 
 /// A handle on the two threads. The core bounds their queues: it has one batch in flight, and at most
-/// [`LOADS_MAX`](chinwag_base::limits::LOADS_MAX) reads.
+/// [`BLOB_READS_MAX`](chinwag_base::limits::BLOB_READS_MAX) reads.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordStorage {
     batches: Sender<Batch>,

@@ -5,7 +5,7 @@
 
 use super::rows::{Checksummed as _, to_row};
 use super::{ACKNOWLEDGED, Storage};
-use chinwag_base::limits::ACKNOWLEDGED_STORE_MS;
+use chinwag_base::limits::ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS;
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_gossip::Gossip;
@@ -28,9 +28,9 @@ impl AcknowledgedClocks {
         AcknowledgedClocks { stored: gossip.acknowledged(), checked: now }
     }
 
-    /// Stores the clocks if they have changed, at most once in [`ACKNOWLEDGED_STORE_MS`].
+    /// Stores the clocks if they have changed, at most once in [`ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS`].
     pub(crate) fn store_if_due(&mut self, gossip: &Gossip, storage: &Storage, now: Moment) {
-        if now.since(self.checked) >= Duration::from_millis(ACKNOWLEDGED_STORE_MS) {
+        if now.since(self.checked) >= Duration::from_millis(ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS) {
             self.checked = now;
             self.store(gossip, storage);
         }

@@ -19,8 +19,8 @@ const BATCH_ROWS: usize = 4_096;
 const THREADS_MAX: usize = 4;
 
 /// A table whose values are split into rows, keyed by name and index.
-pub(super) trait Pieces: ReadableTable<(&'static str, u32), &'static [u8]> {}
-impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> Pieces for T {}
+pub(super) trait MultiRowTable: ReadableTable<(&'static str, u32), &'static [u8]> {}
+impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> MultiRowTable for T {}
 
 /// The result of reading the table of cells.
 #[derive(Default)]
@@ -28,13 +28,13 @@ pub(super) struct ScannedCells {
     /// The cells whose pieces are all intact.
     pub(super) cells: CellStoreBuilder,
     /// The damaged pieces.
-    pub(super) bad: Vec<BadPiece>,
+    pub(super) bad: Vec<DamagedCellRow>,
     /// The keys of the cells that lack a piece.
     pub(super) keys: BTreeSet<String>,
 }
 
 /// A damaged or misplaced piece of a cell.
-pub(super) struct BadPiece {
+pub(super) struct DamagedCellRow {
     /// The cell key in the table key under which the piece was found. `index` is the other half of the table key.
     pub(super) raw_key: String,
     pub(super) index: u32,
@@ -45,9 +45,9 @@ pub(super) struct BadPiece {
 }
 
 /// Reads every piece of every cell.
-pub(super) fn scan(table: &impl Pieces) -> Result<ScannedCells, redb::Error> {
+pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Error> {
     let mut scanned = scan_except(table, &BTreeSet::new())?;
-    for BadPiece { raw_key, inner_key, .. } in &scanned.bad {
+    for DamagedCellRow { raw_key, inner_key, .. } in &scanned.bad {
         scanned.keys.insert(raw_key.clone());
         scanned.keys.extend(inner_key.iter().map(|key| key.as_str().to_owned()));
     }
@@ -60,7 +60,7 @@ pub(super) fn scan(table: &impl Pieces) -> Result<ScannedCells, redb::Error> {
 }
 
 /// Reads all cells except those with the `excluded` keys.
-fn scan_except(table: &impl Pieces, excluded: &BTreeSet<String>) -> Result<ScannedCells, redb::Error> {
+fn scan_except(table: &impl MultiRowTable, excluded: &BTreeSet<String>) -> Result<ScannedCells, redb::Error> {
     let source = Mutex::new(Source { pieces: table.iter()?, lookahead: None });
     let processors = thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let threads = processors.min(THREADS_MAX).min(table.len()? as usize / BATCH_ROWS + 1);
@@ -147,7 +147,7 @@ impl Batch {
     }
 
     /// Decodes the rows into cells.
-    fn cells(&self, excluded: &BTreeSet<String>, bad: &mut Vec<BadPiece>) -> CellStoreBuilder {
+    fn cells(&self, excluded: &BTreeSet<String>, bad: &mut Vec<DamagedCellRow>) -> CellStoreBuilder {
         let mut cells = CellStoreBuilder::default();
         let mut last: Option<(Key, Vec<Part>)> = None;
         let (mut key_start, mut row_start) = (0, 0);
@@ -167,7 +167,7 @@ impl Batch {
                         }
                     }
                 },
-                piece => bad.push(BadPiece {
+                piece => bad.push(DamagedCellRow {
                     raw_key: raw_key.to_owned(),
                     index,
                     row: row.to_vec(),

@@ -1,6 +1,6 @@
 //! Opening and reading redb databases that may be damaged. A damaged file is reported, never deleted.
 
-use crate::store::data_dir::other_format;
+use crate::store::data_dir::format_mismatch_failure;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::open_private;
 use redb::backends::FileBackend;
@@ -63,7 +63,7 @@ pub(crate) fn open_database(
     cache_bytes: usize,
     format: u64,
 ) -> Result<(SafeDatabase, bool), Failure> {
-    let file = open_private(path).map_err(|e| unreadable(path, &e.to_string()))?;
+    let file = open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
     let is_new = file.metadata().map(|m| m.len() == 0).unwrap_or(false);
     // Opening a file for writing changes it, so its format is read first. After a crash redb can't read it without a repair.
     if let Ok(Ok(db)) = catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
@@ -114,7 +114,7 @@ pub(crate) fn read_guarded<T>(
         Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
         Err(_panic) => "its pages contradict each other".to_owned(),
     };
-    Err(unreadable(path, &why))
+    Err(unusable_database_failure(path, &why))
 }
 
 /// Runs `work` and catches a panic. A panic inside redb isn't printed: it means a damaged file, which the caller reports.
@@ -137,7 +137,7 @@ fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
 }
 
 /// The error for an unusable database, with hints.
-pub(crate) fn unreadable(path: &Path, why: &str) -> Failure {
+pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
     Failure::new(Kind::Storage, format!("the store {} cannot be used", path.display()))
         .because(why)
         .because("it has been left as it is")
@@ -168,8 +168,8 @@ fn check_format(db: &impl ReadableDatabase, path: &Path, format: u64) -> Result<
     };
     match read_guarded(path, read)? {
         Some(found) if found == format => Ok(()),
-        Some(found) => Err(other_format(path, found, format)),
-        None => Err(unreadable(path, "it is a redb database, but not one of chinwag's")),
+        Some(found) => Err(format_mismatch_failure(path, found, format)),
+        None => Err(unusable_database_failure(path, "it is a redb database, but not one of chinwag's")),
     }
 }
 

@@ -3,7 +3,7 @@
 //! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
 //! quarantine it, and let peers repair it.
 
-use super::cells::{Pieces, scan};
+use super::cells::{MultiRowTable, scan};
 use super::database::{ReadError, table};
 use super::invites::OpenInvite;
 use super::rows::Checksummed as _;
@@ -124,7 +124,7 @@ fn read(
 }
 
 /// Checks both copies of the checkpoint's metadata. A start reads only the first intact one.
-fn damaged_metadata_copies(table: &impl Pieces) -> Result<Vec<String>, ReadError> {
+fn damaged_metadata_copies(table: &impl MultiRowTable) -> Result<Vec<String>, ReadError> {
     let mut bad = Vec::new();
     if table.is_empty()? {
         return Ok(bad);

@@ -21,7 +21,7 @@
 
 use super::database::{META, is_disk_full, table};
 use super::rows::{Checksummed as _, to_row};
-use super::tables::{self, BadLogRow, Log};
+use super::tables::{self, DamagedLogRow, Log};
 use chinwag_base::limits::{JOURNAL_BLOCK_BYTES_MAX, JOURNAL_BYTES_MAX};
 use chinwag_crdt::Row;
 use chinwag_os::fs::{FileId, open_private, sync_dir, write_all_at};
@@ -78,7 +78,7 @@ pub(super) struct Content {
     /// Rows with consecutive positions.
     rows: Log,
     /// The damaged rows, which are [`Row::Lost`] in `rows`.
-    bad: Vec<BadLogRow>,
+    bad: Vec<DamagedLogRow>,
 }
 
 /// The rows of one commit.
@@ -112,7 +112,7 @@ impl Journal {
         file.sync_data()?;
         sync_dir(&path.with_file_name("."))?;
         let capacity = JOURNAL_BYTES_MAX.min(file.len()? as usize);
-        let (identity, end_mark) = (identity(&path)?, open_private(&end_mark_path(store)).ok());
+        let (identity, end_mark) = (file_id_and_len(&path)?, open_private(&end_mark_path(store)).ok());
         Ok(Journal { file: Box::new(file), capacity, path, identity, end_mark, content })
     }
 
@@ -127,7 +127,7 @@ impl Journal {
     /// If a write or fsync fails so that it is unknown whether the rows are on disk.
     pub(super) fn append(&mut self, first: u64, rows: &[Row]) -> Result<bool, redb::Error> {
         let Content { id, end, rows: existing, .. } = &mut self.content;
-        if identity(&self.path).ok() != Some(self.identity) {
+        if file_id_and_len(&self.path).ok() != Some(self.identity) {
             return Ok(false);
         }
         let Ok(earlier) = existing.len().try_into() else { return Ok(false) };
@@ -182,7 +182,7 @@ impl Journal {
     }
 }
 
-fn identity(path: &Path) -> io::Result<(FileId, u64)> {
+fn file_id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
     std::fs::metadata(path).map(|meta| (FileId::of(&meta), meta.len()))
 }
 
@@ -209,7 +209,11 @@ impl Content {
         while let Some((offset, (batch, len))) =
             (content.end..bytes.len()).step_by(ALIGN_BYTES).find_map(block_at)
         {
-            content.lose_rows_before(&batch, bytes[content.end..offset].to_vec(), "the checksum is wrong");
+            content.mark_rows_lost_before(
+                &batch,
+                bytes[content.end..offset].to_vec(),
+                "the checksum is wrong",
+            );
             content.rows.extend((batch.first..=u64::MAX).zip(batch.rows.into_owned()));
             (content.id, content.end) = (batch.id, offset + len);
         }
@@ -219,7 +223,7 @@ impl Content {
     /// Adds a [`Row::Lost`] for each row that the end mark counts but the journal lacks.
     fn with_end_mark(mut self, end_mark: &[u8], ids: &[u64]) -> Self {
         if let Some((mark, _)) = Batch::from_block(end_mark, ids) {
-            self.lose_rows_before(
+            self.mark_rows_lost_before(
                 &mark,
                 Vec::new(),
                 "the journal is missing, cut short or damaged at its end",
@@ -230,7 +234,7 @@ impl Content {
     }
 
     /// Marks the missing rows before `batch` as lost. `damaged` are the bytes in their place.
-    fn lose_rows_before(&mut self, batch: &Batch<'_>, mut damaged: Vec<u8>, why: &str) {
+    fn mark_rows_lost_before(&mut self, batch: &Batch<'_>, mut damaged: Vec<u8>, why: &str) {
         let lost = usize::from(batch.earlier).saturating_sub(self.rows.len()) as u64;
         for position in batch.first.saturating_sub(lost)..batch.first {
             self.rows.push((position, Row::Lost));
@@ -244,7 +248,7 @@ impl Content {
         &self.rows
     }
 
-    pub(super) fn bad(&self) -> &[BadLogRow] {
+    pub(super) fn damaged_log_rows(&self) -> &[DamagedLogRow] {
         &self.bad
     }
 }

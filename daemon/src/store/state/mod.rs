@@ -49,7 +49,7 @@ use chinwag_api::Failure;
 use chinwag_base::{Generation, ReplicaId, WallTime};
 use chinwag_crdt::Replica;
 use chinwag_gossip::Recovered;
-use database::{META, ReadError, SafeDatabase, open_database, read_guarded, unreadable};
+use database::{META, ReadError, SafeDatabase, open_database, read_guarded, unusable_database_failure};
 use journal::Journal;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use std::path::{Path, PathBuf};
@@ -82,7 +82,7 @@ pub(crate) struct Opened {
 
 /// A damaged row that was moved to the quarantine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BadRow {
+pub(crate) struct QuarantinedRow {
     /// The name of the table that contained the row.
     pub(crate) table: &'static str,
     /// A description of the damage.
@@ -104,7 +104,8 @@ pub(crate) struct Store {
 pub(crate) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Opened, Failure> {
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let ids = read_guarded(path, || Ok(journal::ids(&db.begin_read()?)?))?;
-    let journal = Journal::open(path, &ids).map_err(|e| unreadable(&journal_path(path), &e.to_string()))?;
+    let journal = Journal::open(path, &ids)
+        .map_err(|e| unusable_database_failure(&journal_path(path), &e.to_string()))?;
     let mut opened =
         Opened { store: Store { db, journal, path: path.to_owned() }, generation: Generation::default() };
     read_guarded(path, || opened.begin(now, entropy))?;
@@ -144,11 +145,12 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
 /// record, and reject all processes after a replacement of the store as outdated.
 fn last_generation(meta: &impl ReadableTable<&'static str, u64>) -> Result<Option<Generation>, redb::Error> {
     let Some(generation) = meta.get(GENERATION)?.map(|v| Generation::new(v.value())) else { return Ok(None) };
-    let is_intact = meta.get(GENERATION_SUM)?.is_some_and(|sum| sum.value() == sum_of(generation));
+    let is_intact =
+        meta.get(GENERATION_SUM)?.is_some_and(|sum| sum.value() == generation_checksum(generation));
     Ok(is_intact.then_some(generation))
 }
 
-fn sum_of(generation: Generation) -> u64 {
+fn generation_checksum(generation: Generation) -> u64 {
     crc32fast::hash(&generation.get().to_le_bytes()).into()
 }
 
@@ -157,14 +159,14 @@ impl Store {
     ///
     /// # Errors
     /// If the store cannot be read or written, or is corrupt.
-    pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<BadRow>), Failure> {
+    pub(crate) fn load(&mut self) -> Result<(Recovered, Vec<QuarantinedRow>), Failure> {
         read_guarded(&self.path, || {
             let (mut txn, mut bad_rows) = (self.db.begin_write()?, Vec::new());
             txn.set_quick_repair(true);
             let state = tables::read(&txn, self.journal.content(), &mut bad_rows)?;
             if bad_rows.is_empty() {
                 txn.abort()?;
-            } else if self.journal.content().bad().is_empty() {
+            } else if self.journal.content().damaged_log_rows().is_empty() {
                 txn.commit()?;
             } else {
                 self.journal.drain(txn, 0)?;
@@ -187,7 +189,7 @@ impl Opened {
             meta.insert("format", FORMAT)?;
             self.generation = Generation::next(last_generation(&meta)?, now, entropy);
             meta.insert(GENERATION, self.generation.get())?;
-            meta.insert(GENERATION_SUM, sum_of(self.generation))?;
+            meta.insert(GENERATION_SUM, generation_checksum(self.generation))?;
 
             txn.open_table(QUARANTINE)?;
             txn.open_table(INVITES)?;

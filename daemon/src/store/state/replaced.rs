@@ -4,7 +4,7 @@
 //! A file is kept for 30 days of uptime after its last line, 2 GiB of them at most. A batch whose deleted values cannot be saved is not committed.
 //! Values that are only overwritten, as many are after each long absence, are saved while the files total less than 1 GiB.
 
-use crate::store::convert::{cell_of, content};
+use crate::store::convert::{content, to_api_cell};
 use chinwag_api::{Cell, export};
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
@@ -60,7 +60,7 @@ fn save_within(
     let failed = |error: std::io::Error| format!("cannot save deleted values in {}: {error}", path.display());
     let used_bytes: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
     let mut file = open_private(&path).map_err(failed)?;
-    let end = end_of_lines(&mut file).map_err(failed)?;
+    let end = end_of_last_complete_line(&mut file).map_err(failed)?;
     let [budget, overwritten_budget] = [bytes_max, bytes_max / 2].map(|max| max.saturating_sub(used_bytes));
     let appended = append(&mut file, end, replaced, budget, overwritten_budget);
     if !matches!(appended, Ok(true)) {
@@ -111,11 +111,11 @@ fn append(
 }
 
 fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
-    cell_of(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
+    to_api_cell(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
 }
 
 /// The offset after the last complete line. A crash may have left a partial line, whose batch was never committed.
-fn end_of_lines(file: &mut File) -> std::io::Result<u64> {
+fn end_of_last_complete_line(file: &mut File) -> std::io::Result<u64> {
     let mut end = file.metadata()?.len();
     let mut block = [0; 4_096];
     while end > 0 {
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_saved_in_daily_files_in_the_export_format() {
+    fn replaced_values_are_saved_in_daily_files_in_the_export_format() {
         let dir = tempfile::tempdir().unwrap();
         let text = |text: &str| chinwag_base::Value::try_from(text.as_bytes().to_vec()).unwrap();
         let value = Read::Register { value: text("v"), siblings: Vec::new() };
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_removed_thirty_days_after_its_last_line() {
+    fn a_backup_file_is_removed_thirty_days_after_its_last_append() {
         let dir = tempfile::tempdir().unwrap();
         let (mut ages, days) = (FileAges::default(), |days: u64| Duration::from_millis(days * DAY_MS));
         fs::write(dir.path().join("store.redb"), "another file").unwrap();

@@ -88,7 +88,7 @@ pub(super) enum Job {
 impl Job {
     /// The log position after which the journal's rows must be moved into the database when this job commits. `None` if
     /// this job leaves the journal unchanged.
-    pub(super) fn drains_after(&self) -> Option<u64> {
+    pub(super) fn journal_drain_position(&self) -> Option<u64> {
         match self {
             Job::Checkpoint { checkpoint, cut } => Some(checkpoint.position.min(*cut)),
             Job::Commit { .. } | Job::Close => Some(0),

@@ -4,10 +4,10 @@
 //! sector. A damaged cell is recorded by its key, and peers repair it. A damaged row of the log becomes [`Row::Lost`],
 //! which marks the state as incomplete.
 
-use super::cells::{BadPiece, Pieces, ScannedCells, scan};
+use super::cells::{DamagedCellRow, MultiRowTable, ScannedCells, scan};
 use super::database::ReadError;
 use super::rows::{Checksummed as _, to_row};
-use super::{BadRow, CELLS, CHECKPOINT, QUARANTINE, ROWS, journal};
+use super::{CELLS, CHECKPOINT, QUARANTINE, QuarantinedRow, ROWS, journal};
 use chinwag_base::{Digest, Key};
 use chinwag_crdt::{CellStoreBuilder, Checkpoint, Clock, Dot, Row, Session};
 use chinwag_gossip::Recovered;
@@ -26,9 +26,9 @@ struct Head {
 }
 
 /// The number of pending removals, or of damaged keys, that one row of the checkpoint holds.
-const ITEMS_PER_PIECE: usize = 1_024;
+const ITEMS_PER_ROW: usize = 1_024;
 /// Maximum bytes of a cell's parts in one row (a *piece*). A larger part gets a row of its own.
-const PIECE_BYTES: usize = 128 * 1024;
+const CELL_ROW_BYTES: usize = 128 * 1024;
 /// The key prefixes of the two copies of the metadata.
 pub(super) const COPIES: [&str; 2] = ["", "copy of "];
 
@@ -57,7 +57,7 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     let mut cells = txn.open_table(CELLS)?;
     for (key, parts) in &checkpoint.cells {
         let text = key.as_str();
-        let pieces = pieces(parts, |part| part.weight());
+        let pieces = group_into_rows(parts, |part| part.weight());
         cells.retain_in((text, pieces.len() as u32)..=(text, u32::MAX), |_, _| false)?;
         for (index, piece) in (0_u32..).zip(pieces) {
             cells.insert((text, index), to_row(&(key, index, piece)).as_slice())?;
@@ -77,10 +77,10 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     lists.push((TRANSFER_CLOCK, transfer_clock.map(|piece| to_row(&piece)).collect()));
     lists.push((
         PENDING_REMOVALS,
-        pending_removals.chunks(ITEMS_PER_PIECE).map(|removals| to_row(&removals)).collect(),
+        pending_removals.chunks(ITEMS_PER_ROW).map(|removals| to_row(&removals)).collect(),
     ));
     lists.push((DIGEST, digest.iter().map(to_row).collect()));
-    lists.push((DAMAGED, damaged.chunks(ITEMS_PER_PIECE).map(|keys| to_row(&keys)).collect()));
+    lists.push((DAMAGED, damaged.chunks(ITEMS_PER_ROW).map(|keys| to_row(&keys)).collect()));
     let mut table = txn.open_table(CHECKPOINT)?;
     table.retain(|_, _| false)?;
     for copy in COPIES {
@@ -107,8 +107,8 @@ pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     Ok(())
 }
 
-/// Groups items into pieces of about [`PIECE_BYTES`].
-fn pieces<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+/// Groups items into pieces of about [`CELL_ROW_BYTES`].
+fn group_into_rows<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut pieces: Vec<Vec<T>> = Vec::new();
     let mut remaining = 0;
     for item in items {
@@ -119,7 +119,7 @@ fn pieces<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -
                 piece.push(item);
             }
             _ => {
-                remaining = PIECE_BYTES.saturating_sub(weight);
+                remaining = CELL_ROW_BYTES.saturating_sub(weight);
                 pieces.push(vec![item]);
             }
         }
@@ -131,7 +131,7 @@ fn pieces<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -
 pub(super) fn read(
     txn: &WriteTransaction,
     journal: &journal::Content,
-    bad_rows: &mut Vec<BadRow>,
+    bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<Recovered, ReadError> {
     let mut head = read_head(&txn.open_table(CHECKPOINT)?)?;
     let damaged_before = head.damaged.len();
@@ -147,7 +147,7 @@ pub(super) fn read(
 }
 
 /// The checkpoint without its cells, from the first intact copy.
-pub(super) fn read_head(table: &impl Pieces) -> Result<Checkpoint, ReadError> {
+pub(super) fn read_head(table: &impl MultiRowTable) -> Result<Checkpoint, ReadError> {
     if table.first()?.is_none() {
         return Ok(Checkpoint::default());
     }
@@ -161,8 +161,8 @@ pub(super) fn read_head(table: &impl Pieces) -> Result<Checkpoint, ReadError> {
     Err(ReadError::Damaged(damaged))
 }
 
-pub(super) fn read_copy(table: &impl Pieces, copy: &str) -> Result<Checkpoint, ReadError> {
-    let head: Head = list(table, copy, HEAD)?
+pub(super) fn read_copy(table: &impl MultiRowTable, copy: &str) -> Result<Checkpoint, ReadError> {
+    let head: Head = read_metadata_rows(table, copy, HEAD)?
         .pop()
         .ok_or_else(|| ReadError::Damaged("the head of the checkpoint is missing".into()))?;
     let transfer_clock = read_clock(table, copy, TRANSFER_CLOCK)?;
@@ -171,21 +171,21 @@ pub(super) fn read_copy(table: &impl Pieces, copy: &str) -> Result<Checkpoint, R
         clock: read_clock(table, copy, CLOCK)?,
         session: head.session.map(|session| Session { clock: transfer_clock, ..session }),
         unsettled: head.unsettled,
-        digest: list::<Digest>(table, copy, DIGEST)?.pop(),
-        pending_removals: list::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
-        damaged: list::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),
+        digest: read_metadata_rows::<Digest>(table, copy, DIGEST)?.pop(),
+        pending_removals: read_metadata_rows::<Vec<(Dot, Key)>>(table, copy, PENDING_REMOVALS)?.concat(),
+        damaged: read_metadata_rows::<Vec<Key>>(table, copy, DAMAGED)?.into_iter().flatten().collect(),
         cells: Vec::new(),
     })
 }
 
-fn read_clock(table: &impl Pieces, copy: &str, name: &str) -> Result<Clock, ReadError> {
+fn read_clock(table: &impl MultiRowTable, copy: &str, name: &str) -> Result<Clock, ReadError> {
     let mut clock = Clock::new();
-    list::<Clock>(table, copy, name)?.iter().for_each(|piece| clock.merge(piece));
+    read_metadata_rows::<Clock>(table, copy, name)?.iter().for_each(|piece| clock.merge(piece));
     Ok(clock)
 }
 
-fn list<T: DeserializeOwned + Serialize>(
-    table: &impl Pieces,
+fn read_metadata_rows<T: DeserializeOwned + Serialize>(
+    table: &impl MultiRowTable,
     copy: &str,
     name: &str,
 ) -> Result<Vec<T>, ReadError> {
@@ -202,15 +202,15 @@ fn list<T: DeserializeOwned + Serialize>(
 fn read_cells(
     txn: &WriteTransaction,
     damaged: &mut BTreeSet<Key>,
-    bad_rows: &mut Vec<BadRow>,
+    bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<CellStoreBuilder, ReadError> {
     let mut table = txn.open_table(CELLS)?;
     let ScannedCells { cells, bad, keys } = scan(&table)?;
     let mut quarantine = txn.open_table(QUARANTINE)?;
-    for BadPiece { raw_key, index, row, why, .. } in bad {
+    for DamagedCellRow { raw_key, index, row, why, .. } in bad {
         let at = [b"cells", raw_key.as_bytes(), &index.to_be_bytes()].concat();
         quarantine.insert(at.as_slice(), row.as_slice())?;
-        bad_rows.push(BadRow { table: "cells", why });
+        bad_rows.push(QuarantinedRow { table: "cells", why });
     }
     for text in keys {
         table.retain_in((text.as_str(), 0)..=(text.as_str(), u32::MAX), |_, _| false)?;
@@ -222,13 +222,13 @@ fn read_cells(
 pub(super) const MISPLACED: &str = "the row is stored under the wrong key";
 
 /// A damaged row of the log: its position, its bytes, and a description of the damage.
-pub(super) type BadLogRow = (u64, Vec<u8>, String);
+pub(super) type DamagedLogRow = (u64, Vec<u8>, String);
 pub(super) type Log = Vec<(u64, Row)>;
 
 fn read_log(
     txn: &WriteTransaction,
     journal: &journal::Content,
-    bad_rows: &mut Vec<BadRow>,
+    bad_rows: &mut Vec<QuarantinedRow>,
 ) -> Result<Log, ReadError> {
     let mut quarantine = txn.open_table(QUARANTINE)?;
     let mut table = txn.open_table(ROWS)?;
@@ -237,7 +237,7 @@ fn read_log(
         quarantine
             .insert([b"log".as_slice(), &position.to_be_bytes()].concat().as_slice(), bytes.as_slice())?;
         table.insert(position, to_row(&(position, Row::Lost)).as_slice())?;
-        bad_rows.push(BadRow { table: "log", why });
+        bad_rows.push(QuarantinedRow { table: "log", why });
     }
     Ok(rows)
 }
@@ -246,7 +246,7 @@ fn read_log(
 pub(super) fn scan_log(
     table: &impl ReadableTable<u64, &'static [u8]>,
     journal: &journal::Content,
-) -> Result<(Log, Vec<BadLogRow>), redb::Error> {
+) -> Result<(Log, Vec<DamagedLogRow>), redb::Error> {
     let (mut rows, mut bad) = (Vec::new(), Vec::new());
     for row in table.iter()? {
         let (position, bytes) = row?;
@@ -260,6 +260,6 @@ pub(super) fn scan_log(
         }
     }
     rows.extend_from_slice(journal.rows());
-    bad.extend_from_slice(journal.bad());
+    bad.extend_from_slice(journal.damaged_log_rows());
     Ok((rows, bad))
 }

@@ -37,7 +37,7 @@ pub(super) struct Loaded {
     pub(super) store: Store,
     generation: Generation,
     pub(super) state: Recovered,
-    pub(super) bad_rows: Vec<BadRow>,
+    pub(super) bad_rows: Vec<QuarantinedRow>,
 }
 
 pub(super) fn open(path: &Path, now: WallTime, entropy: u32) -> Result<Loaded, Failure> {
@@ -323,7 +323,7 @@ async fn write_checkpoint(store: Store, checkpoint: Checkpoint, cut: u64) -> Sto
 /// The clock is stored both in the log and in the checkpoint.
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_transfer_clock_larger_than_one_row_is_recovered() {
+async fn a_state_transfers_clock_larger_than_one_row_is_recovered() {
     let (_dir, path) = temp_store();
     let mut clock = Clock::new();
     for n in 0..=CLOCK_REPLICAS_MAX as u64 {

@@ -214,7 +214,7 @@ impl Writer {
                 Job::Close | Job::Snapshot | Job::Compact { .. } | Job::FlushInvites(_) => {}
             }
         }
-        match jobs.iter().filter_map(Job::drains_after).max() {
+        match jobs.iter().filter_map(Job::journal_drain_position).max() {
             Some(cut) => self.store.journal.drain(txn, cut),
             None => Ok(txn.commit()?),
         }

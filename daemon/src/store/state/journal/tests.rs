@@ -220,7 +220,7 @@ async fn a_checkpoint_keeps_the_log_rows_after_its_truncation_position() {
 }
 
 #[tokio::test]
-async fn a_full_disk_refuses_a_batch_and_keeps_the_earlier_ones() {
+async fn a_batch_fails_on_a_full_disk_and_earlier_batches_survive() {
     let (_dir, path) = temp_store();
     let (faults, all) = (Arc::new(Faults::default()), rows(&entries(5)));
     append_and_crash(&path, 1, &all[..2]);
