@@ -14,7 +14,7 @@ pub struct CellQuery {
     /// Include a register's `siblings` even if the register has only one value. The flag needs no value: `?siblings`.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
-    /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Token>,
     /// How long to wait for the writes in `after` to become visible.
@@ -247,7 +247,7 @@ pub struct KeysQuery {
     /// Only keys that sort after this key. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_write: Option<Token>,
     /// How long to wait for the writes in `after_write` to become visible.
@@ -283,7 +283,7 @@ pub struct CellsQuery {
     /// Only keys that sort after this key. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Reply only once these writes are visible on the daemon; tokens are separated by commas.
+    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_write: Option<Token>,
     /// How long to wait for the writes in `after_write` to become visible.

@@ -25,11 +25,11 @@ pub struct Check {
 /// Counts and digests of a checked store.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct CheckedStore {
-    /// Number of rows in the log.
+    /// Number of rows in the write log.
     pub log_rows: u64,
     /// Number of rows that store cells.
     pub cell_rows: u64,
-    /// Number of rows with checkpoint metadata, such as the clock. Each of these rows is stored twice.
+    /// Number of rows with checkpoint metadata, such as the vector clock. Each of these rows is stored twice.
     pub checkpoint_rows: u64,
     /// Number of rows that store invites.
     pub invite_rows: u64,
@@ -39,17 +39,17 @@ pub struct CheckedStore {
     pub damaged_rows: u64,
     /// All cells, including those without a live value.
     pub cells: u64,
-    /// Keys that are live.
+    /// Number of keys that have a value.
     pub keys: u64,
     /// Number of recorded removals of writes that have not arrived yet.
     pub notes: u64,
     /// Cells that were damaged before and wait for another member to repair them.
     pub unrepaired: u64,
-    /// The position of the newest row of the log.
+    /// The sequence number of the newest row of the write log.
     pub position: u64,
     /// The digest of the state that recovery builds from the store.
     pub digest: Digest,
-    /// The digest of the recovered clock.
+    /// The digest of the recovered vector clock.
     pub clock_digest: Digest,
 }
 
@@ -58,7 +58,7 @@ pub struct CheckedStore {
 pub struct CheckedRecords {
     /// Number of rows in the DHT's record index.
     pub rows: u64,
-    /// Rows that belong to blobs.
+    /// Number of index rows that describe blobs.
     pub blobs: u64,
     /// Whether each blob was read and compared with its hash.
     pub blobs_read: bool,

@@ -9,7 +9,7 @@ pub struct Compacted {
     pub before_bytes: u64,
     /// The size of the store's file after compaction.
     pub after_bytes: u64,
-    /// Number of log entries that are still kept.
+    /// Number of entries that remain in the write log.
     pub log_entries: u64,
     /// The names of the members that still need some of the kept log entries.
     pub log_for: Vec<String>,

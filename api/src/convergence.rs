@@ -28,7 +28,7 @@ pub struct Convergence {
     pub members: u64,
     /// Number of all members, online or not.
     pub of: u64,
-    /// Online members that differ or haven't answered.
+    /// Online members that have a different state or haven't answered.
     pub differing: Vec<String>,
     /// Members that are down or stopped.
     pub missing: Vec<String>,

@@ -1,7 +1,8 @@
 //! Requests and replies for the DHT.
 //!
-//! A *cell* has a key that its writer chooses; a *blob* is addressed by the SHA-256 of its bytes. A reply can list the
-//! members that were contacted, each with its timing and its response ([`DhtTraceEntry`]).
+//! A *cell* has a key that its writer chooses; a *blob* is addressed by the SHA-256 of its bytes. A record's *owners* are the
+//! members nearest to it by XOR distance. A reply can list the members that were contacted, each with its timing and its response
+//! ([`DhtTraceEntry`]).
 
 use crate::bytes::{self, Bytes};
 use crate::cell::Content;
@@ -143,7 +144,7 @@ pub struct DhtCell {
     pub trace: Vec<DhtTraceEntry>,
 }
 
-/// `GET /v1/dht/find/cell/KEY` and `GET /v1/dht/find/blob/HASH`: the holders of a record.
+/// `GET /v1/dht/find/cell/KEY` and `GET /v1/dht/find/blob/HASH`: the members that store a record.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DhtFound {
     /// The record's Kademlia key: `/chinwag/cell/NAME` or `/chinwag/blob/HASH`.
@@ -156,7 +157,7 @@ pub struct DhtFound {
     pub took_ms: f64,
     /// The members that were contacted, the nearest first.
     pub asked: Vec<DhtTraceEntry>,
-    /// If no holder was found: the names of the members that may have the record but could not be asked.
+    /// If no contacted member stores the record: the names of the members that may have the record but could not be asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
 }
@@ -168,7 +169,7 @@ pub struct DhtTraceEntry {
     pub name: String,
     /// The member's id.
     pub id: NodeId,
-    /// The number of members that are nearer to the record.
+    /// The number of members that are nearer to the record by XOR distance.
     pub rank: u64,
     /// Whether the member owns the record. A non-owner is contacted in place of an owner that is slow to respond.
     pub owner: bool,
@@ -282,8 +283,8 @@ pub struct DhtRecordsQuery {
     pub after: Option<String>,
 }
 
-/// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their positions in the key
-/// space. A page can be empty and still not be the last.
+/// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their Kademlia ids. A page can be
+/// empty and still not be the last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtRecords {
     /// The records.

@@ -4,8 +4,8 @@ use crate::MemberState;
 use chinwag_base::{Digest, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The reply to `GET /v1/diff/NAME`. The daemon compares the clocks of the last exchange without contacting the member, so
-/// the member may have received more since.
+/// The reply to `GET /v1/diff/NAME`. The daemon compares the vector clocks of the last anti-entropy exchange without contacting
+/// the member, so the member may have received more since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diff {
     /// The member's name.
@@ -16,11 +16,11 @@ pub struct Diff {
     pub state: MemberState,
     /// Whether the member and the daemon have the same state.
     pub in_sync: bool,
-    /// Whether the member has reported its clock yet.
+    /// Whether the member has reported its vector clock yet.
     pub clock_known: bool,
-    /// The daemon's digest.
+    /// The digest of the daemon's replicated state.
     pub digest: Digest,
-    /// The digest that the member reported last.
+    /// The state digest that the member reported last.
     pub their_digest: Option<Digest>,
     /// Writes that the daemon has and the member has not confirmed.
     pub they_lack: u64,

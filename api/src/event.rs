@@ -1,4 +1,4 @@
-//! Changes and events as they happen, over server-sent events.
+//! Changes to keys and log events as they happen, over server-sent events.
 //!
 //! A stream starts with an event `ready`, once the subscription is active. `GET /v1/watch` then sends `change` events, each
 //! with its [`Position`]. A client that reconnects with a position receives the changes after that position. If those
@@ -18,7 +18,7 @@ pub struct WatchQuery {
     /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
-    /// Resume after this position, which is the position of the last change received. The header `Last-Event-ID`, which
+    /// Resume after this position in the change stream: that of the last change received. The header `Last-Event-ID`, which
     /// browsers send on reconnecting, has the same effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Position>,
@@ -70,7 +70,7 @@ pub enum WatchItem {
 pub struct Ready {
     /// The name of the daemon.
     pub name: String,
-    /// The position at which a watch begins.
+    /// The position in the change stream at which a watch begins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
 }
@@ -95,8 +95,8 @@ pub struct Change {
     /// The operation and its result.
     #[serde(flatten)]
     pub what: AppliedOp,
-    /// The writer's name. A removal learned by state transfer names the sending peer, and a value that its lease hides or
-    /// shows again names this daemon.
+    /// The writer's name. A removal learned by state transfer names the sending peer, and a value that expires, or stops being
+    /// expired, names this daemon.
     pub origin: String,
     /// The time since the write, by the writer's and this daemon's clocks; never negative.
     pub age_ms: u64,
@@ -109,7 +109,7 @@ pub struct Change {
     /// Concurrently written types that the key or field still has. Content of any other type is deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_kinds: Vec<Kind>,
-    /// The position after which a watch can resume. Absent between the cells that follow a reset.
+    /// The position in the change stream after which a watch can resume. Absent between the cells that follow a reset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
 }

@@ -58,7 +58,7 @@ pub enum Kind {
     WaitNotMet,
     /// The condition of a conditional write is false; `because` has the current value.
     ConditionFailed,
-    /// A check has found a fault.
+    /// A diagnostic check has found a problem.
     CheckFailed,
     /// The request or the command line is not valid.
     BadRequest,
@@ -98,7 +98,7 @@ pub enum Kind {
     NotAdmin,
     /// This daemon is no longer a member of its overlay.
     NotMember,
-    /// This daemon is a reader, and only a member or an admin may write.
+    /// This daemon has the read-only role `reader`, and only a member or an admin may write.
     ReadOnly,
     /// The invite has expired.
     InviteExpired,

@@ -19,12 +19,12 @@ pub struct GrantRow {
     pub id: NodeId,
     /// The role; null for an evicted node.
     pub role: Option<Role>,
-    /// An admin's distance from the overlay's root key in appointments, 1 for the founder; null for other roles. An admin
+    /// The length of an admin's chain of grants from the overlay's root key, 1 for the founder; null for other roles. An admin
     /// can evict every member except admins of equal or smaller rank.
     pub rank: Option<usize>,
     /// The admin that signed the grant or eviction; `root` for the overlay's root key.
     pub by: String,
-    /// The expiry of a guest's grant; null if it never expires.
+    /// The grant's expiry; null if the grant never expires.
     pub ends_unix_ms: Option<u64>,
     /// The time of the eviction, by the signer's clock; null for a member.
     pub evicted_unix_ms: Option<u64>,
@@ -53,8 +53,8 @@ pub struct GrantRequest {
 pub struct EvictRequest {
     /// The member's full name or its id.
     pub member: String,
-    /// The overlay's root code, which authorises evicting any member. If this daemon would not be an admin afterwards, the
-    /// code also makes it an admin.
+    /// The overlay's root key as text, which authorises evicting any member. If this daemon would not be an admin afterwards, the
+    /// key also makes it an admin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
     /// If the evicted member is an admin, re-sign its grants and evictions only for these nodes; for all nodes if absent.
@@ -86,7 +86,8 @@ pub struct Evicted {
     pub name: String,
     /// The node's id.
     pub id: NodeId,
-    /// The grants and evictions that this daemon has re-signed, because the evicted admin or its appointees had signed them.
+    /// The grants and evictions that this daemon has re-signed, because the evicted admin, or admins that it appointed, had
+    /// signed them.
     pub renewed: Vec<Renewed>,
     /// Number of connected members that know of the eviction.
     pub informed: usize,

@@ -12,7 +12,8 @@ pub struct HistoryQuery {
     /// The last second that the client has, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<u64>,
-    /// The `rows_rev` of the client's copy. If the daemon's `rows_rev` differs, the reply is the full history.
+    /// The `rows_rev` (revision of the list of members) of the client's copy. If the daemon's `rows_rev` differs, the reply is
+    /// the full history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
 }
@@ -25,7 +26,7 @@ pub struct HistoryQuery {
 pub enum History {
     /// The full history.
     Whole(WholeHistory),
-    /// The seconds after `after`, if the rows are unchanged.
+    /// The seconds after `after`, if the list of members is unchanged.
     Since(HistorySince),
 }
 
@@ -37,7 +38,8 @@ pub struct WholeHistory {
     /// The daemon's generation, in hexadecimal.
     #[serde(with = "crate::status::generation")]
     pub generation: Generation,
-    /// The revision of the list of rows. It changes when a member's row is added or removed, and with each start of the daemon.
+    /// The revision of the list of members that have a row of states. It changes when a member's row is added or removed, and
+    /// with each start of the daemon.
     pub rows_rev: u64,
     /// The members that have a row, in the order of the rows.
     pub members: Vec<HistoryMember>,
@@ -72,9 +74,9 @@ pub struct HistoryRows {
 /// The history since a given second.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistorySince {
-    /// The unchanged revision of the rows.
+    /// The revision of the list of members, the same as in the query.
     pub rows_rev: u64,
-    /// The new seconds.
+    /// The members' states in the seconds after `after`.
     pub seconds: HistoryColumns,
 }
 

@@ -1,10 +1,10 @@
-//! Faults that a lab injects.
+//! Network faults that `chinwag lab` injects into its local test daemons.
 
 use chinwag_base::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// The request and reply of `POST /v1/lab/cut`: the daemon drops all packets to and from these members, and an empty list
-/// heals all cuts. To partition a network, send each daemon the members on the other side.
+/// restores all traffic. To partition a network, send each daemon the members on the other side.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LabCut {
     /// The members to cut off.

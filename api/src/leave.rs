@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// `POST /v1/leave`: hands over the data that only this machine has, leaves the overlay, erases the key and stops the daemon.
+/// `POST /v1/leave`: sends the data that only this machine has to other members, leaves the overlay, erases the key and stops the
+/// daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
@@ -19,8 +20,8 @@ pub struct LeaveReply {
     pub name: String,
     /// The daemon's process id.
     pub pid: u32,
-    /// Whether another member has stored the leave. If not, the remaining members count this node as a member until an admin
-    /// evicts it.
+    /// Whether another member has stored this node's signed statement that it leaves. If not, the remaining members count this
+    /// node as a member until an admin evicts it.
     pub confirmed: bool,
     /// Writes that were not handed over; 0 without `force`.
     pub lost_writes: u64,

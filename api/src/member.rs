@@ -52,7 +52,7 @@ pub enum RemovalReason {
     Left,
     /// The node, or the admin that signed the node's grant, was evicted.
     Evicted,
-    /// The node was a guest, and its grant has expired.
+    /// The node had a time-limited grant, which has expired.
     Expired,
 }
 
@@ -127,9 +127,9 @@ pub struct Member {
     pub rtt_ms: Option<f64>,
     /// The time since the last message from the member.
     pub heard_ms: Option<u64>,
-    /// Operations that this daemon has and the member lacked at the last exchange.
+    /// Operations that this daemon has and the member lacked at the last anti-entropy exchange.
     pub behind: Option<u64>,
-    /// The digest of the member's replicated state at the last exchange.
+    /// The digest of the member's replicated state at the last anti-entropy exchange.
     pub digest: Option<Digest>,
     /// The address of the connection to the member. Without a connection, the member's address that is most likely reachable
     /// from this machine.
@@ -148,7 +148,8 @@ pub struct Member {
     /// The timeout after which a ping to the member counts as lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rto_ms: Option<f64>,
-    /// The mean duration of the stalls that the member reports. The failure detector tolerates stalls of that length.
+    /// The mean duration of the stalls (pauses of its process) that the member reports. The failure detector tolerates stalls of
+    /// that length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_ms: Option<u64>,
     /// The names of the members that suspect this member.

@@ -32,7 +32,7 @@ pub struct InitReply {
     pub name: String,
     /// The member's id.
     pub id: NodeId,
-    /// The root code, a secret that authorises evicting any member.
+    /// The overlay's root key as text, a secret that authorises evicting any member.
     pub root: String,
 }
 
@@ -111,12 +111,12 @@ pub struct JoinReply {
     pub members: u64,
     /// Number of live keys after the join.
     pub keys: u64,
-    /// Writes from an earlier membership that the overlay lacks; absent if there are none.
+    /// Writes that this node made when it was a member before, and that the overlay lacks; absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsent: Option<Unsent>,
 }
 
-/// Keys with writes that this node never sent during an earlier membership. The overlay doesn't have these writes.
+/// Keys with writes that this node made, but never sent, when it was a member before. The overlay doesn't have these writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsent {
     /// The number of keys.

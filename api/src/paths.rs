@@ -73,7 +73,7 @@ pub const DHT_FIND_BLOB: &str = "/v1/dht/find/blob";
 pub const DHT_BLOBS: &str = "/v1/dht/blobs";
 /// `GET`: [`DhtRecords`](crate::DhtRecords).
 pub const DHT_RECORDS: &str = "/v1/dht/records";
-/// `POST`: [`LabCut`](crate::LabCut). Only the daemons of a lab serve this path.
+/// `POST`: [`LabCut`](crate::LabCut). Only daemons started by `chinwag lab` serve this path.
 pub const LAB_CUT: &str = "/v1/lab/cut";
 /// `GET`: [`Health`](crate::Health).
 pub const HEALTHZ: &str = "/healthz";

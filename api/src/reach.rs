@@ -53,7 +53,7 @@ pub struct UnreachableMember {
     pub name: String,
     /// The member's id.
     pub id: NodeId,
-    /// The reason.
+    /// Why the member can't be reached.
     pub why: ReachFailure,
 }
 

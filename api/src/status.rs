@@ -69,7 +69,7 @@ pub struct Status {
     /// The progress of an incoming state transfer, as after a join or a long absence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<StateTransfer>,
-    /// The disk queue and traffic rates of replication.
+    /// Replication's traffic rates, and its in-memory queue of entries that wait to be written to disk.
     pub gossip: Gossip,
     /// Counts of the DHT records on this daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -115,7 +115,7 @@ pub enum ReachKind {
     Local,
 }
 
-/// The Kademlia gateway, where libp2p programs that are not members get blobs.
+/// The Kademlia gateway, through which libp2p programs outside the overlay fetch blobs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KadGatewayStatus {
     /// The gateway's libp2p peer id, which differs from the node's.
@@ -191,12 +191,12 @@ pub struct SyncCount {
     pub of: u64,
 }
 
-/// The disk queue and traffic rates of replication.
+/// Replication's traffic rates, and its in-memory queue of entries that wait to be written to disk.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Gossip {
-    /// Writes and received entries that wait for the disk.
+    /// Local writes and received entries that wait to be written to disk.
     pub queue: u64,
-    /// The queue's capacity; further writes are refused.
+    /// The maximum number of entries that may wait to be written to disk; further writes are refused.
     pub queue_max: u64,
     /// The recent rate of anti-entropy rounds.
     #[serde(default)]

@@ -18,7 +18,7 @@ pub struct UnsupportedFormat {
     pub filter: &'static str,
 }
 
-/// Recognises a foreign format by the first bytes of a file.
+/// Recognises a format other than UTF-8 text by the first bytes of a file.
 pub fn unsupported_format(first: &[u8]) -> Option<UnsupportedFormat> {
     let utf16 = UnsupportedFormat { format: "UTF-16 text", filter: "iconv -f UTF-16 -t UTF-8" };
     let known: [(&[u8], UnsupportedFormat); 9] = [

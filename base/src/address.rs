@@ -1,7 +1,7 @@
-//! Node addresses in the cores: bounded text in multiaddr form.
+//! Node addresses for the protocol state machines: bounded text in multiaddr form.
 //!
-//! A laptop has a dozen addresses, and most of them lead nowhere from another machine. [`sort`] ranks them by their
-//! form, which is only a guess. So [`cut`] shortens a list without dropping an address that has worked.
+//! A laptop has a dozen addresses, and most of them are unreachable from another machine. [`sort`] ranks them by their IP range,
+//! which only estimates reachability. So [`cut`] shortens a list without dropping an address that has worked.
 
 use crate::hex;
 use crate::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX};
@@ -81,7 +81,7 @@ pub enum Network {
     Private6,
     /// The host's end of a bridge to its containers or virtual machines. Every such host has the same address there.
     Bridge,
-    /// A cable or a Wi-Fi without DHCP: 169.254.0.0/16 (RFC 3927).
+    /// IPv4 link-local, on a network without DHCP: 169.254.0.0/16 (RFC 3927).
     LinkLocal,
     /// A loopback address, reachable only from the same machine.
     Loopback,
@@ -153,7 +153,7 @@ fn is_own(address: &Address, own: &[Address]) -> bool {
 }
 
 /// Sorts the addresses of one member, the most useful to a machine with the addresses `own` first: those on a network of
-/// that machine, then by [`Network`]. Addresses that are alike stay in their order.
+/// that machine, then by [`Network`]. Addresses of equal rank stay in their order.
 ///
 /// An address that both machines have, such as that of a bridge, leads back to the machine itself and comes late. For a member
 /// on the same machine loopback comes first, because it works on whatever network the machine is.

@@ -53,7 +53,7 @@ pub fn decode<const LIMIT: usize, T: DeserializeOwned>(bytes: &[u8]) -> Result<T
         return Err(DecodeError::TooLong { len: bytes.len(), max: LIMIT });
     }
     // bincode's limit counts memory, where an eight-byte number may be encoded in one byte. So a valid frame may count
-    // eight times its size. The steps exist because the limit is a type parameter.
+    // eight times its size. The limit is chosen from four fixed sizes because it is a const parameter.
     let (value, read) = match bytes.len() {
         0..=1_024 => decode_with_memory_limit::<{ 8 * 1_024 }, T>(bytes),
         1_025..=16_384 => decode_with_memory_limit::<{ 8 * 16_384 }, T>(bytes),

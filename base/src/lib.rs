@@ -37,16 +37,16 @@ pub use rtt::RttEstimator;
 pub use tag::{Tag, TagError, Tags};
 pub use time::{Moment, Uptime, UptimeClock, WallTime};
 
-/// The lane of a frame. Each lane is one long-lived substream per connection, so a probe takes one round trip and never
+/// The priority class of a frame. Each lane is one long-lived substream per connection, so a probe takes one round trip and never
 /// waits behind data or a protocol negotiation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Small frames of the failure detector. For a slow peer, only the newest frame of each kind is kept.
     Probe,
-    /// Membership updates and entries. A bounded queue that drops its oldest frame; clocks reveal the gap, and
+    /// Membership updates and log entries. A bounded queue that drops its oldest frame; vector clocks reveal the gap, and
     /// anti-entropy fills it.
     Gossip,
-    /// Requests and replies: view exchange, reconciliation, anti-entropy. Flow-controlled, bounded, never dropped
+    /// Requests and replies: member list exchange, reconciliation, anti-entropy. Flow-controlled, bounded, never dropped
     /// silently.
     Bulk,
 }
@@ -67,8 +67,8 @@ impl Lane {
 
 /// A protocol as a state machine without I/O. Time, frames and finished writes are its inputs.
 ///
-/// The driver calls [`Core::handle`], then [`Core::poll_output`] until it returns `None`, and sleeps until
-/// [`Core::next_deadline`] or the next input.
+/// The *driver*, the task that does the I/O, calls [`Core::handle`], then [`Core::poll_output`] until it returns `None`, and
+/// sleeps until [`Core::next_deadline`] or the next input.
 pub trait Core {
     /// The events that the driver passes in.
     type Input;

@@ -1,7 +1,7 @@
 //! All limits of chinwag, with their reasons.
 //!
-//! Everything that a peer can grow (a queue, map, frame or retry) has its limit here, so that the cost of a malicious
-//! peer can be added up.
+//! Everything that a peer can grow (a queue, map, frame or retry) has its limit here, so that the cost of a malicious peer can be
+//! added up. The *driver* is the daemon's task that runs the protocol state machines.
 
 /// Size of a probe frame: a ping or an ack with piggybacked updates, which must fit one Ethernet packet after framing.
 pub const PROBE_FRAME_BYTES_MAX: usize = 1_200;
@@ -21,7 +21,7 @@ pub const SET_ELEMENTS_MAX: usize = 10_000;
 /// Nesting depth of fields beneath a key. Each level adds a name to the key ([`KEY_BYTES_MAX`]) and a recursive call to a
 /// read.
 pub const MAP_DEPTH_MAX: usize = 8;
-/// Maximum duration of a lease in milliseconds: ten years. Values that are needed for longer shouldn't have a lease.
+/// Maximum ttl of a value in milliseconds: ten years. Values that are needed for longer shouldn't have a ttl.
 pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 3_600 * 1_000;
 /// Fields of a map, including nested ones. Deleting a map is a batch with one write per field.
 pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
@@ -46,7 +46,7 @@ pub const STAGED_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const COMMIT_ENTRIES_MAX: usize = 4_096;
 /// Bytes of entries in one group commit.
 pub const COMMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Entries in one bundle, which share a signature. A member that lacks one of them receives them all.
+/// Entries in one bundle: consecutive log entries under one signature. A member that lacks one of them receives them all.
 pub const BUNDLE_ENTRIES_MAX: usize = 64;
 /// Bytes of entries in one bundle (a single entry may exceed it): half a frame of the gossip lane.
 pub const BUNDLE_BYTES_MAX: usize = GOSSIP_FRAME_BYTES_MAX / 2;
@@ -55,24 +55,25 @@ pub const BUNDLE_BYTES_MAX: usize = GOSSIP_FRAME_BYTES_MAX / 2;
 pub const VERIFIED_SIGNATURES_MAX: usize = 65_536;
 /// Operations in one client request.
 pub const BATCH_OPS_MAX: usize = 1_024;
-/// Gaps per replica in a clock. An entry that would open another gap is refused until some gaps have closed; received clocks
-/// are rounded down (see `crdt::clock`).
+/// Gaps (ranges of missing dots) per replica in a vector clock. An entry that would open another gap is refused until some gaps
+/// have closed; received clocks are rounded down (see `crdt::clock`).
 pub const CLOCK_GAPS_MAX: usize = 4_096;
 /// Replicas (node, generation) in one encoded clock; also the replicas stored of a peer's clock that the local clock lacks:
-/// 1.5 MiB. A larger clock is sent and stored in pieces.
+/// 1.5 MiB. A larger clock is split for sending and storing.
 pub const CLOCK_REPLICAS_MAX: usize = 65_536;
 /// Gaps stored of one peer's clock, in addition to the gaps of the local clock.
 pub const PEER_CLOCK_GAPS_MAX: usize = 16_384;
 /// Generations in a replica's clock: about 100 MiB. Each generation that wrote stays in every clock forever (`crdt::clock`
-/// explains why). Beyond the limit only present members' generations are added, which their signed records prove.
+/// explains why). Beyond the limit a generation is added only if it is that of a current member's signed record.
 pub const GENERATIONS_MAX: usize = 1024 * 1024;
 /// Generations of one node that may write immediately. Each further generation must run for a minute first, so that a crash
 /// loop doesn't fill every member's clock. A daemon that restarts ten times a day takes four years to reach this.
 pub const UNTHROTTLED_GENERATIONS_MAX: usize = 16_384;
-/// Size of one piece of a state transfer's context. A piece fits a bulk frame together with the largest sketch.
+/// Size of one piece of the causal context that a state transfer sends in several frames. A piece fits a bulk frame together with
+/// the largest set-reconciliation sketch.
 pub const TRANSFER_CONTEXT_PIECE_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
-/// Size of the clock of a transfer context, which is kept in memory until all its pieces have arrived: [`GENERATIONS_MAX`]
-/// generations of 64 bytes each, and as much again for gaps.
+/// Size of the vector clock in a state transfer's causal context, which is kept in memory until all of it has arrived:
+/// [`GENERATIONS_MAX`] generations of 64 bytes each, and as much again for gaps.
 pub const TRANSFER_CLOCK_BYTES_MAX: usize = 2 * 64 * GENERATIONS_MAX;
 /// Size of a row in the store. The largest is a clock of [`CLOCK_REPLICAS_MAX`] replicas: 45 bytes each on disk, while the
 /// compact form on the wire fits a bulk frame.
@@ -85,7 +86,7 @@ pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
 /// Pending removals: dots that were removed before their writes arrived. An entry that would exceed the limit waits for those
 /// writes; a single entry always fits.
 pub const PENDING_REMOVALS_MAX: usize = 65_536;
-/// Bytes of deleted values saved in the data directory, in all: twice the size of the replicated state.
+/// Total size of the backups of values that state transfers deleted or overwrote: twice the size of the replicated state.
 pub const REPLACED_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// Total size of all snapshots: room for a few snapshots of a state that fills a small machine's memory.
 pub const SNAPSHOTS_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
@@ -113,14 +114,15 @@ pub const SYNC_STUCK_MS: u64 = 60_000;
 /// Minimum time between two disk writes of the members' acknowledged clocks. After a crash, writes acknowledged within this
 /// time may be reported as existing only on this machine.
 pub const ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS: u64 = 10_000;
-/// Clients with an open `--wait`. Each costs a row and a scan per acknowledgement.
+/// Clients with an open `--wait`. Each takes memory, and is checked at every acknowledgement.
 pub const WAITS_MAX: usize = 4_096;
 
-/// Members in one overlay. Every member's view lists all members.
+/// Members in one overlay. Every member keeps a list of all members.
 pub const MEMBERS_MAX: usize = 10_000;
-/// Appointments between the root and an admin. Limited because each grant carries the grants of all admins in its chain.
+/// Length of the chain of admin grants from the root key to an admin. Limited because each grant carries the grants of all admins
+/// in its chain.
 pub const RANK_MAX: usize = 8;
-/// Maximum distance between a writer's known counter and one that another member claims to have seen: 2^31. A returning
+/// Maximum distance between a writer's known dot counter and one that another member claims to have seen: 2^31. A returning
 /// member is never that far behind, and a writer that has to skip counters survives four billion such claims.
 pub const COUNTER_AHEAD_MAX: u64 = 1 << 31;
 /// Evictions and grants in the access list: room for one eviction and one replacement grant per member.
@@ -148,13 +150,13 @@ pub const ADDRESSES_MAX: usize = 16;
 pub const EVIDENCE_MEMBERS_MAX: usize = 256;
 /// Pieces of evidence kept per member: the probe rounds before it was declared down, and the events after that.
 pub const EVIDENCE_PER_MEMBER_MAX: usize = 48;
-/// Reach queries (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
+/// Connectivity tests (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
 pub const REACH_QUERIES_MAX: usize = 16;
 /// Reach queries of one peer that a member processes at a time.
 pub const REACH_QUERIES_PER_PEER_MAX: usize = 2;
 /// Reach queries remembered for some seconds, to recognise duplicates.
 pub const REACH_QUERIES_SEEN_MAX: usize = 256;
-/// Silent members listed in one reach report. Further silent members are only counted.
+/// Unresponsive members listed in one report of `chinwag reach`. Further ones are only counted.
 pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command. Excess events are dropped.
 pub const HOOK_QUEUE_MAX: usize = 256;
@@ -169,9 +171,9 @@ pub const TAG_BYTES_MAX: usize = 64;
 /// Maximum increase of a member's incarnation in one update; larger steps are refused, so that no peer can exhaust the
 /// range.
 pub const INCARNATION_STEP_MAX: u64 = 1 << 16;
-/// Updates in one frame of gossip or view exchange; the frame size limits it further.
+/// Membership updates in one frame of gossip or member list exchange; the frame size limits it further.
 pub const UPDATES_PER_FRAME_MAX: usize = 1_024;
-/// Unresponsive members that one node investigates at the same time.
+/// Unresponsive members that one node checks by direct and indirect probes at the same time.
 pub const INVESTIGATIONS_MAX: usize = 64;
 /// Concurrent indirect probes that a node runs for other members.
 pub const INDIRECT_PROBES_MAX: usize = 256;
@@ -180,7 +182,7 @@ pub const DIALS_MAX: usize = 8;
 
 /// Bytes read from an unauthenticated peer during admission.
 pub const ADMISSION_BYTES_MAX: usize = 64 * 1024;
-/// Time limit for admission.
+/// Time limit for admission, the handshake in which a new connection's peer proves that it is a member.
 pub const ADMISSION_MS_MAX: u64 = 5_000;
 /// Connections in the admission exchange at the same time.
 pub const ADMISSIONS_MAX: usize = 32;
@@ -224,7 +226,7 @@ pub const ANSWER_BURST_MS_MAX: u64 = 250;
 /// Undecodable frames after which a connection is closed.
 pub const BAD_FRAMES_MAX: u32 = 8;
 
-/// Open invites.
+/// Invites that one daemon keeps open for redemption.
 pub const INVITES_MAX: usize = 1_024;
 /// Uses of one invite.
 pub const INVITE_USES_MAX: u32 = 1_024;
@@ -253,8 +255,8 @@ pub const API_ANSWERS_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// An answer of at most this size doesn't count against [`API_ANSWERS_BYTES_MAX`], so that a daemon whose large answers stay
 /// unread still reports its status. With all connections in use, small answers take at most 32 MiB.
 pub const API_SMALL_ANSWER_BYTES: usize = 64 * 1024;
-/// Changes that a daemon keeps for slow or reconnecting watchers: minutes of a busy overlay, hours of a quiet one. A watcher
-/// that is further behind starts over.
+/// Changes that a daemon keeps for slow or reconnecting watchers: minutes of a busy overlay, hours of a quiet one. A watcher that
+/// is further behind is sent all current values instead.
 pub const WATCH_KEPT_MAX: usize = 4_096;
 /// Encoded bytes of the changes kept for all watchers together: four group commits of the largest size.
 pub const WATCH_KEPT_BYTES_MAX: usize = 4 * COMMIT_BYTES_MAX;
@@ -274,7 +276,7 @@ pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
 pub const LOG_LINES_PER_SECOND_MAX: usize = 10;
 /// Keys with new conflicts that wait to be logged. Further ones are only counted; `keys --conflicts` lists all.
 pub const LOG_CONFLICTS_MAX: usize = 1_024;
-/// Members with a row of their own in a daemon's history: 600 KiB of memory. All further members share one row.
+/// Members with a row of their own in a daemon's history of member states: 600 KiB of memory. All further members share one row.
 pub const HISTORY_ROWS_MAX: usize = 256;
 /// Changes in the list of latest writes: more than a screen shows.
 pub const LATEST_WRITES_MAX: usize = 256;
@@ -301,8 +303,8 @@ pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// Times that one daemon restarts with a higher generation because a peer remembers a later generation of it. A daemon that
 /// needs more restarts is competing with a running copy of its data directory.
 pub const GENERATION_RAISES_MAX: usize = 3;
-/// Lease arrival times stored on disk; one generation needs a few hundred at most. A lease without a stored arrival time
-/// counts its ttl from the start of the process.
+/// Arrival times of expiring values that are stored on disk; one generation needs a few hundred at most. A value without a stored
+/// arrival time counts its ttl from the start of the process.
 pub const LEASE_ARRIVALS_MAX: usize = 32_768;
 
 /// Size of one DHT record. Larger data is split.
@@ -312,8 +314,8 @@ pub const OWNERS_MAX: usize = 20;
 /// Lifetime of a record that a non-member stored, unless it is put again: one day as in the Kademlia paper, plus one day in
 /// reserve.
 pub const RECORD_TTL_MS_MAX: u64 = 48 * 3_600 * 1_000;
-/// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a
-/// laptop that is found in a drawer; a member that is off forever must not fill the owners' memory.
+/// Uptime for which a tombstone is kept at most, while a member hasn't been in sync since the delete. Two years cover a laptop
+/// that is long unused; a member that is off forever must not fill the owners' memory.
 pub const TOMBSTONE_TTL_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
 /// Uptime for which a tombstone is kept after every member has been in sync. It covers a data directory that is
 /// restored from last month's backup.
@@ -337,8 +339,8 @@ pub const CELL_REMOVALS_MAX: usize = 1_024;
 /// Size of a DHT cell after owners have merged it, with its signatures; a quarter of the frame stays in reserve. It exceeds
 /// the limit of a single put, because owners must be able to merge concurrent puts that were both acknowledged.
 pub const JOINED_CELL_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 4 * 3;
-/// Write counters that a DHT coordinator keeps, selected by a key's id. Keys that share a counter have gaps in their causal
-/// contexts.
+/// Dot counters that a DHT coordinator (the node that runs a client's operation) keeps, selected by a key's id. Keys that share a
+/// counter have gaps in their causal contexts.
 pub const DHT_WRITE_COUNTERS_MAX: usize = 65_536;
 /// Open DHT operations of clients. Each keeps a record in memory and queries several owners.
 pub const DHT_OPERATIONS_MAX: usize = 4_096;
@@ -354,13 +356,13 @@ pub const STAGED_RECORD_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const BLOB_READS_MAX: usize = 256;
 /// Records scanned per `handle` call when comparing owners: some microseconds each.
 pub const SCAN_RECORDS_MAX: usize = 256;
-/// Records in one offer to another owner.
+/// Records in one offer: a message that lists local records, so that another owner can ask for those that it lacks.
 pub const OFFER_RECORDS_MAX: usize = 1_024;
 /// Blobs that the Kademlia interface requests from the overlay at the same time.
 pub const KAD_FETCHES_MAX: usize = 16;
 /// Fetched blobs that the Kademlia interface caches in memory for further requests: 8 MiB.
 pub const KAD_FETCHED_BLOBS_MAX: usize = 32;
-/// Records in flight to one owner during a hand-off, so that they don't fill its bulk lane.
+/// Records in flight to one owner that lacks them (a hand-off), so that they don't fill its bulk lane.
 pub const HAND_OFF_RECORDS_MAX: usize = 4;
 
 /// Peers up to which a writer pushes its entries to all of them directly. In a larger overlay entries travel along a broadcast
@@ -369,12 +371,13 @@ pub const PUSH_PEERS_MAX: usize = 32;
 /// Peers that start as eager (push) peers in the broadcast tree. Fewer make the tree deep; more cause more duplicates of the
 /// first entry.
 pub const INITIAL_EAGER_PEERS: usize = 12;
-/// Entries whose first sender along the tree is recorded, to recognise superfluous connections.
+/// Entries whose first sender in the broadcast tree is recorded, to recognise redundant links.
 pub const TREE_FIRST_SENDERS_MAX: usize = 4_096;
 /// Peers asked at the same time for an announced entry that didn't arrive. More than one, because a frame was already lost and
 /// a request may be lost too.
 pub const GRAFTS_AT_ONCE_MAX: usize = 3;
-/// Entries in one chunk of an exchange: a quarter of a group commit, so that chunks of several peers share an fsync.
+/// Log entries in one chunk (one reply) of an anti-entropy exchange: a quarter of a group commit, so that chunks of several peers
+/// share an fsync.
 pub const CHUNK_ENTRIES_MAX: usize = 1_024;
 /// Bytes of entries in one chunk (a single entry may exceed it), so that a slow link transfers it in seconds.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
@@ -382,25 +385,25 @@ pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 pub const CHUNKS_PER_PEER_MAX: usize = 2;
 /// Entries requested or waiting for the disk, beyond which no further chunk is requested.
 pub const PULL_ENTRIES_MAX: usize = 4_096;
-/// Cells in one slice of a state transfer; as many as a chunk has entries.
+/// Cells in one slice (one reply) of a state transfer; as many as a chunk has entries.
 pub const SLICE_CELLS_MAX: usize = CHUNK_ENTRIES_MAX;
-/// Symbols in the sketch of all cells, which can decode about 2,400 differences. They fit one frame.
+/// Coded symbols in the set-reconciliation sketch of all cells, which can decode about 2,400 differences. They fit one frame.
 pub const CELL_SYMBOLS_MAX: usize = 8_192;
 /// Recently changed cells whose previous id is remembered: as many cells as may change during one exchange.
 pub const FORMER_CELL_IDS_MAX: usize = 4_096;
 /// Cells in one request of a state transfer.
 pub const REQUESTED_CELLS_MAX: usize = 512;
-/// Size of one part of a clock in bytes; a larger clock is sent in several parts.
+/// Size of one part of a vector clock in bytes; a larger clock is sent in several parts.
 pub const CLOCK_PART_BYTES_MAX: usize = 256 * 1024;
-/// Parts in one clock report: half of the bulk queue for a slow peer, and about 70,000 replicas. A larger clock is sent over
-/// several exchanges, one section in each.
+/// Parts of its vector clock that a node sends to a peer in one exchange: half of the bulk queue for a slow peer, and about
+/// 70,000 replicas. A larger clock is sent over several exchanges, one section in each.
 pub const REPORT_PARTS_MAX: usize = BULK_QUEUE_BYTES_MAX / CLOCK_PART_BYTES_MAX / 2;
-/// Size of the clock in one acknowledgement, in bytes.
+/// Size of the vector clock in one acknowledgement, in bytes.
 pub const ACK_BYTES_MAX: usize = 64 * 1024;
 /// Ranges of refused dots that are in back-off before they are requested again.
 pub const REFUSED_DOT_RANGES_MAX: usize = 4_096;
-/// Symbols in one sketch: 1.5 MiB in memory, which can decode a difference of about 48,000. Up to this length the
-/// arithmetic of `crdt::sketch` fits 64 bits.
+/// Coded symbols in one set-reconciliation sketch: 1.5 MiB in memory, which can decode a difference of about 48,000. Up to this
+/// length the arithmetic of `crdt::sketch` fits 64 bits.
 pub const SKETCH_SYMBOLS_MAX: usize = 65_536;
 
 // Discovery on the local network.
@@ -442,7 +445,7 @@ pub const GATEWAY_CONNECTIONS_PER_IP_MAX: usize = 8;
 pub const GATEWAY_STREAMS_MAX: usize = 16;
 /// Idle timeout of a gateway connection, whose slot other clients may need.
 pub const GATEWAY_IDLE_MS_MAX: u64 = 60_000;
-/// Gets per client and minute that the daemon forwards to the overlay: each costs a quorum of members.
+/// Gets per client and minute that the daemon forwards to the overlay: each costs requests to a quorum of members.
 pub const GATEWAY_PEER_FETCHES_PER_MINUTE_MAX: u32 = 60;
 /// Gets of all clients per minute that are forwarded: enough for five busy clients.
 pub const GATEWAY_FETCHES_PER_MINUTE_MAX: u32 = 300;

@@ -1,4 +1,4 @@
-//! Time as a value: cores receive the current time as an argument and read no clock.
+//! Time as a value: the protocol state machines receive the current time as an argument and read no clock.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

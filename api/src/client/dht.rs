@@ -19,7 +19,7 @@ impl Client {
     /// Writes a DHT cell.
     ///
     /// # Errors
-    /// `timeout` if too few owners held it in time (some may have stored it); a refusal; or a transport error.
+    /// `timeout` if too few owners stored the write in time (some may have); an error reply; or a transport error.
     pub async fn dht_write(&self, request: &DhtWrite) -> Result<DhtWritten, Failure> {
         self.post(paths::DHT_WRITE, request, self.timeout_for(request.timeout_ms)).await
     }
@@ -36,7 +36,7 @@ impl Client {
     /// Looks up the members that store a cell.
     ///
     /// # Errors
-    /// A transport error. A record without holders is no error.
+    /// A transport error. It is not an error if no member stores the record.
     pub async fn dht_find_cell(&self, key: &str, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
         self.find(&format!("{}/{}", paths::DHT_FIND_CELL, paths::escape(key)), timeout_ms).await
     }
@@ -44,7 +44,7 @@ impl Client {
     /// Looks up the members that store a blob.
     ///
     /// # Errors
-    /// A transport error. A record without holders is no error.
+    /// A transport error. It is not an error if no member stores the record.
     pub async fn dht_find_blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
         self.find(&format!("{}/{hash}", paths::DHT_FIND_BLOB), timeout_ms).await
     }
@@ -57,8 +57,8 @@ impl Client {
     /// Stores a blob on a quorum of its owners.
     ///
     /// # Errors
-    /// `too_large`; `refused` if the owners do not take it; `timeout` if too few of them held it in time; another
-    /// refusal; or a transport error.
+    /// `too_large`; `refused` if the owners reject the blob; `timeout` if too few of them stored it in time; another error reply;
+    /// or a transport error.
     pub async fn dht_put_blob(
         &self,
         bytes: impl Into<Bytes>,
@@ -71,7 +71,7 @@ impl Client {
     /// Fetches a blob, and verifies its hash.
     ///
     /// # Errors
-    /// `no_such_key`, `incompatible` for other bytes, or a transport error.
+    /// `no_such_key`, `incompatible` if the bytes don't match `hash`, or a transport error.
     pub async fn dht_blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<u8>, Failure> {
         let query = paths::query(&DhtTimeQuery { timeout_ms });
         let path = format!("{}/{hash}{query}", paths::DHT_BLOBS);
@@ -85,7 +85,7 @@ impl Client {
         Ok(bytes.into())
     }
 
-    /// Lists one page of the daemon's own records.
+    /// Lists one page of the DHT records that the daemon stores.
     ///
     /// # Errors
     /// An error reply, or a transport error.

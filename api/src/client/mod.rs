@@ -118,8 +118,8 @@ impl Client {
         self.get(paths::REACH, self.timeout).await
     }
 
-    /// Returns the recorded states of the members. With `after`, the caller's last second and its `rows_rev`, the reply has
-    /// only the newer seconds, unless the rows have changed.
+    /// Returns the recorded states of the members. `after` is the last Unix second and the `rows_rev` of the caller's copy; the
+    /// reply then has only the newer seconds, unless the list of members has changed.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -129,7 +129,7 @@ impl Client {
         self.get(&(paths::HISTORY.to_owned() + &query), self.timeout).await
     }
 
-    /// Returns the latest changes, newest first, and which members have each change.
+    /// Returns the latest changes to keys, newest first, and which members have each change.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -206,8 +206,8 @@ impl Client {
         self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms)).await
     }
 
-    /// Makes the daemon hand over its data, leave the overlay and exit; the daemon replies before it exits. Dropping the
-    /// future cancels the hand-over.
+    /// Makes the daemon hand over its data to other members, leave the overlay and exit; the daemon replies before it exits.
+    /// Dropping the future cancels the hand-over.
     ///
     /// # Errors
     /// `refused` or `timeout` if the hand-over fails; the daemon then stays a member.

@@ -41,10 +41,10 @@ impl Client {
         self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
     }
 
-    /// Makes a lab daemon drop all traffic with the members `ids`, replacing any earlier cut.
+    /// Makes a daemon of `chinwag lab` drop all traffic with the members `ids`, which replace those of any earlier call.
     ///
     /// # Errors
-    /// `refused` if no lab has started it, or a transport error.
+    /// `refused` if `chinwag lab` didn't start the daemon, or a transport error.
     pub async fn lab_cut(&self, ids: Vec<NodeId>) -> Result<LabCut, Failure> {
         self.post(paths::LAB_CUT, &LabCut { ids }, self.timeout).await
     }
@@ -68,15 +68,15 @@ impl Client {
     /// Evicts a member permanently.
     ///
     /// # Errors
-    /// `not_admin` also if the member ranks above this node, `no_such_member`, or a transport error.
+    /// `not_admin` (also if the member ranks above this node), `no_such_member`, or a transport error.
     pub async fn evict(&self, request: &EvictRequest) -> Result<Evicted, Failure> {
         self.post(paths::EVICT, request, self.timeout).await
     }
 
-    /// Compares the daemon's clock with that of a member, given by name or id.
+    /// Compares the daemon's vector clock with that of a member, given by name or id.
     ///
     /// # Errors
-    /// `no_such_member`, `refused` if it is not connected, or a transport error.
+    /// `no_such_member`, `refused` if the member is not connected, or a transport error.
     pub async fn diff(&self, member: &str) -> Result<Diff, Failure> {
         self.get(&format!("{}/{}", paths::DIFF, paths::escape(member)), self.timeout).await
     }
@@ -84,7 +84,7 @@ impl Client {
     /// Reports how and when the last write to a key or field reached each member.
     ///
     /// # Errors
-    /// `no_such_key` if no write to it is remembered, `busy`, or a transport error.
+    /// `no_such_key` if the daemon remembers no write to the key, `busy`, or a transport error.
     pub async fn trace(&self, key: &str, field: &[String]) -> Result<Trace, Failure> {
         self.get(&paths::trace(key, field), self.timeout).await
     }

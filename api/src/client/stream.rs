@@ -16,7 +16,7 @@ pub trait StreamItem: Sized {
     /// Decodes the server-sent event `name`; `None` for a name that this build does not know.
     ///
     /// # Errors
-    /// If the data is not of the name's schema.
+    /// If `data` doesn't match the schema of the event `name`.
     fn read(name: &str, data: &str) -> Result<Option<Self>, Failure>;
 }
 
@@ -77,7 +77,8 @@ impl Client {
         self.watch_after(pattern, None).await
     }
 
-    /// Like [`Client::watch`], resuming after a position. The stream begins with the missed changes, or with a reset.
+    /// Like [`Client::watch`], resuming after a position in the change stream. The stream begins with the missed changes, or with
+    /// a reset.
     ///
     /// # Errors
     /// An error reply, or a transport error.
@@ -117,7 +118,7 @@ impl<T: StreamItem> Stream<T> {
     /// Returns the next item. This method is cancel-safe.
     ///
     /// # Errors
-    /// `connection_lost` when the stream ends, because a running daemon never ends it.
+    /// `connection_lost` when the stream ends, because a running daemon never ends a stream.
     pub async fn next(&mut self) -> Result<T, Failure> {
         loop {
             while let Some(event) = self.pending.pop_front() {

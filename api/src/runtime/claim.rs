@@ -1,4 +1,4 @@
-//! Name claims, which keep the names of a user's daemons unique.
+//! File locks on daemon names, which keep the names of a user's daemons unique.
 
 use super::entry::read;
 use super::{Entry, Runtime, RuntimeError, SUFFIX_MAX};

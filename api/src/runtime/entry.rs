@@ -1,4 +1,4 @@
-//! The entry that a daemon publishes, and the listing of all entries.
+//! The entry file by which clients find a running daemon, and the listing of all entries.
 
 use super::{ENTRIES_MAX, ENTRY_BYTES_MAX, Runtime, RuntimeError};
 use chinwag_base::{Address, Name, NodeId, OverlayId, OverlayName};
@@ -43,7 +43,7 @@ pub struct Listing {
 pub struct StaleFile {
     /// The file's name.
     pub file: String,
-    /// The reason, in a few words.
+    /// What is wrong with the file, in a few words.
     pub why: String,
 }
 
@@ -51,7 +51,7 @@ impl Runtime {
     /// Lists this user's running daemons. A missing directory gives an empty listing.
     ///
     /// # Errors
-    /// If the directory is not the user's own, or cannot be read. A single bad file is no error.
+    /// If the directory is not the user's own, or cannot be read. An invalid entry file is not an error.
     pub fn list(&self) -> Result<Listing, RuntimeError> {
         let mut listing = Listing::default();
         for path in self.files()? {

@@ -1,10 +1,10 @@
 //! Discovery of the daemons on one machine: a directory for each user, with one small file for each daemon.
 //!
-//! The directory is `$CHINWAG_RUNTIME_DIR`, else `$XDG_RUNTIME_DIR/chinwag`, else
-//! `/run/user/UID/chinwag`, else `/tmp/chinwag-UID`. It must belong to the user, with mode 0700. Any other directory is refused, because a process that can write here can make the CLI talk
-//! to a false daemon. A daemon [claims](Runtime::claim) a name, listens on the socket that the claim names, and then
-//! publishes its [`Entry`] as `NAME.json`. Readers [list](Runtime::list) the directory; an entry whose process is gone or
-//! whose socket refuses is stale, and files that are no entries are skipped.
+//! The directory is `$CHINWAG_RUNTIME_DIR`, else `$XDG_RUNTIME_DIR/chinwag`, else `/run/user/UID/chinwag`, else
+//! `/tmp/chinwag-UID`. It must belong to the user, with mode 0700. Any other directory is refused, because a process that can
+//! write here can make the CLI talk to a false daemon. A daemon [claims](Runtime::claim) a name, listens on the socket that the
+//! claim names, and then publishes its [`Entry`] as `NAME.json`. Readers [list](Runtime::list) the directory; an entry whose
+//! process is gone or whose socket refuses is stale, and other files are skipped.
 //!
 //! Daemons of other users, such as the system service, are in [other directories](Runtime::elsewhere). Only root can connect
 //! to those daemons.
@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 /// The environment variable that overrides the runtime directory.
 pub const RUNTIME_DIR_ENV: &str = "CHINWAG_RUNTIME_DIR";
-/// The maximum number of files that a listing reads. A user runs a few daemons, and a lab a few dozen.
+/// The maximum number of files that a listing reads. A user runs a few daemons, and `chinwag lab` a few dozen.
 pub const ENTRIES_MAX: usize = 1_024;
 /// The maximum size of an entry file. Sixteen addresses and three paths fit many times over.
 pub const ENTRY_BYTES_MAX: u64 = 64 * 1024;
@@ -155,7 +155,7 @@ impl Runtime {
     /// Creates the directory if it is missing, private to its user.
     ///
     /// # Errors
-    /// If it cannot be made, or is not the user's own and closed to others, or its path is not UTF-8.
+    /// If the directory can't be created, belongs to another user, is accessible to others, or its path is not UTF-8.
     pub fn create(&self) -> Result<(), RuntimeError> {
         if self.path.to_str().is_none() {
             return Err(RuntimeError::NotUtf8 { path: self.path.clone() });
@@ -173,7 +173,7 @@ impl Runtime {
     /// Checks the directory's owner and permissions, and returns whether the directory exists.
     ///
     /// # Errors
-    /// If it is not the user's own and closed to others.
+    /// If the directory belongs to another user, or is accessible to others.
     pub fn check(&self) -> Result<bool, RuntimeError> {
         let path = || self.path.clone();
         // Don't follow a symbolic link, which another user could redirect.

@@ -4,13 +4,13 @@
 //! Every member holds the same access list. It only grows and is merged by union, so its changes may arrive in any
 //! order. Ordinary grants are not in it: each member presents its own ([`Grant`]).
 //!
-//! **The rule.** The root has rank 0. An admin that the root appointed has rank 1, one that this admin appointed has
-//! rank 2, and so on; other members stand below all admins. The access list is read from the top down. An eviction
-//! counts if its signer's own grant still does, and it voids every grant that places its subject *below the signer*. A
-//! grant counts if no admin behind it is evicted like this, and its subject isn't either.
+//! **The rule.** The root has rank 0. An admin that the root appointed has rank 1, one that this admin appointed has rank 2, and
+//! so on; other members rank below all admins. Evictions are applied by their signer's rank, the root's first. An eviction is
+//! valid if its signer's own grant still is, and it voids every grant that ranks the evicted node *below the signer*. A grant is
+//! valid if neither its node nor an admin in its chain of signers is evicted like this.
 //!
-//! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't
-//! evict the admins above it or beside it. `verify/model/src/access_list.rs` checks this rule for every small set of changes.
+//! So neither the order of arrival nor a clock decides, two admins can't evict each other, and one stolen admin key can't evict
+//! admins of higher or equal rank. `verify/model/src/access_list.rs` checks this rule for every small set of changes.
 //!
 //! A leave removes only its signer. It voids nothing that the signer has signed as an admin, and that key can still be evicted.
 
@@ -32,7 +32,7 @@ use std::sync::Arc;
 pub enum AccessChange {
     /// The member is evicted, or has left.
     Removal(Removal),
-    /// The member has this grant besides the one that it presents.
+    /// The member has this grant in addition to the one that it sends to peers itself.
     Grant(Grant),
 }
 
@@ -132,17 +132,17 @@ impl<N: Ord + Copy> Evicted<N> {
 pub enum Exclusion<'a> {
     /// The node has left, or the node or an admin in its grants' chains is evicted.
     Removed(&'a Removal),
-    /// The node was a guest, and this grant was the last to expire. Expiry depends on the local clock, so it is never stored
+    /// All of the node's grants have expired, this one last. Expiry depends on the local clock, so it is never stored
     /// or sent.
     Ended(&'a Grant),
 }
 
-/// The signed changes of an overlay's membership, and the rights that follow from them.
+/// The signed evictions, leaves and later grants of an overlay, and the rights that follow from them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AccessList {
     changes: BTreeMap<Priority, Arc<AccessChange>>,
     evicted: Evicted<NodeId>,
-    /// The grants among `changes`, by subject.
+    /// The grants among `changes`, by the node that they admit.
     grants_of: BTreeMap<NodeId, Vec<Arc<AccessChange>>>,
     /// One leave per node. Leaves have their own limit, so that they never displace an eviction.
     leaves: BTreeMap<NodeId, (Priority, Arc<AccessChange>)>,
@@ -236,7 +236,7 @@ impl AccessList {
         grants_first(self.changes.values()).chain(self.leaves.values().map(|(_, leave)| leave))
     }
 
-    /// Whether the list still has room to remove every possible member. Without that room, invites are refused.
+    /// Whether the list still has room for an eviction or leave of every possible member. Without that room, invites are refused.
     pub fn has_capacity(&self) -> bool {
         // Void changes are not counted, so that an evicted admin's changes and invented members can't block all invites.
         let changes = self.changes.values().filter(|change| !self.is_void(change)).count();
@@ -380,7 +380,7 @@ fn expiry_or_max(grant: &Grant) -> WallTime {
     grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX))
 }
 
-/// Orders grants by role, then by end, then by the rank of their signer.
+/// Orders grants by role, then by expiry, then by the rank of their signer.
 fn precedence(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
     (grant.role(), expiry_or_max(grant), Reverse(grant.admins().count()))
 }
@@ -470,7 +470,7 @@ mod tests {
     #[test]
     fn leaves_have_their_own_limit_and_never_displace_an_eviction() {
         let mut full = list(&[&evict(1, &founder(), 2)]);
-        // Signatures were verified before `add`, so one leave can stand for many.
+        // Signatures were verified before `add`, so the test can reuse one signed leave for many nodes.
         let one = leave(1, &founder(), NOW);
         let node = |n: usize| NodeId::from_bytes(std::array::from_fn(|i| (n >> (8 * (i % 4))) as u8));
         full.leaves.extend((0..LEAVES_MAX).map(|n| (node(n), (one.priority(), one.clone()))));

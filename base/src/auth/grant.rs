@@ -3,11 +3,11 @@
 //! A grant names an overlay, a node's public key and a role. The overlay's root key signs the first admin's grant. Admins sign
 //! all others, and each grant carries those of its signers up to the root, so that it can be verified alone. The transport
 //! proves that a peer holds the key that its grant names, so a stolen grant is useless without that key. An admin also signs
-//! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::AccessList) decides which of them count.
+//! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::AccessList) decides which grants and removals are valid.
 //!
-//! **Grants don't expire**, except those of guests. An overlay has no server that could renew them: an end on an admin's grant
-//! would end the whole overlay on one day, and a machine that was founded, or is started, with a wrong clock would lock itself
-//! out. So checking a signature needs no clock, and an admin's grant never ends.
+//! **Grants don't expire**, except those of guests (temporary members). An overlay has no server that could renew grants: the
+//! expiry of an admin's grant would disable the whole overlay at once, and a machine that founds an overlay, or starts, with a
+//! wrong clock would lock itself out. So checking a signature needs no clock, and an admin's grant never expires.
 
 use super::role::Role;
 use crate::identity::{Keypair, NodeId, OverlayId, Signature};
@@ -21,7 +21,7 @@ struct Terms {
     overlay: OverlayId,
     node: NodeId,
     role: Role,
-    /// When a guest's grant expires.
+    /// When the grant expires, if it is time-limited.
     until: Option<WallTime>,
 }
 
@@ -79,7 +79,7 @@ impl Grant {
     }
 
     /// A grant signed by an admin, whose own grant is `own`. After `until` members no longer admit the node; an admin's grant
-    /// has no end, whatever `until` is.
+    /// never expires, whatever `until` is.
     ///
     /// # Errors
     /// [`GrantError::Forged`] if `own` is not an admin's grant, or is not for `admin`, and [`GrantError::TooDeep`]: no member
@@ -134,7 +134,7 @@ impl Grant {
         self.root
     }
 
-    /// When the grant ends; `None` if it doesn't.
+    /// When the grant expires; `None` if it never does.
     pub fn until(&self) -> Option<WallTime> {
         self.signed.terms.until.filter(|_| self.role() != Role::Admin)
     }
@@ -146,7 +146,7 @@ impl Grant {
         self.admins.iter().rev().chain(subject).map(|admin| admin.terms.node)
     }
 
-    /// Verifies that this grant admits `node`, whose key the transport has proved, to `overlay`. Returns the node's role.
+    /// Verifies that this grant admits `node`, whose key the transport has authenticated, to `overlay`. Returns the node's role.
     ///
     /// # Errors
     /// The first [`GrantError`] that applies.

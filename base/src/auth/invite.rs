@@ -8,10 +8,10 @@
 //! one-time secret of 80 bits, 16 bits of the overlay's id, the inviter's addresses, and a checksum of 20 bits. Case,
 //! spaces and the dashes between groups do not matter.
 //!
-//! The token has neither the inviter's key nor its own end. The inviter knows the end, and the secret proves the inviter:
-//! both sides of a join show a keyed hash over their two public keys ([`InviteKey`]), and the transport has proved these keys.
-//! A node that answers in the inviter's place has another key. It cannot make the inviter's proof, and the joiner's proof
-//! that it gets is not accepted by the inviter.
+//! The token has neither the inviter's key nor its own expiry. The inviter knows the expiry, and the secret authenticates the
+//! inviter: both sides of a join send a keyed hash over their two public keys ([`InviteKey`]), and the transport has
+//! authenticated these keys. A node that answers in the inviter's place has another key. It cannot make the inviter's proof, and
+//! the joiner's proof that it gets is not accepted by the inviter.
 
 use crate::address::{Address, Transport};
 use crate::codec;
@@ -29,7 +29,7 @@ const PREFIX: &str = "cw2";
 const COMMAND: &str = "chinwagjoin";
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 pub(super) const CHECKSUM_CHARS: usize = 4;
-/// A token with every address that an inviter may list stays below this; longer texts are refused unread.
+/// A token with every address that an inviter may list is shorter than this many bytes; longer texts are refused unread.
 const TOKEN_BYTES_MAX: usize = 2_048;
 /// The port that the shortest tokens leave out. It is part of the token format, so it stays fixed if the default port changes.
 const USUAL_PORT: u16 = 7171;
@@ -39,7 +39,7 @@ const USUAL_PORT: u16 = 7171;
 pub struct Secret([u8; 10]);
 
 impl Secret {
-    /// A secret of these bytes, which must come from a strong source.
+    /// A secret of these bytes, which must come from a cryptographically secure source.
     pub const fn from_bytes(bytes: [u8; 10]) -> Self {
         Secret(bytes)
     }

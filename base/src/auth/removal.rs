@@ -20,7 +20,7 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// An eviction signed by an admin, whose own grant is `own`. The name and the time are shown to people and decide nothing.
+    /// An eviction signed by an admin, whose own grant is `own`. `name` and `at` are only for display.
     ///
     /// # Errors
     /// [`GrantError::Forged`] if `own` is not an admin's grant, or is not for `admin`.

@@ -48,7 +48,8 @@ impl AgesFile {
         self.finish().await;
     }
 
-    /// Starts a write, after the previous one has finished. Without `ages` the node isn't ready, and nothing is written.
+    /// Starts a write, after the previous one has finished. `ages` is `None` until the node is ready, and then nothing is
+    /// written.
     pub(crate) async fn save(&mut self, now: Moment, ages: Option<Ages>) {
         let Some(ages) = ages else { return };
         self.interval = (2 * self.interval).min(SAVE_EVERY_MAX);

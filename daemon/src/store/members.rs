@@ -65,7 +65,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String>
     codec::decode::<MEMBERS_FILE_BYTES_MAX, _>(body).map_err(|e| e.to_string())
 }
 
-/// A snapshot with its serial number.
+/// A snapshot of the member list, with its serial number.
 type Snapshot = (u64, Arc<StoredMembers>);
 
 /// The task that writes the newest snapshot of the members to the file, and retries while writes fail.

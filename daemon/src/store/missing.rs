@@ -28,7 +28,7 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
             "this daemon has run before, and its keys are gone; other members send those that they have",
         ));
     }
-    // An empty journal is not reported: a full disk can cause that, and the end mark shows whether rows were lost.
+    // An empty journal is not reported: a full disk can cause that, and the file `store.end` shows whether rows were lost.
     if has_store && !journal.exists() {
         lost.push((journal, "unless the daemon was stopped in order, its latest writes are gone; other members send those that they have"));
     }

@@ -1,8 +1,8 @@
 //! The duties of process 1 in a container.
 //!
-//! An orphaned process becomes a child of process 1, and stays a zombie until process 1 waits for it. The daemon can't wait
-//! for arbitrary children: it would take the exit status of its own hooks. So, like tini and `docker run --init`, process 1
-//! only starts the daemon, forwards signals to it, reaps orphans, and exits with the daemon's exit code.
+//! An orphaned process becomes a child of process 1, and stays a zombie until process 1 waits for it. The daemon can't wait for
+//! arbitrary children: it would take the exit status of its own `on-member` commands. So, like tini and `docker run --init`,
+//! process 1 only starts the daemon, forwards signals to it, reaps orphans, and exits with the daemon's exit code.
 
 #[cfg_attr(unix, path = "unix.rs")]
 mod imp;

@@ -58,7 +58,7 @@ pub(super) struct Upload<'a, P> {
     query: DhtBlobQuery,
     /// The running blob uploads. Each returns its number of file bytes, and the blob's expiry.
     puts: JoinSet<Result<(u64, Option<u64>), Failure>>,
-    /// For each height, the children that are in no manifest yet.
+    /// For each height of the hash tree, the children that no manifest lists yet.
     levels: Vec<Vec<Child>>,
     stored_bytes: u64,
     chunks: u64,

@@ -17,8 +17,8 @@ use tokio::task::JoinHandle;
 /// Every byte is checked against `hash` before it is written. After an error, the written bytes are a correct prefix of the file.
 ///
 /// # Errors
-/// `no_such_key` if the name or a part of the file is not found, or `inconclusive` if an offline member may hold it;
-/// errors of the daemon and of `writer`.
+/// `no_such_key` if the root blob or another blob of the file is not found, or `inconclusive` if an offline member may store that
+/// blob; errors of the daemon and of `writer`.
 pub async fn cat(
     client: &Client,
     hash: BlobHash,

@@ -43,7 +43,7 @@ where
     for _ in 1..ATTEMPTS_MAX {
         match request().await {
             Err(Failure { kind: Kind::Busy | Kind::Timeout, .. }) => {}
-            // A blob that a manifest lists was stored, but its owners may be handing it over at this moment.
+            // A blob that a manifest lists was stored, but may be moving to new owners at this moment.
             Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) if retry_missing => {}
             done => return done,
         }

@@ -1,6 +1,6 @@
 //! Every sequence of up to four grants, evictions, leaves and rejoins of one machine, against a plain model of its rights.
 //!
-//! Each state is checked before, at and after the end of each guest's grant, so a clock that is set back is covered too.
+//! Each state is checked before, at and after the expiry of each time-limited grant, so a clock that is set back is covered too.
 
 use super::{AccessChange, AccessList, Exclusion};
 use crate::{Grant, Keypair, Removal, Role, WallTime};

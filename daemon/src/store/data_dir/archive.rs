@@ -28,8 +28,8 @@ const ARCHIVED: [&str; 11] = [
 ];
 
 impl DataDir {
-    /// Writes this node's credentials and renames the store's files, so that the next engine starts with an empty store. An engine
-    /// that has the store open isn't disturbed. The previous renamed file is replaced.
+    /// Writes this node's credentials and renames the store's files, so that the node restarts with an empty store. Handles to
+    /// the open store stay valid. The previous renamed file is replaced.
     ///
     /// # Errors
     /// If a file can't be written or renamed. The store keeps its name then, and there are no credentials.
@@ -51,11 +51,11 @@ impl DataDir {
         self.rename_store(&self.store_aside_path(), &self.store_path())
     }
 
-    /// Renames the store and the DHT's records, so that the next engine starts without them. An engine that has them open isn't
-    /// disturbed. Previously renamed files are replaced.
+    /// Renames the store and the DHT's records, so that the node restarts without them. Handles to the open files stay valid.
+    /// Previously renamed files are replaced.
     ///
     /// # Errors
-    /// If a file can't be renamed. Calling it again renames the rest.
+    /// If a file can't be renamed. Another call renames the remaining files.
     pub(crate) fn set_databases_aside(&self) -> Result<(), Failure> {
         if self.records_path().exists() {
             self.rename(&self.records_path(), &self.path().join("records-before-join.redb"))?;

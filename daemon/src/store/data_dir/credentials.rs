@@ -60,7 +60,7 @@ struct CredentialsFile {
     grant: String,
 }
 
-/// The format version of an `overlay.toml`; `None` if the text is no such file. Version 1 has no `format` key.
+/// The format version of an `overlay.toml`; `None` if the text is not such a file. Version 1 has no `format` key.
 fn format_of(text: &str) -> Option<u64> {
     let file: toml::Table = text.parse().ok()?;
     match file.get("format") {

@@ -6,7 +6,8 @@ use chinwag_base::{Keypair, OverlayId, OverlayName, RootCode, hex};
 use chinwag_os::fs::Access;
 use std::path::Path;
 
-/// The name of the file that marks a data directory whose key a running copy of the directory has taken over.
+/// The name of the file that marks a data directory as superseded: a newer process, started from a copy of the directory, uses
+/// the same node key.
 const SUPERSEDED: &str = "superseded";
 
 /// The root key of the overlay to which the data directory `dir` belongs.

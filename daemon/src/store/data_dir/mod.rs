@@ -183,7 +183,7 @@ impl DataDir {
         self.dir.join("ages")
     }
 
-    /// The path of the history of member states.
+    /// The path of the file with the recorded liveness of each member.
     pub(crate) fn history_path(&self) -> PathBuf {
         self.dir.join("history")
     }

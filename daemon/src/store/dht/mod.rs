@@ -7,8 +7,8 @@
 //! | `blobs` | a blob's id | its bytes |
 //! | `quarantine` | a record's id | an index row that was damaged, as it was found |
 //!
-//! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is
-//! its hash, which the core verifies at each read. A damaged index row is quarantined and reported. The record's other
+//! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is its hash,
+//! which the DHT's state machine verifies at each read. A damaged index row is quarantined and reported. The record's other
 //! owners send it again, and its blob is kept until then.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged `records.redb`,

@@ -32,7 +32,7 @@ struct Slot {
     is_closed: bool,
 }
 
-/// The result of a call, and the epoch of the database that it used.
+/// The result of a call, and the database's epoch (how often it had been opened) during the call.
 pub(super) struct Attempt<T> {
     pub(super) result: Result<T, redb::Error>,
     pub(super) epoch: u64,

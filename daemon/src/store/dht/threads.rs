@@ -27,8 +27,8 @@ pub(crate) enum RecordStorageEvent {
     Fatal(String),
 }
 
-/// A handle on the two threads. The core bounds their queues: it has one batch in flight, and at most
-/// [`BLOB_READS_MAX`](chinwag_base::limits::BLOB_READS_MAX) reads.
+/// A handle on the DHT's writer and reader threads. The DHT's state machine bounds their queues: it has one batch in flight, and
+/// at most [`BLOB_READS_MAX`](chinwag_base::limits::BLOB_READS_MAX) reads.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordStorage {
     batches: Sender<Batch>,

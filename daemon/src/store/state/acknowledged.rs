@@ -1,4 +1,4 @@
-//! The members' last acknowledged clocks on disk.
+//! The vector clocks that the members last acknowledged, on disk.
 //!
 //! The clocks serve only to count the writes that no other member has. A missing, outdated or damaged clock makes that
 //! count too high, so they are stored lazily and a damaged row is skipped.
@@ -15,7 +15,8 @@ use std::time::Duration;
 
 pub(super) type Clocks = BTreeMap<NodeId, Clock>;
 
-/// The clocks as last passed to the disk. They are written again only after a change, so an idle daemon writes nothing.
+/// The members' acknowledged clocks as last sent to the writer thread. They are written again only after a change, so an idle
+/// daemon writes nothing.
 #[derive(Debug)]
 pub(crate) struct AcknowledgedClocks {
     stored: Clocks,

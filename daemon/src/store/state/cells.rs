@@ -25,17 +25,17 @@ impl<T: ReadableTable<(&'static str, u32), &'static [u8]>> MultiRowTable for T {
 /// The result of reading the table of cells.
 #[derive(Default)]
 pub(super) struct ScannedCells {
-    /// The cells whose pieces are all intact.
+    /// The cells whose rows are all intact. A large cell is split into several rows.
     pub(super) cells: CellStoreBuilder,
-    /// The damaged pieces.
+    /// The damaged rows.
     pub(super) bad: Vec<DamagedCellRow>,
-    /// The keys of the cells that lack a piece.
+    /// The keys of the cells that lack one of their rows.
     pub(super) keys: BTreeSet<String>,
 }
 
-/// A damaged or misplaced piece of a cell.
+/// A row of the cells table that is damaged, or stored under the wrong key.
 pub(super) struct DamagedCellRow {
-    /// The cell key in the table key under which the piece was found. `index` is the other half of the table key.
+    /// The cell key in the table key under which the row was found. `index` is the other half of the table key.
     pub(super) raw_key: String,
     pub(super) index: u32,
     pub(super) row: Vec<u8>,
@@ -44,7 +44,7 @@ pub(super) struct DamagedCellRow {
     pub(super) why: String,
 }
 
-/// Reads every piece of every cell.
+/// Reads every row of every cell.
 pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Error> {
     let mut scanned = scan_except(table, &BTreeSet::new())?;
     for DamagedCellRow { raw_key, inner_key, .. } in &scanned.bad {
@@ -52,7 +52,7 @@ pub(super) fn scan(table: &impl MultiRowTable) -> Result<ScannedCells, redb::Err
         scanned.keys.extend(inner_key.iter().map(|key| key.as_str().to_owned()));
     }
     if !scanned.keys.is_empty() {
-        // The first pass built partial cells from the intact pieces of these keys. Damage is rare, so a second pass is
+        // The first pass built partial cells from the intact rows of these keys. Damage is rare, so a second pass is
         // cheap enough.
         scanned.cells = scan_except(table, &scanned.keys)?.cells;
     }
@@ -106,7 +106,7 @@ impl Source<'_> {
         }
     }
 
-    /// Fills `batch` with the next rows. The batch ends at a cell boundary, so all pieces of a cell are in one batch.
+    /// Fills `batch` with the next rows. The batch ends at a cell boundary, so all rows of a cell are in one batch.
     fn fill(&mut self, batch: &mut Batch) -> Result<(), redb::Error> {
         if let Some((raw_key, index, row)) = self.lookahead.take() {
             batch.push(&raw_key, index, &row);
@@ -159,7 +159,7 @@ impl Batch {
             }
             match <(Key, u32, Vec<Part>)>::from_row(row) {
                 Ok((key, at, parts)) if key.as_str() == raw_key && at == index => match &mut last {
-                    // The pieces of a cell are adjacent.
+                    // The rows of a cell are adjacent.
                     Some((same, cell)) if *same == key => cell.extend(parts),
                     _ => {
                         if let Some((key, parts)) = last.replace((key, parts)) {

@@ -1,7 +1,7 @@
 //! Open invites, stored by the hash of their secret.
 //!
-//! Only the member that created an invite can redeem it. Each use is bound to the first key that redeems it, so a joiner whose
-//! reply was lost can repeat the request, and another key can't take its place. An expired invite can't be redeemed, not
+//! Only the member that created an invite can redeem it. Each use is bound to the first node key that redeems it, so a joiner
+//! whose reply was lost can repeat the request, and another key can't take its place. An expired invite can't be redeemed, not
 //! even by a bound key: that joiner needs a new invite.
 
 use super::INVITES;
@@ -35,9 +35,9 @@ pub(crate) struct OpenInvite {
     pub(crate) created: WallTime,
     /// The invite's expiry, by this node's clock.
     pub(crate) not_after: WallTime,
-    /// The number of different keys that may redeem the invite.
+    /// The number of different nodes that may redeem the invite.
     pub(crate) uses: u32,
-    /// The keys that have redeemed the invite.
+    /// The nodes that have redeemed the invite.
     pub(crate) bound: Vec<NodeId>,
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum RedeemOutcome {
     Unknown,
     /// The invite has expired.
     Expired,
-    /// All uses are bound to other keys.
+    /// Other nodes have taken all uses of the invite.
     Used,
 }
 

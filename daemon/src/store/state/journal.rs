@@ -75,7 +75,7 @@ pub(super) struct Content {
     id: u64,
     /// Offset after the last valid block.
     end: usize,
-    /// Rows with consecutive positions.
+    /// The rows, each with its log position. The positions are consecutive.
     rows: Log,
     /// The damaged rows, which are [`Row::Lost`] in `rows`.
     bad: Vec<DamagedLogRow>,
@@ -88,7 +88,7 @@ struct Batch<'a> {
     id: u64,
     /// Number of rows in earlier blocks.
     earlier: u16,
-    /// Position of the first row.
+    /// The log position of the first row.
     first: u64,
     rows: Cow<'a, [Row]>,
 }
@@ -120,7 +120,7 @@ impl Journal {
         &self.content
     }
 
-    /// Appends rows durably, the first one at position `first`. Returns false if there is no space for them, or if the file
+    /// Appends rows durably, the first one at log position `first`. Returns false if there is no space for them, or if the file
     /// has been deleted, replaced or truncated: then the journal certainly doesn't contain them.
     ///
     /// # Errors
@@ -154,7 +154,7 @@ impl Journal {
         Ok(true)
     }
 
-    /// Inserts the rows after position `cut` into the database, commits `txn`, and empties the journal.
+    /// Inserts the rows after log position `cut` into the database, commits `txn`, and empties the journal.
     ///
     /// # Errors
     /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] is true for the reopened database.

@@ -147,7 +147,7 @@ impl Storage {
         self.send(Job::Commit { batch, first, rows, replaced });
     }
 
-    /// Writes a checkpoint, and deletes the rows that it covers, up to `cut`. The result is a [`StorageEvent`].
+    /// Writes a checkpoint, and deletes the log rows that it covers, up to log position `cut`. The result is a [`StorageEvent`].
     pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
     }
@@ -162,8 +162,8 @@ impl Storage {
         self.send(Job::Snapshot);
     }
 
-    /// Deletes the rows that the checkpoint covers, up to `cut`, and shrinks the file, which redb never does by itself.
-    /// Runs after all earlier jobs, and blocks later ones.
+    /// Deletes the rows that the checkpoint covers, up to log position `cut`, and shrinks the file, which redb never does by
+    /// itself. Runs after all earlier jobs, and blocks later ones.
     pub(crate) fn compact(&self, cut: u64, reply: oneshot::Sender<Result<Compacted, String>>) {
         self.send(Job::Compact { cut, reply });
     }

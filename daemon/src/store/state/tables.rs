@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The fixed-size part of a checkpoint.
+/// The fixed-size part of a checkpoint's metadata.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Head {
     position: u64,
@@ -27,7 +27,7 @@ struct Head {
 
 /// The number of pending removals, or of damaged keys, that one row of the checkpoint holds.
 const ITEMS_PER_ROW: usize = 1_024;
-/// Maximum bytes of a cell's parts in one row (a *piece*). A larger part gets a row of its own.
+/// Maximum bytes of a cell's content in one row (a *piece* of the cell). A single larger part of a cell gets a row of its own.
 const CELL_ROW_BYTES: usize = 128 * 1024;
 /// The key prefixes of the two copies of the metadata.
 pub(super) const COPIES: [&str; 2] = ["", "copy of "];
@@ -52,7 +52,7 @@ pub(super) fn append<'a>(
     Ok(())
 }
 
-/// Replaces the checkpoint, and deletes the rows of the log that it covers, up to `cut`.
+/// Replaces the checkpoint, and deletes the rows of the log that it covers, up to log position `cut`.
 pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -> Result<(), redb::Error> {
     let mut cells = txn.open_table(CELLS)?;
     for (key, parts) in &checkpoint.cells {
@@ -98,16 +98,16 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     Ok(())
 }
 
-/// Deletes the rows of the log that the checkpoint covers, up to `cut`.
+/// Deletes the rows of the log that the checkpoint covers, up to log position `cut`.
 pub(super) fn cut(txn: &WriteTransaction, cut: u64) -> Result<(), redb::Error> {
     let head = txn.open_table(CHECKPOINT)?.get((HEAD, 0))?.map(|row| Head::from_row(row.value()));
-    // If the checkpoint's head is unreadable, its position is unknown, so no row is deleted.
+    // If the checkpoint's `Head` row is unreadable, the checkpoint's log position is unknown, so no row is deleted.
     let Some(Ok(head)) = head else { return Ok(()) };
     txn.open_table(ROWS)?.retain_in(..=cut.min(head.position), |_, _| false)?;
     Ok(())
 }
 
-/// Groups items into pieces of about [`CELL_ROW_BYTES`].
+/// Splits items into groups of about [`CELL_ROW_BYTES`], one for each row. `weight` estimates an item's size in bytes.
 fn group_into_rows<T>(items: impl IntoIterator<Item = T>, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut pieces: Vec<Vec<T>> = Vec::new();
     let mut remaining = 0;

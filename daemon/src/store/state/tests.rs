@@ -278,7 +278,7 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
     }
 }
 
-/// A replica that uses every field of a checkpoint, and has a cell of many pieces.
+/// A replica that uses every field of a checkpoint, and has a cell that takes many rows.
 pub(super) fn complex_replica() -> Replica {
     let me = |n| ReplicaId { node: node(n), generation: Generation::new(7) };
     let (mut one, mut other) = (Replica::new(me(1)), Replica::new(me(2)));
@@ -370,7 +370,7 @@ async fn a_checkpoint_is_read_as_it_was_written() {
     assert_eq!(opened.state, memory.read());
     assert_eq!(opened.state.rows.first().map(|(at, _)| *at), Some(13), "the rows before are needed no more");
 
-    // Deleting a large cell deletes all its pieces.
+    // Deleting a large cell deletes all its rows.
     for k in ["many", "small"] {
         replica.stage_local(&[Op::Delete { key: k.parse().unwrap(), kind: None }], NOW).unwrap();
         replica.commit();
@@ -399,7 +399,7 @@ fn corrupt(path: &Path, table: TableDefinition<(&str, u32), &[u8]>, at: (&str, u
     });
 }
 
-/// Corrupts one piece of a cell and the first copy of the metadata. Only that cell is lost.
+/// Corrupts one row of a cell and the first copy of the metadata. Only that cell is lost.
 #[tokio::test]
 async fn a_damaged_cell_is_marked_and_damaged_metadata_is_read_from_its_second_copy() {
     let (_dir, path) = temp_store();

@@ -176,7 +176,7 @@ impl Writer {
     /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The inner error
     /// means that the jobs certainly had no effect, the outer error that the content of the disk is unknown.
     ///
-    /// Having no effect is certain only if a transaction failed on a full disk, and the reopened database still has the
+    /// The jobs certainly had no effect only if a transaction failed on a full disk, and the reopened database still has the
     /// journal's id, which each transaction with rows or a checkpoint replaces. After any other failure, a failed fsync
     /// above all, what can be read back proves nothing about what a power cut would leave.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
