@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Start-up time-out of the first agent.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A key for serf's gossip, so that both systems encrypt. It isn't secret.
@@ -101,7 +101,7 @@ impl Agent {
         drop(command);
         let beliefs = Arc::new(Mutex::new(Beliefs::default()));
         let (own, noted) = (name.clone(), beliefs.clone());
-        let reader = std::thread::spawn(move || note(system, &own, log, &noted));
+        let reader = std::thread::spawn(move || record_beliefs_from_log(system, &own, log, &noted));
         Ok(Agent { name, child, beliefs, reader: Some(reader) })
     }
 
@@ -111,7 +111,7 @@ impl Agent {
     }
 
     /// When it adopted this belief about the last of these members; `None` unless it has adopted it for all.
-    fn since(&self, of: &BTreeSet<String>, belief: Belief) -> Option<Instant> {
+    fn believed_since(&self, of: &BTreeSet<String>, belief: Belief) -> Option<Instant> {
         let beliefs = self.beliefs.lock().expect("unpoisoned, because the reader does not panic");
         let since = of.iter().filter(|name| **name != self.name).map(|name| match beliefs.now.get(name) {
             Some((held, at)) if *held == belief => Some(*at),
@@ -137,7 +137,7 @@ impl Agent {
     }
 }
 
-fn note(system: System, own: &str, log: PipeReader, beliefs: &Mutex<Beliefs>) {
+fn record_beliefs_from_log(system: System, own: &str, log: PipeReader, beliefs: &Mutex<Beliefs>) {
     for line in BufReader::new(log).lines().map_while(Result::ok) {
         if let Some((name, belief)) = system.read(&line).filter(|(name, _)| name != own) {
             let mut beliefs = beliefs.lock().expect("unpoisoned, because no holder panics");
@@ -182,7 +182,7 @@ impl Agents {
             System::Serf => agents.start_serf(count).await?,
         };
         let all: BTreeSet<String> = agents.agents.iter().map(|agent| agent.name.clone()).collect();
-        let met = agents.when_all(&all, Belief::Alive, begun, limit).await?;
+        let met = agents.when_all_agents_believe(&all, Belief::Alive, begun, limit).await?;
         agents.joined = met.context("they have not met within the limit")?.duration_since(begun);
         Ok(agents)
     }
@@ -195,7 +195,7 @@ impl Agents {
             command.env_clear().env("HOME", self._dir.path()).env("CHINWAG_RUNTIME_DIR", runtime.path());
             command.args([
                 "--name",
-                &name(n),
+                &agent_name(n),
                 "--listen",
                 "127.0.0.1:0",
                 "--log",
@@ -203,17 +203,17 @@ impl Agents {
                 "--log-format",
                 "json",
             ]);
-            command.arg("--data").arg(self._dir.path().join(name(n))).args(how);
+            command.arg("--data").arg(self._dir.path().join(agent_name(n))).args(how);
             command
         };
-        let first = Agent::start(self.system, name(0), command(0, &["--init", "bench"]))?;
+        let first = Agent::start(self.system, agent_name(0), command(0, &["--init", "bench"]))?;
         let (pid, begun) = (first.pid(), Instant::now());
         self.agents.push(first);
         let entry = loop {
             if let Some(entry) = runtime.entry_of(pid)? {
                 break entry;
             }
-            ensure!(begun.elapsed() < TIMEOUT, "the first daemon does not answer");
+            ensure!(begun.elapsed() < STARTUP_TIMEOUT, "the first daemon does not answer");
             tokio::time::sleep(POLL_INTERVAL).await;
         };
         let uses = Some(u32::try_from(count)?);
@@ -229,19 +229,19 @@ impl Agents {
         let command = |n: usize| {
             let mut command = Command::new("serf");
             command.args(["agent", "-log-level=info", "-encrypt", SERF_KEY]);
-            command.arg(format!("-node={}", name(n))).arg(format!("-bind={}", bind(n)));
+            command.arg(format!("-node={}", agent_name(n))).arg(format!("-bind={}", bind(n)));
             command.arg(format!("-rpc-addr=127.0.0.1:{}", ports[2 * n + 1]));
             if n > 0 {
                 command.arg(format!("-join={}", bind(0)));
             }
             command
         };
-        let first = Agent::start(self.system, name(0), command(0));
+        let first = Agent::start(self.system, agent_name(0), command(0));
         self.agents.push(first.context("try: apt-get install serf, or --only chinwag")?);
         let begun = Instant::now();
         // It accepts connections once others can join it.
         while std::net::TcpStream::connect(bind(0)).is_err() {
-            ensure!(begun.elapsed() < TIMEOUT, "the first serf agent does not listen");
+            ensure!(begun.elapsed() < STARTUP_TIMEOUT, "the first serf agent does not listen");
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.start_others((1..count).map(command).collect())
@@ -250,13 +250,13 @@ impl Agents {
     fn start_others(&mut self, commands: Vec<Command>) -> Result<Instant> {
         let begun = Instant::now();
         for (n, command) in commands.into_iter().enumerate() {
-            self.agents.push(Agent::start(self.system, name(n + 1), command)?);
+            self.agents.push(Agent::start(self.system, agent_name(n + 1), command)?);
         }
         Ok(begun)
     }
 
     /// When the last agent adopted this belief about all of these members; `None` if that took longer than `limit`.
-    async fn when_all(
+    async fn when_all_agents_believe(
         &mut self,
         of: &BTreeSet<String>,
         belief: Belief,
@@ -269,7 +269,8 @@ impl Agents {
                     bail!("{} {} ended by itself: {status}", self.system.name(), agent.name);
                 }
             }
-            let since = self.agents.iter().map(|agent| agent.since(of, belief)).collect::<Option<Vec<_>>>();
+            let since =
+                self.agents.iter().map(|agent| agent.believed_since(of, belief)).collect::<Option<Vec<_>>>();
             if let Some(since) = since {
                 return Ok(since.into_iter().max());
             }
@@ -301,7 +302,7 @@ impl Agents {
             agent.kill();
         }
         let names = killed.into_iter().map(|agent| agent.name.clone()).collect();
-        let down = self.when_all(&names, Belief::Down, begun, limit).await?;
+        let down = self.when_all_agents_believe(&names, Belief::Down, begun, limit).await?;
         Ok(down.map(|at| at.saturating_duration_since(begun)))
     }
 
@@ -323,7 +324,7 @@ impl Drop for Agents {
     }
 }
 
-fn name(n: usize) -> String {
+fn agent_name(n: usize) -> String {
     format!("agent-{n}")
 }
 
@@ -345,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logs_are_read() {
+    fn beliefs_are_parsed_from_chinwag_and_serf_log_lines() {
         let of = |name: &str, belief| Some((name.to_owned(), belief));
         let chinwag = |line: &str| System::Chinwag.read(line);
         let row = r#"{"at_unix_ms":1,"level":"info","event":"member.alive","fields":{"name":"agent-2","incarnation":2}}"#;

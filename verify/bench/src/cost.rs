@@ -29,12 +29,12 @@ pub fn thread_cpu() -> Duration {
 pub fn cpu_of(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    let ticks = ticks(&stat).with_context(|| format!("{path} is not understood: {stat}"))?;
+    let ticks = parse_process_ticks(&stat).with_context(|| format!("{path} is not understood: {stat}"))?;
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
 /// User and system time from `/proc/PID/stat`: fields 14 and 15, counted after the name, which may contain spaces.
-fn ticks(stat: &str) -> Option<u64> {
+fn parse_process_ticks(stat: &str) -> Option<u64> {
     let behind_the_name = stat.rsplit_once(')')?.1;
     let mut fields = behind_the_name.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
@@ -74,10 +74,10 @@ pub struct Memory {
 pub fn memory_of(pid: u32) -> Result<Memory> {
     let path = format!("/proc/{pid}/smaps_rollup");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    memory(&text).with_context(|| format!("{path} is not understood"))
+    parse_smaps_rollup(&text).with_context(|| format!("{path} is not understood"))
 }
 
-fn memory(rollup: &str) -> Option<Memory> {
+fn parse_smaps_rollup(rollup: &str) -> Option<Memory> {
     let kib = |name: &str| -> Option<u64> {
         let line = rollup.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
         line.trim().strip_suffix("kB")?.trim().parse().ok()
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cpu_time_is_measured_by_clock_and_by_proc() {
+    fn cpu_time_from_procfs_follows_the_process_clock() {
         let (inside, outside) = (cpu(), cpu_of(std::process::id()).unwrap());
         let mut x = 1_u64;
         while cpu() - inside < Duration::from_millis(100) {
@@ -104,24 +104,24 @@ mod tests {
     }
 
     #[test]
-    fn a_name_with_spaces_and_brackets_is_skipped() {
+    fn cpu_ticks_are_parsed_despite_spaces_and_brackets_in_the_process_name() {
         let stat = "7 (a b) c) S 1 2 3 4 5 6 7 8 9 10 300 4 0 0 20";
-        assert_eq!(ticks(stat), Some(304));
-        assert_eq!(ticks("nonsense"), None);
+        assert_eq!(parse_process_ticks(stat), Some(304));
+        assert_eq!(parse_process_ticks("nonsense"), None);
     }
 
     #[test]
-    fn idle_time_is_not_busy() {
+    fn busy_ticks_exclude_idle_iowait_and_guest_time() {
         assert_eq!(busy_ticks("cpu  1 2 4 1000 1000 8 16 32 64 128\ncpu0 9"), Some(63));
         assert_eq!(busy_ticks("cpu x"), None);
         assert!(cpu_of_all().unwrap() > cpu());
     }
 
     #[test]
-    fn memory_is_read_by_name() {
+    fn resident_and_private_memory_are_parsed_from_smaps_rollup() {
         let rollup = "head\nRss:   20 kB\nPss: 9 kB\nPrivate_Clean:  3 kB\nPrivate_Dirty:\t5 kB\n";
-        assert_eq!(memory(rollup), Some(Memory { resident_bytes: 20_480, private_bytes: 8_192 }));
-        assert_eq!(memory("Rss: 20 kB"), None);
+        assert_eq!(parse_smaps_rollup(rollup), Some(Memory { resident_bytes: 20_480, private_bytes: 8_192 }));
+        assert_eq!(parse_smaps_rollup("Rss: 20 kB"), None);
         assert!(memory_of(std::process::id()).unwrap().resident_bytes > 100_000);
     }
 }

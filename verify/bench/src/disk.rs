@@ -65,7 +65,7 @@ mod tests {
     use redb::{ReadableDatabase as _, ReadableTableMetadata as _};
 
     #[test]
-    fn rows_are_kept() {
+    fn append_file_and_bare_redb_store_every_row() {
         let dir = tempfile::tempdir().unwrap();
         let (file, db) = (AppendFile::create(dir.path()).unwrap(), BareRedb::create(dir.path()).unwrap());
         for number in 0..3 {

@@ -100,7 +100,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     /// Answers each request with the number of its connection, and from the third request on with a refusal.
-    async fn serve(listener: TcpListener) {
+    async fn serve_two_requests_then_503(listener: TcpListener) {
         let mut requests = 0;
         for connection in 0.. {
             let Ok((mut stream, _)) = listener.accept().await else { return };
@@ -115,10 +115,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_is_kept_and_a_refusal_is_an_error() {
+    async fn requests_reuse_one_connection_and_http_503_is_an_error() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connections = Connections::to(Endpoint::Tcp(listener.local_addr().unwrap()));
-        tokio::spawn(serve(listener));
+        tokio::spawn(serve_two_requests_then_503(listener));
         for _ in 0..2 {
             assert_eq!(connections.get("/").await.unwrap(), "0");
         }

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 /// The argument that starts the program as a member.
 pub const MEMBER: &str = "__member";
 /// Printed by a member that has joined.
-const READY: &str = "ready";
+const READY_LINE: &str = "ready";
 /// Time limit for each of its answers.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -122,7 +122,7 @@ impl Member {
 
     async fn ready(&mut self) -> Result<()> {
         let output = self.read_line().await?;
-        ensure!(output == READY, "unexpected output of a member: {output:?}");
+        ensure!(output == READY_LINE, "unexpected output of a member: {output:?}");
         Ok(())
     }
 
@@ -146,7 +146,7 @@ pub async fn member(args: &[String]) -> Result<()> {
             let node = kad::Node::start(ip.parse()?, replication.parse()?).await?;
             let (peer, address) = &node.contact;
             print_line(&serde_json::to_string(&(peer.to_string(), address.to_string()))?)?;
-            let line = line().await?.context("standard input ended before the list of members")?;
+            let line = read_stdin_line().await?.context("standard input ended before the list of members")?;
             let others: Vec<(String, String)> = serde_json::from_str(&line)?;
             let others =
                 others.iter().map(|(id, at)| Ok((id.parse()?, at.parse()?))).collect::<Result<_>>()?;
@@ -164,13 +164,13 @@ pub async fn member(args: &[String]) -> Result<()> {
 }
 
 async fn run_until_stdin_closes() -> Result<()> {
-    print_line(READY)?;
-    while line().await?.is_some() {}
+    print_line(READY_LINE)?;
+    while read_stdin_line().await?.is_some() {}
     Ok(())
 }
 
 /// The next line of standard input, or `None` at its end. A separate thread reads it, because it may block.
-async fn line() -> Result<Option<String>> {
+async fn read_stdin_line() -> Result<Option<String>> {
     let read = || {
         let mut line = String::new();
         std::io::stdin().read_line(&mut line).map(|length| (length > 0).then_some(line))
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_rounded_up() {
+    fn a_percentage_of_hung_members_is_rounded_up() {
         assert_eq!("10%".parse::<Hung>().unwrap().of(64), 7);
         assert_eq!("1".parse::<Hung>().unwrap().of(64), 1);
         assert_eq!("0".parse::<Hung>().unwrap().of(64), 0);

@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 /// Longer than any measurement.
-const IDLE: Duration = Duration::from_secs(24 * 3_600);
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// Time limit for listening and for bootstrapping.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Capacity of a node's command channel.
@@ -66,7 +66,7 @@ impl Node {
     /// # Errors
     /// If it cannot listen.
     pub async fn start(ip: IpAddr, replication: NonZeroUsize) -> Result<Self> {
-        let mut swarm = swarm(replication)?;
+        let mut swarm = build_swarm(replication)?;
         let wish = Multiaddr::from(ip).with(libp2p::multiaddr::Protocol::Tcp(0));
         swarm.listen_on(wish).with_context(|| format!("cannot listen on {ip}"))?;
         let listening = timeout(TIMEOUT, async {
@@ -79,7 +79,7 @@ impl Node {
         let address = listening.await.context("it does not come to listen")?;
         let contact = (*swarm.local_peer_id(), address);
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
-        let task = tokio::spawn(Task { swarm, open: HashMap::new() }.run(queue));
+        let task = tokio::spawn(SwarmTask { swarm, open: HashMap::new() }.run(queue));
         Ok(Node { contact, commands, task })
     }
 
@@ -116,7 +116,7 @@ impl Node {
     }
 }
 
-fn swarm(replication: NonZeroUsize) -> Result<Swarm<kad::Behaviour<MemoryStore>>> {
+fn build_swarm(replication: NonZeroUsize) -> Result<Swarm<kad::Behaviour<MemoryStore>>> {
     let transport = tcp::Config::new().nodelay(true);
     let builder = libp2p::SwarmBuilder::with_new_identity().with_tokio();
     let builder = builder.with_tcp(transport, noise::Config::new, yamux::Config::default);
@@ -130,11 +130,11 @@ fn swarm(replication: NonZeroUsize) -> Result<Swarm<kad::Behaviour<MemoryStore>>
         behaviour
     });
     let swarm = builder.context("cannot set up Kademlia")?;
-    Ok(swarm.with_swarm_config(|config| config.with_idle_connection_timeout(IDLE)).build())
+    Ok(swarm.with_swarm_config(|config| config.with_idle_connection_timeout(IDLE_CONNECTION_TIMEOUT)).build())
 }
 
 /// The caller of a query.
-struct Open {
+struct PendingQuery {
     reply: Reply,
     /// Copies that a get still waits for, and whether one has arrived.
     missing: usize,
@@ -142,18 +142,18 @@ struct Open {
 }
 
 /// The task that owns a swarm.
-struct Task {
+struct SwarmTask {
     swarm: Swarm<kad::Behaviour<MemoryStore>>,
-    open: HashMap<QueryId, Open>,
+    open: HashMap<QueryId, PendingQuery>,
 }
 
-impl Task {
+impl SwarmTask {
     async fn run(mut self, mut queue: mpsc::Receiver<Command>) {
         loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => {
                     if let SwarmEvent::Behaviour(kad::Event::OutboundQueryProgressed { id, result, step, .. }) = event {
-                        self.progressed(id, result, &step);
+                        self.on_query_progress(id, result, &step);
                     }
                 }
                 command = queue.recv() => match command {
@@ -180,20 +180,22 @@ impl Task {
         };
         match begun {
             Ok(id) => {
-                self.open.insert(id, Open { reply, missing, found: false });
+                self.open.insert(id, PendingQuery { reply, missing, found: false });
             }
             // The caller may have stopped waiting.
             Err(why) => drop(reply.send(Err(why))),
         }
     }
 
-    fn progressed(&mut self, id: QueryId, result: QueryResult, step: &ProgressStep) {
+    fn on_query_progress(&mut self, id: QueryId, result: QueryResult, step: &ProgressStep) {
         let Some(open) = self.open.get_mut(&id) else { return };
         let ended = match result {
             QueryResult::Bootstrap(result) => {
                 step.last.then(|| result.map(drop).map_err(|error| error.to_string()))
             }
-            QueryResult::PutRecord(result) => Some(result.map(drop).map_err(|error| kind_of(&error))),
+            QueryResult::PutRecord(result) => {
+                Some(result.map(drop).map_err(|error| error_variant_name(&error)))
+            }
             QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(_))) => {
                 open.found = true;
                 open.missing = open.missing.saturating_sub(1);
@@ -202,7 +204,7 @@ impl Task {
             // The query ended with fewer copies than requested; one is enough to know the value.
             QueryResult::GetRecord(result) if open.found => (step.last || result.is_err()).then_some(Ok(())),
             QueryResult::GetRecord(Ok(_)) => None,
-            QueryResult::GetRecord(Err(error)) => Some(Err(kind_of(&error))),
+            QueryResult::GetRecord(Err(error)) => Some(Err(error_variant_name(&error))),
             _ => None,
         };
         if let Some(ended) = ended
@@ -218,7 +220,7 @@ impl Task {
 }
 
 /// Kademlia's errors contain keys and peers, so their full text would make each one a separate reason.
-fn kind_of(error: &impl std::fmt::Debug) -> String {
+fn error_variant_name(error: &impl std::fmt::Debug) -> String {
     let text = format!("{error:?}");
     text.split([' ', '{', '(']).next().unwrap_or_default().to_owned()
 }
@@ -228,7 +230,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn another_member_gets_only_stored_records() {
+    async fn a_get_at_another_node_finds_a_put_key_but_not_an_unknown_key() {
         let (ip, five) = (IpAddr::from([127, 0, 0, 1]), NonZeroUsize::new(5).unwrap());
         let mut nodes = Vec::new();
         for _ in 0..4 {

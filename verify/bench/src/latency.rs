@@ -8,9 +8,9 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// Longer latencies are recorded as this.
-const LONGEST: Duration = Duration::from_secs(600);
+const LATENCY_MAX: Duration = Duration::from_secs(600);
 /// Significant decimal digits.
-const DIGITS: u8 = 3;
+const SIGNIFICANT_DIGITS: u8 = 3;
 
 /// Recorded latencies.
 #[derive(Debug, Clone)]
@@ -18,8 +18,11 @@ pub struct Latencies(Histogram<u64>);
 
 impl Default for Latencies {
     fn default() -> Self {
-        let longest = LONGEST.as_nanos() as u64;
-        Latencies(Histogram::new_with_bounds(1, longest, DIGITS).expect("the bounds are constants that fit"))
+        let longest = LATENCY_MAX.as_nanos() as u64;
+        Latencies(
+            Histogram::new_with_bounds(1, longest, SIGNIFICANT_DIGITS)
+                .expect("the bounds are constants that fit"),
+        )
     }
 }
 
@@ -89,7 +92,7 @@ mod tests {
     #[test]
     fn latencies_above_the_range_are_clamped() {
         let mut all = Latencies::default();
-        all.record(2 * LONGEST);
-        assert!(all.summary().max_us >= LONGEST.as_micros() as f64);
+        all.record(2 * LATENCY_MAX);
+        assert!(all.summary().max_us >= LATENCY_MAX.as_micros() as f64);
     }
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 /// Number of distinct failure reasons that are stored.
-const REASONS_MAX: usize = 8;
+const FAILURE_REASONS_MAX: usize = 8;
 
 /// The amount of load.
 #[derive(Debug, Clone, Copy)]
@@ -129,7 +129,7 @@ where
         latencies.merge(&theirs);
         failed += failures.len() as u64;
         for reason in failures {
-            let known = reasons.len() < REASONS_MAX || reasons.contains_key(&reason);
+            let known = reasons.len() < FAILURE_REASONS_MAX || reasons.contains_key(&reason);
             *reasons.entry(if known { reason } else { "other".to_owned() }).or_default() += 1;
         }
     }
@@ -146,7 +146,7 @@ mod tests {
     const PLAN: Plan = Plan { count: 100, concurrent: 7, at_most: Duration::from_secs(60) };
 
     #[tokio::test]
-    async fn every_operation_is_made_once() {
+    async fn each_planned_operation_runs_once_and_failures_are_counted() {
         let made = Arc::new(AtomicU64::new(0));
         let sum = made.clone();
         let outcome = drive(PLAN, move |n| {

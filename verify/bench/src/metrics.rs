@@ -23,11 +23,11 @@ impl Commits {
     pub async fn of(connections: &Connections) -> Result<Self> {
         let text = connections.get("/metrics").await?;
         let text = String::from_utf8_lossy(&text);
-        read(&text).with_context(|| format!("the metrics are not understood:\n{text}"))
+        parse_commit_counters(&text).with_context(|| format!("the metrics are not understood:\n{text}"))
     }
 }
 
-fn read(text: &str) -> Option<Commits> {
+fn parse_commit_counters(text: &str) -> Option<Commits> {
     let value = |name: &str| -> Option<u64> {
         let mut lines = text.lines().filter_map(|line| line.split_once(' '));
         let value: f64 = lines.find(|(found, _)| *found == name)?.1.parse().ok()?;
@@ -65,15 +65,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commits_are_read_by_name() {
+    fn commit_counters_are_parsed_from_metrics_and_can_be_added_and_subtracted() {
         let text = "# HELP chinwag_commit_seconds How long\nchinwag_commit_seconds_sum 1.5\n\
                     chinwag_commit_seconds_count 12\nchinwag_commit_rows_sum 30.0\nchinwag_commit_rows_count 12\n\
                     chinwag_checkpoint_seconds_count 1\n# EOF\n";
-        let all = read(text).unwrap();
+        let all = parse_commit_counters(text).unwrap();
         assert_eq!(all, Commits { commits: 12, rows: 30, checkpoints: 1 });
         let mut sum = all - Commits { commits: 2, rows: 10, checkpoints: 0 };
         sum += all;
         assert_eq!(sum, Commits { commits: 22, rows: 50, checkpoints: 2 });
-        assert_eq!(read("chinwag_commit_seconds_count 12"), None);
+        assert_eq!(parse_commit_counters("chinwag_commit_seconds_count 12"), None);
     }
 }

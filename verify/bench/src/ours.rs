@@ -19,13 +19,13 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Time limit for convergence.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Polling interval for the daemons' views.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of daemons that join at the same time; more would only wait for each other on few cores.
-const JOINING_MAX: usize = 8;
+const CONCURRENT_JOINS_MAX: usize = 8;
 /// Timeout of one put or get.
-const TIMEOUT_MS: Option<u64> = Some(10_000);
+const REQUEST_TIMEOUT_MS: Option<u64> = Some(10_000);
 
 /// Puts a record, and waits until a majority of its owners have stored it.
 ///
@@ -38,7 +38,7 @@ pub async fn put(daemon: &Handle, key: &str, value: &[u8]) -> Result<(), String>
         op,
         expires_ms: None,
         quorum: None,
-        timeout_ms: TIMEOUT_MS,
+        timeout_ms: REQUEST_TIMEOUT_MS,
         trace: false,
     };
     daemon.dht_write(request).await.map(drop).map_err(|error| error.to_string())
@@ -49,7 +49,7 @@ pub async fn put(daemon: &Handle, key: &str, value: &[u8]) -> Result<(), String>
 /// # Errors
 /// The daemon's error, or that the record doesn't exist.
 pub async fn get(daemon: &Handle, key: &str) -> Result<(), String> {
-    let query = DhtCellQuery { timeout_ms: TIMEOUT_MS, ..DhtCellQuery::default() };
+    let query = DhtCellQuery { timeout_ms: REQUEST_TIMEOUT_MS, ..DhtCellQuery::default() };
     daemon.dht_get(key, query).await.map(drop).map_err(|error| error.to_string())
 }
 
@@ -75,21 +75,22 @@ impl Overlay {
     ) -> Result<Self> {
         ensure!(nodes > hung, "a member that does not hang is needed");
         let dir = scratch::directory(store, dir)?;
-        let data = |number: usize| dir.path().join(name(number));
+        let data = |number: usize| dir.path().join(daemon_name(number));
         chinwag_daemon::init_overlay(&data(0), "bench".parse()?, true)?;
-        let first = Daemon::start(config(ip, &data(0), &name(0))?).await?;
+        let first = Daemon::start(config(ip, &data(0), &daemon_name(0))?).await?;
         let mut daemons = vec![Arc::new(first)];
         let mut stopped = Vec::new();
         if nodes > 1 {
             let invite = daemons[0].invite(u32::try_from(nodes - 1)?, Duration::from_secs(600)).await?;
             let joining = (1..nodes - hung).map(|number| {
-                let (data, name, invite) = (data(number), name(number), invite.clone());
+                let (data, name, invite) = (data(number), daemon_name(number), invite.clone());
                 async move { join(ip, &data, &name, invite).await }
             });
-            let joining = futures::stream::iter(joining).buffer_unordered(JOINING_MAX).map_ok(Arc::new);
+            let joining =
+                futures::stream::iter(joining).buffer_unordered(CONCURRENT_JOINS_MAX).map_ok(Arc::new);
             daemons.extend(joining.try_collect::<Vec<_>>().await?);
             for number in nodes - hung..nodes {
-                let (data, name, invite) = (data(number), name(number), invite.to_string());
+                let (data, name, invite) = (data(number), daemon_name(number), invite.to_string());
                 let member = Member::ours(ip, &data, &name, &invite).await;
                 stopped.push(member.context("a member in a process of its own did not join")?);
             }
@@ -108,7 +109,10 @@ impl Overlay {
                     break;
                 }
                 let name = daemon.name();
-                ensure!(begun.elapsed() < TIMEOUT, "{name} sees {seen:?} of {nodes} after {TIMEOUT:?}");
+                ensure!(
+                    begun.elapsed() < CONVERGENCE_TIMEOUT,
+                    "{name} sees {seen:?} of {nodes} after {CONVERGENCE_TIMEOUT:?}"
+                );
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
@@ -156,7 +160,7 @@ pub fn config(ip: IpAddr, data: &Path, name: &str) -> Result<Config> {
     Ok(Config { listen: vec![listen], ..Config::new(data, name) })
 }
 
-fn name(number: usize) -> String {
+fn daemon_name(number: usize) -> String {
     format!("n{number}")
 }
 
@@ -165,7 +169,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn another_member_gets_only_stored_records() {
+    async fn a_get_at_another_daemon_finds_a_put_key_but_not_an_unknown_key() {
         let ip = IpAddr::from([127, 0, 0, 1]);
         let overlay = Overlay::start(ip, 3, 0, Store::Memory, None).await.unwrap();
         let daemons = overlay.daemons();

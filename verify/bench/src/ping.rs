@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 /// Size of the echoed message.
-const BYTES: usize = 64;
+const ECHO_BYTES: usize = 64;
 /// Time limit for one round trip.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,25 +24,25 @@ pub async fn ping(ip: IpAddr, count: u64, at_most: Duration) -> Result<Latencies
         let (stream, _) = listener.accept().await?;
         echo(stream).await
     });
-    let pinged = rounds(address, count, at_most).await;
+    let pinged = time_round_trips(address, count, at_most).await;
     echo.abort();
     pinged
 }
 
 async fn echo(mut stream: TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
-    let mut bytes = [0; BYTES];
+    let mut bytes = [0; ECHO_BYTES];
     loop {
         stream.read_exact(&mut bytes).await?;
         stream.write_all(&bytes).await?;
     }
 }
 
-async fn rounds(address: SocketAddr, count: u64, at_most: Duration) -> Result<Latencies> {
+async fn time_round_trips(address: SocketAddr, count: u64, at_most: Duration) -> Result<Latencies> {
     let connect = timeout(TIMEOUT, TcpStream::connect(address));
     let mut stream = connect.await.context("no connection in time")?.context("cannot connect")?;
     stream.set_nodelay(true).context("cannot set TCP_NODELAY")?;
-    let (begun, mut latencies, mut bytes) = (Instant::now(), Latencies::default(), [7; BYTES]);
+    let (begun, mut latencies, mut bytes) = (Instant::now(), Latencies::default(), [7; ECHO_BYTES]);
     while latencies.count() < count && begun.elapsed() < at_most {
         let started = Instant::now();
         stream.write_all(&bytes).await.context("cannot send")?;
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_echo_comes_back() {
+    async fn ping_records_one_latency_per_echo() {
         let latencies = ping(IpAddr::from([127, 0, 0, 1]), 10, Duration::from_secs(5)).await.unwrap();
         assert_eq!(latencies.count(), 10);
         assert!(latencies.summary().p50_us > 0.0);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tempfile::TempDir;
 
 /// The output directory of `cargo build --release`, relative to this crate.
-const BUILT: &str = "../../target/release";
+const RELEASE_DIR: &str = "../../target/release";
 /// Time limit for the start, and for convergence.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for leaving, after which the process is killed.
@@ -17,7 +17,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Names of the daemons.
-const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
+const DAEMON_NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 
 /// The two programs.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ impl Binaries {
     /// # Errors
     /// If they don't exist.
     pub fn find(dir: Option<&Path>) -> Result<Self> {
-        let built = Path::new(env!("CARGO_MANIFEST_DIR")).join(BUILT);
+        let built = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASE_DIR);
         let dir = dir.unwrap_or(&built);
         let find = |name: &str| {
             let path = dir.join(name);
@@ -56,16 +56,16 @@ impl Binaries {
 
 /// An overlay of real daemons on loopback, which are stopped when this is dropped.
 #[derive(Debug)]
-pub struct Lab {
+pub struct ProcessOverlay {
     binaries: Binaries,
-    daemons: Vec<Running>,
+    daemons: Vec<DaemonProcess>,
     /// Must be dropped last.
     dir: TempDir,
 }
 
 /// A daemon.
 #[derive(Debug)]
-pub struct Running {
+pub struct DaemonProcess {
     /// Its name.
     pub name: &'static str,
     /// Its API.
@@ -73,36 +73,36 @@ pub struct Running {
     child: Child,
 }
 
-impl Running {
+impl DaemonProcess {
     /// Its process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 }
 
-impl Lab {
+impl ProcessOverlay {
     /// Starts `count` daemons with default settings and little logging, and waits until all see each other.
     ///
     /// # Errors
     /// If a daemon doesn't start, or they don't converge.
     pub async fn start(binaries: Binaries, count: usize) -> Result<Self> {
-        ensure!((1..=NAMES.len()).contains(&count), "1 to {} daemons", NAMES.len());
+        ensure!((1..=DAEMON_NAMES.len()).contains(&count), "1 to {} daemons", DAEMON_NAMES.len());
         // A short path, because it contains sockets.
         let dir = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
         let dir = dir.context("cannot make a directory in /tmp")?;
         let runtime = Runtime::at(dir.path().join("run"));
         runtime.create()?;
-        let mut lab = Lab { binaries, daemons: Vec::new(), dir };
+        let mut lab = ProcessOverlay { binaries, daemons: Vec::new(), dir };
         lab.init_overlay()?;
-        for name in &NAMES[..count] {
+        for name in &DAEMON_NAMES[..count] {
             let invite = match lab.daemons.first() {
                 Some(first) => Some(first.client.invite(&Default::default()).await?.token),
                 None => None,
             };
             let child = lab.spawn(name, invite.as_deref())?;
             let client = Client::new("/");
-            lab.daemons.push(Running { name, client, child });
-            lab.await_last(&runtime).await?;
+            lab.daemons.push(DaemonProcess { name, client, child });
+            lab.await_newest_daemon(&runtime).await?;
         }
         lab.wait_converged().await?;
         Ok(lab)
@@ -117,7 +117,7 @@ impl Lab {
 
     fn init_overlay(&self) -> Result<()> {
         let mut command = self.chinwag();
-        command.args(["init", "bench", "--data"]).arg(self.dir.path().join(NAMES[0]));
+        command.args(["init", "bench", "--data"]).arg(self.dir.path().join(DAEMON_NAMES[0]));
         let output = command.output().context("cannot run chinwag init")?;
         ensure!(output.status.success(), "chinwag init: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())
@@ -134,7 +134,7 @@ impl Lab {
         command.spawn().with_context(|| format!("cannot start {name}"))
     }
 
-    async fn await_last(&mut self, runtime: &Runtime) -> Result<()> {
+    async fn await_newest_daemon(&mut self, runtime: &Runtime) -> Result<()> {
         let Some(daemon) = self.daemons.last_mut() else { return Ok(()) };
         let begun = Instant::now();
         loop {
@@ -162,7 +162,7 @@ impl Lab {
     }
 
     /// The daemons.
-    pub fn daemons(&self) -> &[Running] {
+    pub fn daemons(&self) -> &[DaemonProcess] {
         &self.daemons
     }
 
@@ -172,7 +172,7 @@ impl Lab {
     }
 }
 
-impl Drop for Lab {
+impl Drop for ProcessOverlay {
     fn drop(&mut self) {
         // Each daemon leaves when its standard input closes.
         for daemon in &mut self.daemons {

@@ -70,13 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_line_up() {
+    fn table_columns_are_padded_to_their_widest_cell() {
         let rows = vec![vec!["a".into(), "100".into()], vec!["long".into(), "2".into()]];
         assert_eq!(table(&["", "n"], &rows), "        n\na     100\nlong    2\n");
     }
 
     #[test]
-    fn units_match_the_magnitude() {
+    fn durations_and_numbers_are_formatted_by_magnitude() {
         assert_eq!([9.4, 2_400.0, 10_000_300.0].map(us), ["9 us", "2.40 ms", "10.00 s"]);
         assert_eq!([0.5, 12.34, 1234.5].map(number), ["0.50", "12.3", "1234"]);
     }

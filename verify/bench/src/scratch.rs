@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 /// The in-memory file system of Linux.
-const MEMORY: &str = "/dev/shm";
+const MEMORY_DIR: &str = "/dev/shm";
 
 /// Ignored by git, so the keys and databases of an interrupted run can't be committed.
-const DISK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/scratch");
+const DISK_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/scratch");
 
 /// The type of file system, which determines the cost of `fsync`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -31,10 +31,10 @@ pub enum Store {
 pub fn directory(store: Store, dir: Option<&Path>) -> Result<TempDir> {
     let parent = match (dir, store) {
         (Some(dir), _) => dir.to_owned(),
-        (None, Store::Memory) => PathBuf::from(MEMORY),
+        (None, Store::Memory) => PathBuf::from(MEMORY_DIR),
         (None, Store::Disk) => {
-            std::fs::create_dir_all(DISK).with_context(|| format!("cannot create {DISK}"))?;
-            PathBuf::from(DISK)
+            std::fs::create_dir_all(DISK_DIR).with_context(|| format!("cannot create {DISK_DIR}"))?;
+            PathBuf::from(DISK_DIR)
         }
     };
     let made = tempfile::Builder::new().prefix("cw-bench-").tempdir_in(&parent);

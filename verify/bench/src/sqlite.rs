@@ -11,12 +11,13 @@ use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 
 /// Inserts or replaces a key.
-const PUT: &str = "INSERT INTO kv VALUES (?1, ?2) ON CONFLICT (key) DO UPDATE SET value = excluded.value";
-const FILE: &str = "sqlite.db";
+const UPSERT_SQL: &str =
+    "INSERT INTO kv VALUES (?1, ?2) ON CONFLICT (key) DO UPDATE SET value = excluded.value";
+const DATABASE_FILE: &str = "sqlite.db";
 /// Rows per transaction in [`fill`].
 const FILL_ROWS: usize = 10_000;
 
-struct Job {
+struct PutRequest {
     key: String,
     value: Vec<u8>,
     done: oneshot::Sender<rusqlite::Result<()>>,
@@ -25,7 +26,7 @@ struct Job {
 /// A database that clients write to. It is closed when this is dropped.
 #[derive(Debug)]
 pub struct Sqlite {
-    jobs: Option<Sender<Job>>,
+    jobs: Option<Sender<PutRequest>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -34,7 +35,7 @@ pub struct Sqlite {
 /// # Errors
 /// If it can't be opened.
 pub fn open(dir: &Path) -> Result<Connection> {
-    let db = Connection::open(dir.join(FILE)).context("cannot open a database of SQLite's")?;
+    let db = Connection::open(dir.join(DATABASE_FILE)).context("cannot open a database of SQLite's")?;
     let mode: String = db.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
     anyhow::ensure!(mode == "wal", "SQLite writes no log ahead here, but: {mode}");
     db.execute_batch(
@@ -62,7 +63,7 @@ impl Sqlite {
     /// If it refuses.
     pub async fn put(&self, key: String, value: Vec<u8>) -> Result<()> {
         let (done, answer) = oneshot::channel();
-        let sent = self.jobs.as_ref().map(|jobs| jobs.send(Job { key, value, done }));
+        let sent = self.jobs.as_ref().map(|jobs| jobs.send(PutRequest { key, value, done }));
         sent.context("the database is closed")?.ok().context("the database is closed")?;
         answer.await?.context("SQLite refuses")
     }
@@ -77,9 +78,9 @@ impl Drop for Sqlite {
     }
 }
 
-fn serve(db: &Connection, queue: &Receiver<Job>) {
-    let Ok(mut put) = db.prepare(PUT) else { return };
-    while let Ok(Job { key, value, done }) = queue.recv() {
+fn serve(db: &Connection, queue: &Receiver<PutRequest>) {
+    let Ok(mut put) = db.prepare(UPSERT_SQL) else { return };
+    while let Ok(PutRequest { key, value, done }) = queue.recv() {
         // The caller may have stopped waiting.
         let _ = done.send(put.execute(params![key, value]).map(drop));
     }
@@ -94,7 +95,7 @@ pub fn fill(db: &mut Connection, rows: impl Iterator<Item = (String, Vec<u8>)>) 
     while rows.peek().is_some() {
         let transaction = db.transaction()?;
         {
-            let mut put = transaction.prepare(PUT)?;
+            let mut put = transaction.prepare(UPSERT_SQL)?;
             for (key, value) in rows.by_ref().take(FILL_ROWS) {
                 put.execute(params![key, value])?;
             }
@@ -121,7 +122,7 @@ pub fn get(db: &Connection, key: &str) -> Result<Option<Vec<u8>>> {
 ///
 pub fn copy_of_files(from: &Path, to: &Path) -> Result<Vec<PathBuf>> {
     let mut copied = Vec::new();
-    for name in [FILE.to_owned(), format!("{FILE}-wal")] {
+    for name in [DATABASE_FILE.to_owned(), format!("{DATABASE_FILE}-wal")] {
         let (from, to) = (from.join(&name), to.join(&name));
         std::fs::copy(&from, &to).with_context(|| format!("cannot copy {}", from.display()))?;
         copied.push(to);
@@ -134,7 +135,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_copy_of_the_files_contains_all_puts() {
+    async fn a_copy_of_an_open_database_contains_exactly_the_earlier_puts() {
         let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fill(&mut open(dir.path()).unwrap(), (0..3).map(|n| (n.to_string(), vec![n]))).unwrap();
         let db = Sqlite::start(dir.path()).unwrap();

@@ -24,7 +24,7 @@ const IN_NAMESPACE_ENV: &str = "CHINWAG_BENCH_ENCLOSED";
 /// The argument that starts the program as the carrier.
 pub const CARRY: &str = "__carry";
 /// Printed by the carrier when the device exists.
-const READY: &str = "ready";
+const READY_LINE: &str = "ready";
 /// The device, which exists in our namespace only.
 const DEVICE: &str = "cw0";
 /// The delayed addresses.
@@ -80,10 +80,10 @@ impl Wire {
         if let Some(stdout) = wire.0.stdout.take() {
             BufReader::new(stdout).read_line(&mut output).context("the carrier does not answer")?;
         }
-        if output.trim_end() != READY {
+        if output.trim_end() != READY_LINE {
             bail!("no TUN device; try: as root, in a container with --device /dev/net/tun, or --delay-ms 0");
         }
-        route()?;
+        route_through_device()?;
         Ok(wire)
     }
 
@@ -102,12 +102,12 @@ impl Drop for Wire {
 }
 
 /// Routes packets to our own address through the device, and accepts those that return from it.
-fn route() -> Result<()> {
+fn route_through_device() -> Result<()> {
     for (name, value) in [("all/rp_filter", "0"), (&format!("{DEVICE}/rp_filter"), "0")] {
-        set(name, value)?;
+        set_sysctl(name, value)?;
     }
     // Otherwise the kernel drops packets from our own address that arrive from outside.
-    set(&format!("{DEVICE}/accept_local"), "1")?;
+    set_sysctl(&format!("{DEVICE}/accept_local"), "1")?;
     let commands = [
         "link set lo up".to_owned(),
         format!("rule add pref 10 iif {DEVICE} lookup local"),
@@ -126,7 +126,7 @@ fn route() -> Result<()> {
     Ok(())
 }
 
-fn set(name: &str, value: &str) -> Result<()> {
+fn set_sysctl(name: &str, value: &str) -> Result<()> {
     let path = format!("/proc/sys/net/ipv4/conf/{name}");
     std::fs::write(&path, value).with_context(|| format!("cannot write {path}"))
 }
@@ -159,7 +159,7 @@ pub fn carry(one_way: Duration) -> Result<()> {
     thread::spawn(move || receive_packets(&threads.0, &threads.1, one_way));
     thread::spawn(move || return_packets(&device, &in_flight));
     let mut stdout = std::io::stdout().lock();
-    writeln!(stdout, "{READY}").and_then(|()| stdout.flush()).context("standard output is closed")?;
+    writeln!(stdout, "{READY_LINE}").and_then(|()| stdout.flush()).context("standard output is closed")?;
     // No input ever arrives: it ends when the parent process does.
     //
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).context("cannot wait for the end")?;

@@ -16,34 +16,34 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 fn main() {
-    let _ = std::fs::remove_dir_all(folder());
+    let _ = std::fs::remove_dir_all(seeds_dir());
     let scenarios = scenarios();
-    frames(&scenarios);
+    write_frame_seeds(&scenarios);
     for (name, (script, _)) in &scenarios {
         write("node", name, script);
     }
-    dictionary();
-    codec_types();
-    replicated();
-    records();
-    texts();
-    json();
+    write_dictionary();
+    write_codec_seeds();
+    write_crdt_seeds();
+    write_record_seeds();
+    write_text_seeds();
+    write_json_seeds();
     #[cfg(feature = "daemon")]
     daemon::seeds();
 }
 
-fn folder() -> PathBuf {
+fn seeds_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("target/seeds")
 }
 
 fn write(target: &str, name: &str, bytes: &[u8]) {
-    let folder = folder().join(target);
+    let folder = seeds_dir().join(target);
     std::fs::create_dir_all(&folder).expect("a folder for the seeds");
     std::fs::write(folder.join(name), bytes).expect("a seed is written");
 }
 
 /// A seed for a target whose first byte selects the type.
-fn choose(target: &str, name: &str, which: u8, bytes: &[u8]) {
+fn write_seed_with_selector(target: &str, name: &str, which: u8, bytes: &[u8]) {
     write(target, name, &[&[which], bytes].concat());
 }
 
@@ -135,11 +135,11 @@ struct Scenario {
     request: u64,
 }
 
-const OTHERS: [u8; 2] = [PEERS[0], PEERS[1]];
+const OTHER_NODES: [u8; 2] = [PEERS[0], PEERS[1]];
 
 impl Scenario {
     fn new(connected: bool) -> Self {
-        let nodes = [ME].into_iter().chain(OTHERS).map(|n| (samples::id(n), script::node(n, START)));
+        let nodes = [ME].into_iter().chain(OTHER_NODES).map(|n| (samples::id(n), script::node(n, START)));
         let mut scenario = Scenario {
             now: START,
             nodes: nodes.collect(),
@@ -151,11 +151,11 @@ impl Scenario {
             request: 0,
         };
         if connected {
-            for (position, n) in OTHERS.into_iter().enumerate() {
+            for (position, n) in OTHER_NODES.into_iter().enumerate() {
                 Step::Connect(position as u8).write(&mut scenario.script);
                 scenario.connect(samples::id(ME), samples::id(n));
             }
-            scenario.connect(samples::id(OTHERS[0]), samples::id(OTHERS[1]));
+            scenario.connect(samples::id(OTHER_NODES[0]), samples::id(OTHER_NODES[1]));
         }
         scenario
     }
@@ -190,7 +190,7 @@ impl Scenario {
     }
 
     fn others_write(&mut self) {
-        for (n, text) in OTHERS.into_iter().zip(["one", "two"]) {
+        for (n, text) in OTHER_NODES.into_iter().zip(["one", "two"]) {
             let key = "k1".parse().expect("a key");
             let ops = vec![
                 chinwag_crdt::Op::Set { key, value: value(text) },
@@ -214,7 +214,7 @@ impl Scenario {
         ];
         for (n, op) in ops.into_iter().enumerate() {
             let request = RequestId(n as u64 + 1);
-            self.handle(samples::id(OTHERS[0]), Dht::Request { request, op, until });
+            self.handle(samples::id(OTHER_NODES[0]), Dht::Request { request, op, until });
             self.run(30);
         }
     }
@@ -251,10 +251,10 @@ impl Scenario {
     fn deliver(&mut self, from: NodeId, to: NodeId, lane: Lane, bytes: Vec<u8>) {
         if to == samples::id(ME) {
             self.catch_up();
-            let position = OTHERS.iter().position(|n| samples::id(*n) == from).unwrap_or(0) as u8;
+            let position = OTHER_NODES.iter().position(|n| samples::id(*n) == from).unwrap_or(0) as u8;
             Step::Frame(position, lane, bytes.clone()).write(&mut self.script);
         }
-        self.seen.entry(kind(lane, &bytes)).or_insert_with(|| bytes.clone());
+        self.seen.entry(frame_kind_name(lane, &bytes)).or_insert_with(|| bytes.clone());
         self.handle(to, Input::Frame { from, lane, bytes });
     }
 
@@ -284,7 +284,7 @@ impl Scenario {
 }
 
 /// `gossip-push` and the like.
-fn kind(lane: Lane, bytes: &[u8]) -> String {
+fn frame_kind_name(lane: Lane, bytes: &[u8]) -> String {
     let frame = wire::decode(lane, bytes).expect("a node's own frame decodes");
     let shown = match &frame {
         wire::Frame::Membership(message) => format!("membership-{message:?}"),
@@ -294,7 +294,7 @@ fn kind(lane: Lane, bytes: &[u8]) -> String {
     shown.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').collect::<String>().to_lowercase()
 }
 
-fn frames(scenarios: &[(&'static str, (Vec<u8>, FramesByKind))]) {
+fn write_frame_seeds(scenarios: &[(&'static str, (Vec<u8>, FramesByKind))]) {
     let mut seen = FramesByKind::new();
     for (_, (_, frames)) in scenarios {
         for (kind, bytes) in frames {
@@ -309,7 +309,7 @@ fn frames(scenarios: &[(&'static str, (Vec<u8>, FramesByKind))]) {
 }
 
 /// Values that mutations wouldn't find: ids, and their first bytes.
-fn dictionary() {
+fn write_dictionary() {
     let mut lines = String::from(
         "# The ids of the nodes in the scripts, and the overlay's. Made by examples/seeds.rs.\n",
     );
@@ -325,52 +325,52 @@ fn dictionary() {
         bytes[1..].fill(0xff);
         lines.push_str(&format!("{name}_max=\"{}\"\n", quoted(&bytes)));
     }
-    std::fs::write(folder().join("ids.dict"), lines).expect("the dictionary is written");
+    std::fs::write(seeds_dir().join("ids.dict"), lines).expect("the dictionary is written");
 }
 
-fn codec_types() {
+fn write_codec_seeds() {
     let nested = BTreeMap::from([("key".to_owned(), Some(vec![1_u64, 300, 1 << 40])), (String::new(), None)]);
-    choose("codec", "nested", 0, &codec::encode(&nested));
-    choose("codec", "value", 1, &codec::encode(&value("hello")));
-    choose("codec", "key", 2, &codec::encode(&"app/greeting"));
-    choose("codec", "name", 3, &codec::encode(&"ada-laptop"));
-    choose("codec", "overlay-name", 4, &codec::encode(&"home2"));
-    choose("codec", "address", 5, &codec::encode(&samples::address(2)));
+    write_seed_with_selector("codec", "nested", 0, &codec::encode(&nested));
+    write_seed_with_selector("codec", "value", 1, &codec::encode(&value("hello")));
+    write_seed_with_selector("codec", "key", 2, &codec::encode(&"app/greeting"));
+    write_seed_with_selector("codec", "name", 3, &codec::encode(&"ada-laptop"));
+    write_seed_with_selector("codec", "overlay-name", 4, &codec::encode(&"home2"));
+    write_seed_with_selector("codec", "address", 5, &codec::encode(&samples::address(2)));
     let six: chinwag_base::Address = "/ip6/fd00::2/tcp/7171".parse().expect("an address");
-    choose("codec", "address-6", 5, &codec::encode(&six));
-    choose("codec", "grant-of-root", 6, &codec::encode(&samples::grant(ME)));
-    choose("codec", "grant-of-admin", 6, &codec::encode(&samples::grant(2)));
+    write_seed_with_selector("codec", "address-6", 5, &codec::encode(&six));
+    write_seed_with_selector("codec", "grant-of-root", 6, &codec::encode(&samples::grant(ME)));
+    write_seed_with_selector("codec", "grant-of-admin", 6, &codec::encode(&samples::grant(2)));
     let ids = (samples::replica(2), NOW, chinwag_base::Role::Member, Some(samples::digest(1)));
-    choose("codec", "ids", 7, &codec::encode(&ids));
+    write_seed_with_selector("codec", "ids", 7, &codec::encode(&ids));
     let signed = (samples::id(2), samples::overlay(), samples::keypair(2).sign(b"words"));
-    choose("codec", "signature", 8, &codec::encode(&signed));
+    write_seed_with_selector("codec", "signature", 8, &codec::encode(&signed));
     let rows = vec![("a".to_owned(), Some(7_u64), vec![value("x"), value("")]); 3];
-    choose("codec", "rows", 9, &codec::encode(&rows));
+    write_seed_with_selector("codec", "rows", 9, &codec::encode(&rows));
 }
 
-fn replicated() {
-    choose("crdt", "clock", 0, &codec::encode(&samples::clock()));
+fn write_crdt_seeds() {
+    write_seed_with_selector("crdt", "clock", 0, &codec::encode(&samples::clock()));
     let (entries, replica) = samples::entries();
-    choose("crdt", "clock-of-one", 0, &codec::encode(replica.clock()));
+    write_seed_with_selector("crdt", "clock-of-one", 0, &codec::encode(replica.clock()));
     let dots: chinwag_crdt::Dots =
         [1, 2, 3, 900].into_iter().map(|counter| Dot::new(samples::replica(2), counter)).collect();
-    choose("crdt", "dots", 1, &codec::encode(&dots));
+    write_seed_with_selector("crdt", "dots", 1, &codec::encode(&dots));
     let mut spans = Spans::default();
     for counter in [1, 2, 3, 9, 10, 700] {
         spans.insert(Dot::new(samples::replica(2), counter));
     }
-    choose("crdt", "spans", 2, &codec::encode(&spans));
+    write_seed_with_selector("crdt", "spans", 2, &codec::encode(&spans));
     let mut all = Vec::new();
     for (n, entry) in entries.iter().enumerate() {
         let bytes = codec::encode(entry);
-        choose("crdt", &format!("entry-{n}"), 3, &bytes);
+        write_seed_with_selector("crdt", &format!("entry-{n}"), 3, &bytes);
         all.extend_from_slice(&(bytes.len() as u16).to_le_bytes());
         all.extend_from_slice(&bytes);
     }
-    choose("crdt", "replica", 4, &all);
+    write_seed_with_selector("crdt", "replica", 4, &all);
 }
 
-fn some_cells() -> [Cell; 3] {
+fn sample_cells() -> [Cell; 3] {
     let dot = |n, counter| Dot::new(samples::replica(n), counter);
     let plan = |cell: &Cell, edit: Edit, dot, expires| {
         let change = cell.plan(&edit, dot, Hlc::new(NOW.unix_ms(), 0), expires).expect("the edits fit");
@@ -385,9 +385,9 @@ fn some_cells() -> [Cell; 3] {
     [register, set, deleted]
 }
 
-fn some_records() -> Vec<Record> {
+fn sample_records() -> Vec<Record> {
     let key = || "app/config".parse().expect("a key");
-    let cells = some_cells().into_iter().map(|cell| Record::cell(key(), cell, NOW));
+    let cells = sample_cells().into_iter().map(|cell| Record::cell(key(), cell, NOW));
     cells.chain([Record::blob(*b"a blob's bytes", samples::id(2), NOW)]).collect()
 }
 
@@ -395,28 +395,28 @@ fn index_entry(record: Record) -> IndexEntry {
     IndexEntry::of(record.validate(NOW).expect("a sample is valid")).0
 }
 
-fn records() {
-    for (n, record) in some_records().into_iter().enumerate() {
-        choose("records", &format!("key-{n}"), 0, &record.key.to_bytes());
-        choose("records", &format!("record-{n}"), 3, &codec::encode(&record));
+fn write_record_seeds() {
+    for (n, record) in sample_records().into_iter().enumerate() {
+        write_seed_with_selector("records", &format!("key-{n}"), 0, &record.key.to_bytes());
+        write_seed_with_selector("records", &format!("record-{n}"), 3, &codec::encode(&record));
         let put = chinwag_dht::Message::Put {
             rpc: chinwag_dht::RpcId(7),
             record: record.clone(),
             forwarded: n % 2 == 0,
         };
-        choose("records", &format!("message-{n}"), 5, &codec::encode(&put));
-        choose("records", &format!("index-{n}"), 4, &codec::encode(&index_entry(record)));
+        write_seed_with_selector("records", &format!("message-{n}"), 5, &codec::encode(&put));
+        write_seed_with_selector("records", &format!("index-{n}"), 4, &codec::encode(&index_entry(record)));
     }
-    let cells = some_cells();
-    choose("records", "context", 1, &codec::encode(&cells[1].context()));
+    let cells = sample_cells();
+    write_seed_with_selector("records", "context", 1, &codec::encode(&cells[1].context()));
     for (n, (one, other)) in [(0, 1), (0, 2), (1, 1)].into_iter().enumerate() {
         let (one, other) = (codec::encode(&cells[one]), codec::encode(&cells[other]));
         let both = [&(one.len() as u16).to_le_bytes()[..], &one, &other].concat();
-        choose("records", &format!("cells-{n}"), 2, &both);
+        write_seed_with_selector("records", &format!("cells-{n}"), 2, &both);
     }
 }
 
-fn texts() {
+fn write_text_seeds() {
     for (name, text) in [
         ("name", "ada-laptop"),
         ("overlay", "home2"),
@@ -471,7 +471,7 @@ fn texts() {
     }
 }
 
-fn json() {
+fn write_json_seeds() {
     let id = samples::id(2);
     let texts: &[(u8, &str, &str)] = &[
         (
@@ -500,7 +500,7 @@ fn json() {
         (23, "hex", r#""9c1fa07e9c1fa07e9c1fa07e9c1fa07e""#),
     ];
     for (which, name, text) in texts {
-        choose("json", name, *which, text.as_bytes());
+        write_seed_with_selector("json", name, *which, text.as_bytes());
     }
     let written = chinwag_api::WriteReply {
         token: chinwag_api::Token("00".into()),
@@ -514,9 +514,9 @@ fn json() {
             chinwag_api::Outcome::Add { key: "s".into(), added: 1, size: 2 },
         ],
     };
-    choose("json", "written", 14, chinwag_api::to_json(&written).as_bytes());
+    write_seed_with_selector("json", "written", 14, chinwag_api::to_json(&written).as_bytes());
     let failure = chinwag_api::Failure::new(chinwag_api::Kind::BadRequest, "no").because("why").hint("this");
-    choose("json", "failure-real", 6, chinwag_api::to_json(&failure).as_bytes());
+    write_seed_with_selector("json", "failure-real", 6, chinwag_api::to_json(&failure).as_bytes());
     let entry = chinwag_api::runtime::Entry {
         name: "ada".parse().expect("a name"),
         pid: 7,
@@ -527,7 +527,7 @@ fn json() {
         id,
         addresses: vec![samples::address(2)],
     };
-    choose("json", "entry", 21, chinwag_api::to_json(&entry).as_bytes());
+    write_seed_with_selector("json", "entry", 21, chinwag_api::to_json(&entry).as_bytes());
     let joined = chinwag_api::JoinReply {
         unsent: None,
         overlay: chinwag_api::Overlay { name: "home".parse().expect("a name"), id: samples::overlay() },
@@ -536,7 +536,7 @@ fn json() {
         members: 2,
         keys: 0,
     };
-    choose("json", "joined", 16, chinwag_api::to_json(&joined).as_bytes());
+    write_seed_with_selector("json", "joined", 16, chinwag_api::to_json(&joined).as_bytes());
 }
 
 #[cfg(feature = "daemon")]
@@ -552,7 +552,7 @@ mod daemon {
         let bytes = codec::encode(row);
         let checksummed = [&crc32fast::hash(&bytes).to_le_bytes()[..], &bytes].concat();
         assert!(decode(&checksummed).is_some(), "{name} doesn't decode");
-        choose("rows", name, which, &bytes);
+        write_seed_with_selector("rows", name, which, &bytes);
     }
 
     pub(super) fn seeds() {
@@ -597,7 +597,7 @@ mod daemon {
         let offer = (chinwag_base::Role::Member, None::<u64>);
         let invite = (offer, NOW, NOW.plus_ms(600_000), 3_u32, vec![samples::id(3)]);
         write_row("invite", 2, &invite, fuzzing::invite_row);
-        for (n, entry) in some_records().into_iter().map(index_entry).enumerate() {
+        for (n, entry) in sample_records().into_iter().map(index_entry).enumerate() {
             let id = entry.key.id();
             write_row(&format!("record-{n}"), 3, &entry, |row| fuzzing::record_row(id.as_bytes(), row));
         }
@@ -605,24 +605,29 @@ mod daemon {
         let parts = vec![chinwag_crdt::Part::Sibling { dot, hlc, value: value("hello") }];
         write_row("cell", 4, &("app/greeting", 0_u32, parts), fuzzing::cell_row);
         let credentials = fuzzing::Credentials { name: "home".parse().expect("a name"), grant };
-        choose("rows", "credentials", 5, fuzzing::credentials_text(&credentials).as_bytes());
+        write_seed_with_selector(
+            "rows",
+            "credentials",
+            5,
+            fuzzing::credentials_text(&credentials).as_bytes(),
+        );
 
         let text = "name = 'ada'\nlisten = ['[::1]:0', '/ip4/127.0.0.1/tcp/7171']\nopen = ['127.0.0.1']\n\
                     profile = 'fast'\nmdns = false\nlog = 'info'\nlog_format = 'json'\n";
         fuzzing::config(text).expect("a valid config.toml");
-        choose("config", "file", 0, text.as_bytes());
-        choose("config", "typo", 0, b"lisen = 7\n");
+        write_seed_with_selector("config", "file", 0, text.as_bytes());
+        write_seed_with_selector("config", "typo", 0, b"lisen = 7\n");
         for (n, text) in ["127.0.0.1:0", "[::1]", "9000", "/ip4/127.0.0.1/tcp/7171", "info,chinwag=debug"]
             .into_iter()
             .enumerate()
         {
-            choose("config", &format!("listen-{n}"), 1, text.as_bytes());
+            write_seed_with_selector("config", &format!("listen-{n}"), 1, text.as_bytes());
         }
         let named = Some((samples::replica(2), 3_u64, 9_u64));
         let token: String = codec::encode(&named).iter().map(|byte| format!("{byte:02x}")).collect();
         assert!(fuzzing::token(&token).is_some(), "the token doesn't decode");
-        choose("config", "token", 2, token.as_bytes());
-        choose(
+        write_seed_with_selector("config", "token", 2, token.as_bytes());
+        write_seed_with_selector(
             "config",
             "query",
             3,

@@ -7,15 +7,15 @@ use chinwag_fuzz::{alloc, assert_allocation};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
-    check(bytes);
+    check_admission_stream(bytes);
     // A valid frame header, so that the fuzzer reaches the content.
     let mut framed = (bytes.len() as u32 + 8).to_be_bytes().to_vec();
     framed.extend_from_slice(b"chinwag\x01");
     framed.extend_from_slice(bytes);
-    check(&framed);
+    check_admission_stream(&framed);
 });
 
-fn check(stream: &[u8]) {
+fn check_admission_stream(stream: &[u8]) {
     let (read, peak) = alloc::peak(|| fuzzing::admission(stream));
     // The buffer for one message is allocated by its announced length, which is checked first.
     assert_allocation(stream.len() + 2 * chinwag_base::limits::ADMISSION_BYTES_MAX, peak);

@@ -6,41 +6,41 @@ use chinwag_base::{
     Address, Digest, Grant, Key, Name, NodeId, OverlayId, OverlayName, ReplicaId, Role, Signature, Value,
     WallTime,
 };
-use chinwag_fuzz::{decoded, decoded_tightly, samples};
+use chinwag_fuzz::{decode_and_check, decode_and_check_length, samples};
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
 
-const LIMIT: usize = 65_536;
+const DECODE_BYTES_MAX: usize = 65_536;
 
 // A single map: the smallest one allocates room for eleven pairs, so a list of maps would take a hundred times its
 // bytes. None of our types contains such a list.
-type Nested = BTreeMap<String, Option<Vec<u64>>>;
+type NestedCollections = BTreeMap<String, Option<Vec<u64>>>;
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
     match which % 10 {
         // If a map contains a key twice, the last value counts.
-        0 => drop(decoded_tightly::<LIMIT, Nested>(bytes)),
-        1 => drop(decoded_tightly::<LIMIT, Value>(bytes)),
+        0 => drop(decode_and_check_length::<DECODE_BYTES_MAX, NestedCollections>(bytes)),
+        1 => drop(decode_and_check_length::<DECODE_BYTES_MAX, Value>(bytes)),
         2 => {
-            let key = decoded_tightly::<LIMIT, Key>(bytes);
+            let key = decode_and_check_length::<DECODE_BYTES_MAX, Key>(bytes);
             assert!(key.is_none_or(|key| key.as_str().parse() == Ok(key)));
         }
         3 => {
-            let name = decoded_tightly::<LIMIT, Name>(bytes);
+            let name = decode_and_check_length::<DECODE_BYTES_MAX, Name>(bytes);
             assert!(name.is_none_or(|name| name.as_str().parse() == Ok(name)));
         }
         4 => {
-            let name = decoded_tightly::<LIMIT, OverlayName>(bytes);
+            let name = decode_and_check_length::<DECODE_BYTES_MAX, OverlayName>(bytes);
             assert!(name.is_none_or(|name| name.as_str().parse() == Ok(name)));
         }
         5 => {
-            if let Some(address) = decoded_tightly::<LIMIT, Address>(bytes) {
+            if let Some(address) = decode_and_check_length::<DECODE_BYTES_MAX, Address>(bytes) {
                 assert_eq!(address.to_string().parse(), Ok(address));
             }
         }
         6 => {
-            if let Some(grant) = decoded_tightly::<LIMIT, Grant>(bytes)
+            if let Some(grant) = decode_and_check_length::<DECODE_BYTES_MAX, Grant>(bytes)
                 && grant.overlay() == samples::overlay()
             {
                 // Grants can't be forged: a valid one must be one of those that were issued.
@@ -50,8 +50,10 @@ fuzz_target!(|bytes: &[u8]| {
                 }
             }
         }
-        7 => drop(decoded_tightly::<LIMIT, (ReplicaId, WallTime, Role, Option<Digest>)>(bytes)),
-        8 => drop(decoded::<LIMIT, (NodeId, OverlayId, Signature)>(bytes)),
-        _ => drop(decoded_tightly::<LIMIT, Vec<(String, Option<u64>, Vec<Value>)>>(bytes)),
+        7 => drop(decode_and_check_length::<DECODE_BYTES_MAX, (ReplicaId, WallTime, Role, Option<Digest>)>(
+            bytes,
+        )),
+        8 => drop(decode_and_check::<DECODE_BYTES_MAX, (NodeId, OverlayId, Signature)>(bytes)),
+        _ => drop(decode_and_check_length::<DECODE_BYTES_MAX, Vec<(String, Option<u64>, Vec<Value>)>>(bytes)),
     }
 });

@@ -5,26 +5,26 @@
 use chinwag_base::codec;
 use chinwag_base::limits::{CLOCK_GAPS_MAX, ENTRY_BYTES_MAX};
 use chinwag_crdt::{Clock, Dot, Dots, Entry, Replica, Staged};
-use chinwag_fuzz::{alloc, assert_allocation, decoded, decoded_tightly, samples};
+use chinwag_fuzz::{alloc, assert_allocation, decode_and_check, decode_and_check_length, samples};
 use chinwag_gossip::Spans;
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
 
-const LIMIT: usize = 262_144;
+const DECODE_BYTES_MAX: usize = 262_144;
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
     match which % 5 {
-        0 => clock(bytes),
+        0 => check_clock(bytes),
         1 => {
-            if let Some(dots) = decoded_tightly::<LIMIT, Dots>(bytes) {
+            if let Some(dots) = decode_and_check_length::<DECODE_BYTES_MAX, Dots>(bytes) {
                 assert_eq!(dots.iter().count(), dots.len());
                 assert!(dots.iter().all(|dot| dots.contains(dot) && dot.counter > 0));
                 assert_eq!(dots.iter().collect::<Dots>(), dots);
             }
         }
         2 => {
-            if let Some(spans) = decoded_tightly::<LIMIT, Spans>(bytes)
+            if let Some(spans) = decode_and_check_length::<DECODE_BYTES_MAX, Spans>(bytes)
                 && let Some(dots) = spans.dots()
             {
                 assert!(dots >= spans.runs() as u64);
@@ -39,23 +39,23 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         3 => {
-            if let Some(entry) = decoded::<LIMIT, Entry>(bytes) {
+            if let Some(entry) = decode_and_check::<DECODE_BYTES_MAX, Entry>(bytes) {
                 let _ = (entry.check(), entry.only_removes());
                 assert!(codec::encode(&entry).len() <= entry.weight());
             }
         }
-        _ => replicas(bytes),
+        _ => check_order_independence(bytes),
     }
 });
 
-fn clock(bytes: &[u8]) {
-    let (clock, peak) = alloc::peak(|| codec::decode::<LIMIT, Clock>(bytes));
+fn check_clock(bytes: &[u8]) {
+    let (clock, peak) = alloc::peak(|| codec::decode::<DECODE_BYTES_MAX, Clock>(bytes));
     assert_allocation(bytes.len(), peak);
     let Ok(clock) = clock else { return };
     // A clock that lists a replica twice may have more gaps than can be sent. The encoded clock then covers less, never
     // more.
     let decoded_clock: Clock =
-        codec::decode::<{ 4 * LIMIT }, _>(&codec::encode(&clock)).expect("a clock decodes");
+        codec::decode::<{ 4 * DECODE_BYTES_MAX }, _>(&codec::encode(&clock)).expect("a clock decodes");
     assert!(clock.contains_all(&decoded_clock));
     if clock.gaps() <= CLOCK_GAPS_MAX {
         assert_eq!(decoded_clock, clock);
@@ -77,7 +77,7 @@ fn clock(bytes: &[u8]) {
     }
 }
 
-fn replicas(mut bytes: &[u8]) {
+fn check_order_independence(mut bytes: &[u8]) {
     let mut entries: BTreeMap<Dot, Entry> = BTreeMap::new();
     // Each entry has a length of two bytes, so a changed byte doesn't move all entries after it.
     while let Some((len, rest)) = bytes.split_first_chunk::<2>()

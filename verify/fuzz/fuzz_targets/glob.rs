@@ -2,19 +2,19 @@
 #![no_main]
 
 use chinwag_base::Pattern;
-use chinwag_fuzz::{printed, text};
+use chinwag_fuzz::{parse_and_check, text};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((pattern, key)) = text(bytes).and_then(|text| text.split_once('\n')) else { return };
-    let Some(parsed) = printed::<Pattern>(pattern) else { return };
+    let Some(parsed) = parse_and_check::<Pattern>(pattern) else { return };
     let matches = parsed.matches(key);
-    assert_eq!(matches, defined(pattern, key));
+    assert_eq!(matches, matches_by_definition(pattern, key));
     assert!(!matches || key.starts_with(parsed.prefix()), "a scan begins at the prefix");
 });
 
 /// The definition, by dynamic programming: which prefixes of the key each prefix of the pattern matches.
-fn defined(pattern: &str, key: &str) -> bool {
+fn matches_by_definition(pattern: &str, key: &str) -> bool {
     let key: Vec<char> = key.chars().collect();
     let mut matched = vec![false; key.len() + 1];
     matched[0] = true;

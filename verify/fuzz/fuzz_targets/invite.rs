@@ -3,7 +3,7 @@
 #![no_main]
 
 use chinwag_base::Invite;
-use chinwag_fuzz::{alloc, assert_allocation, printed, text};
+use chinwag_fuzz::{alloc, assert_allocation, parse_and_check, text};
 use libfuzzer_sys::fuzz_target;
 
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
@@ -12,12 +12,12 @@ fuzz_target!(|bytes: &[u8]| {
     if let Some(text) = text(bytes) {
         let (_, peak) = alloc::peak(|| text.parse::<Invite>());
         assert_allocation(text.len(), peak);
-        printed::<Invite>(text);
+        parse_and_check::<Invite>(text);
     }
     let token = token("home", bytes);
-    if let Some(invite) = printed::<Invite>(&token) {
+    if let Some(invite) = parse_and_check::<Invite>(&token) {
         assert_eq!(invite.overlay_name.as_str(), "home");
-        assert_eq!(printed::<Invite>(&token.to_lowercase()), Some(invite));
+        assert_eq!(parse_and_check::<Invite>(&token.to_lowercase()), Some(invite));
     }
 });
 

@@ -5,10 +5,10 @@
 
 use chinwag_base::codec;
 use chinwag_dht::{CausalContext, Cell, IndexEntry, Message, Record, RecordKey};
-use chinwag_fuzz::{assert_printable, decoded_tightly, samples};
+use chinwag_fuzz::{assert_printable, decode_and_check_length, samples};
 use libfuzzer_sys::fuzz_target;
 
-const LIMIT: usize = 1 << 20;
+const DECODE_BYTES_MAX: usize = 1 << 20;
 
 fuzz_target!(|bytes: &[u8]| {
     let Some((which, bytes)) = bytes.split_first() else { return };
@@ -19,21 +19,21 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         1 => {
-            if let Some(context) = decoded_tightly::<LIMIT, CausalContext>(bytes) {
+            if let Some(context) = decode_and_check_length::<DECODE_BYTES_MAX, CausalContext>(bytes) {
                 let mut joined = context.clone();
                 joined.join(&context);
                 assert_eq!(joined, context);
                 assert!(context.len() >= context.runs() as u64);
             }
         }
-        2 => cells(bytes),
+        2 => check_cell_merge(bytes),
         3 => {
-            if let Some(record) = decoded_tightly::<LIMIT, Record>(bytes) {
+            if let Some(record) = decode_and_check_length::<DECODE_BYTES_MAX, Record>(bytes) {
                 validate(record);
             }
         }
         4 => {
-            if let Some(entry) = decoded_tightly::<LIMIT, IndexEntry>(bytes) {
+            if let Some(entry) = decode_and_check_length::<DECODE_BYTES_MAX, IndexEntry>(bytes) {
                 let _ = (entry.digest(), entry.memory_bytes(), entry.blob_bytes(), entry.to_record(None));
                 let mut joined = entry.clone();
                 if joined.join(&entry).is_ok() {
@@ -42,7 +42,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
         }
         // A peer's text is truncated to its limit, so the encoded message may be shorter than the input.
-        _ => drop(chinwag_fuzz::decoded::<LIMIT, Message>(bytes)),
+        _ => drop(chinwag_fuzz::decode_and_check::<DECODE_BYTES_MAX, Message>(bytes)),
     }
 });
 
@@ -51,7 +51,7 @@ fn validate(record: Record) {
         Err(why) => assert_printable(&why.to_string()),
         Ok(valid) => {
             let bytes = codec::encode(&*valid);
-            let again: Record = codec::decode::<LIMIT, _>(&bytes).expect("a valid record decodes");
+            let again: Record = codec::decode::<DECODE_BYTES_MAX, _>(&bytes).expect("a valid record decodes");
             assert_eq!(again.validate(samples::NOW).as_ref(), Ok(&valid), "a valid record stays valid");
             let (entry, blob) = IndexEntry::of(valid.clone());
             assert_eq!(entry.to_record(blob), Some(valid.into_record()));
@@ -59,11 +59,11 @@ fn validate(record: Record) {
     }
 }
 
-fn cells(bytes: &[u8]) {
+fn check_cell_merge(bytes: &[u8]) {
     let Some((len, rest)) = bytes.split_first_chunk::<2>() else { return };
     let (one, other) = rest.split_at(usize::from(u16::from_le_bytes(*len)).min(rest.len()));
-    let one = decoded_tightly::<LIMIT, Cell>(one);
-    let other = decoded_tightly::<LIMIT, Cell>(other);
+    let one = decode_and_check_length::<DECODE_BYTES_MAX, Cell>(one);
+    let other = decode_and_check_length::<DECODE_BYTES_MAX, Cell>(other);
     let (Some(one), Some(other)) = (one, other) else { return };
     let _ =
         (one.read(), one.expires(), one.to_tombstone(), one.latest(), one.without_concurrent_values(&other));

@@ -8,10 +8,10 @@ thread_local! {
     static PEAK: Cell<usize> = const { Cell::new(0) };
 }
 
-struct Counting;
+struct CountingAllocator;
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static COUNTING: CountingAllocator = CountingAllocator;
 
 fn count_alloc(bytes: usize) {
     // A thread that is ending frees memory without its counters.
@@ -31,7 +31,7 @@ fn count_free(bytes: usize) {
 }
 
 // SAFETY: every call is forwarded unchanged to the system allocator; counting allocates nothing.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count_alloc(layout.size());
         unsafe { System.alloc(layout) }

@@ -33,11 +33,11 @@ pub const FRAME_ALLOCATED_PER_BYTE_MAX: usize = 144;
 pub const FRAME_ALLOCATED_MAX: usize = ALLOCATED_PER_BYTE_MAX * chinwag_base::limits::BULK_FRAME_BYTES_MAX;
 
 /// Allocation that is allowed for any input: error texts, and initial buffers.
-pub const ALLOCATED_BYTES_FREE: usize = 8 * 1_024;
+pub const ALLOCATION_BASE_BYTES: usize = 8 * 1_024;
 
 /// Decodes `bytes` as a `T`, and checks the rules for all types: allocation is proportional to the input, and an
 /// accepted value survives encoding.
-pub fn decoded<const LIMIT: usize, T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
+pub fn decode_and_check<const LIMIT: usize, T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
     bytes: &[u8],
 ) -> Option<T> {
     let (value, peak) = alloc::peak(|| codec::decode::<LIMIT, T>(bytes));
@@ -49,12 +49,15 @@ pub fn decoded<const LIMIT: usize, T: Serialize + DeserializeOwned + PartialEq +
     Some(value)
 }
 
-/// Like [`decoded`], for types with a single encoding per value (except for the lengths of integers): the new encoding
+/// Like [`decode_and_check`], for types with a single encoding per value (except for the lengths of integers): the new encoding
 /// is never longer than the input.
-pub fn decoded_tightly<const LIMIT: usize, T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(
+pub fn decode_and_check_length<
+    const LIMIT: usize,
+    T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug,
+>(
     bytes: &[u8],
 ) -> Option<T> {
-    let value = decoded::<LIMIT, T>(bytes)?;
+    let value = decode_and_check::<LIMIT, T>(bytes)?;
     let again = codec::encode(&value);
     assert!(again.len() <= bytes.len(), "{} bytes became {}", bytes.len(), again.len());
     Some(value)
@@ -62,14 +65,14 @@ pub fn decoded_tightly<const LIMIT: usize, T: Serialize + DeserializeOwned + Par
 
 /// Checks the peak allocation against the length of the input.
 pub fn assert_allocation(input_bytes: usize, peak: usize) {
-    let allowed = ALLOCATED_BYTES_FREE + ALLOCATED_PER_BYTE_MAX * input_bytes;
+    let allowed = ALLOCATION_BASE_BYTES + ALLOCATED_PER_BYTE_MAX * input_bytes;
     assert!(peak <= allowed, "{input_bytes} bytes made a decoder hold {peak}");
 }
 
 /// Checks the peak allocation of a frame's decoder against the length of the input.
 pub fn assert_frame_allocation(input_bytes: usize, peak: usize) {
     let allowed =
-        ALLOCATED_BYTES_FREE + (FRAME_ALLOCATED_PER_BYTE_MAX * input_bytes).min(FRAME_ALLOCATED_MAX);
+        ALLOCATION_BASE_BYTES + (FRAME_ALLOCATED_PER_BYTE_MAX * input_bytes).min(FRAME_ALLOCATED_MAX);
     assert!(peak <= allowed, "{input_bytes} bytes made a frame hold {peak}");
 }
 
@@ -79,7 +82,7 @@ pub fn text(bytes: &[u8]) -> Option<&str> {
 }
 
 /// Parses a text, and checks that an accepted value is printed as text that parses to the same value.
-pub fn printed<T>(text: &str) -> Option<T>
+pub fn parse_and_check<T>(text: &str) -> Option<T>
 where
     T: std::str::FromStr + std::fmt::Display + PartialEq + std::fmt::Debug,
     T::Err: std::fmt::Display,

@@ -233,7 +233,7 @@ impl World {
             Step::Frame(from, lane, bytes) => self.frame(samples::id(peer(from)), lane, bytes),
             Step::Pass(ms) => {
                 let left = TIME_MAX.saturating_sub(self.now.since(START));
-                self.pass(Duration::from_millis(ms.into()).min(left));
+                self.advance_time(Duration::from_millis(ms.into()).min(left));
             }
             Step::Connect(n) => self.connect(samples::id(peer(n))),
             Step::Disconnect(n, why) => {
@@ -485,7 +485,7 @@ impl World {
     }
 
     /// Lets time pass, with a tick at each deadline.
-    pub fn pass(&mut self, time: Duration) {
+    pub fn advance_time(&mut self, time: Duration) {
         let end = self.now + time;
         let mut at_once = 0;
         while let Some(deadline) = self.node.next_deadline().filter(|at| *at <= end) {
@@ -498,10 +498,10 @@ impl World {
     }
 
     /// Checks the conditions that hold after any script.
-    pub fn check(&mut self) {
+    pub fn check_final_state(&mut self) {
         // Every request is answered before its time limit.
         self.step(Step::Disk(0));
-        self.pass(Duration::from_secs(3));
+        self.advance_time(Duration::from_secs(3));
         assert!(self.open.is_empty() || self.left, "requests without an answer: {:?}", self.open);
         let members: Vec<_> = self.node.membership().members(self.now).collect();
         assert!(members.len() <= PEERS.len() + 2, "only members with a grant are members");
@@ -517,5 +517,5 @@ impl World {
 pub fn run(bytes: &[u8]) {
     let mut world = World::default();
     steps(bytes).into_iter().for_each(|step| world.step(step));
-    world.check();
+    world.check_final_state();
 }

@@ -44,7 +44,7 @@ struct Args {
     limit: u64,
     /// Measure only one of the systems
     #[arg(long)]
-    only: Option<Only>,
+    only: Option<SystemChoice>,
     /// Directory of chinwagd
     #[arg(long, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
@@ -54,7 +54,7 @@ struct Args {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Only {
+enum SystemChoice {
     Chinwag,
     Serf,
 }
@@ -90,7 +90,7 @@ async fn run() -> Result<ExitCode> {
         for system in [System::Chinwag, System::Serf] {
             let left_out = matches!(
                 (args.only, system),
-                (Some(Only::Chinwag), System::Serf) | (Some(Only::Serf), System::Chinwag)
+                (Some(SystemChoice::Chinwag), System::Serf) | (Some(SystemChoice::Serf), System::Chinwag)
             );
             if !left_out {
                 note(&format!("{nodes} of {} ...", system.name()));
@@ -118,7 +118,8 @@ async fn run() -> Result<ExitCode> {
         "resident MiB",
         "private MiB",
     ];
-    let lines: Vec<Vec<String>> = results.iter().map(|(system, figures)| line(*system, figures)).collect();
+    let lines: Vec<Vec<String>> =
+        results.iter().map(|(system, figures)| table_row(*system, figures)).collect();
     let text = format!(
         "median (most) of {} rounds, chinwagd built {} min ago\n\n{}\n{}\n",
         args.rounds,
@@ -137,13 +138,13 @@ async fn measure(args: &Args, binaries: &Binaries, system: System, nodes: u16) -
     let mut figures = Figures { nodes, gone, ..Figures::default() };
     for round in 0..args.rounds {
         let mut agents = Agents::start(system, binaries, usize::from(nodes), limit).await?;
-        figures.join_ms.push(ms(agents.joined));
+        figures.join_ms.push(to_millis(agents.joined));
         tokio::time::sleep(settle).await;
         if round == 0 {
-            cost(&agents, Duration::from_secs(args.seconds), &mut figures).await?;
+            measure_idle_cost(&agents, Duration::from_secs(args.seconds), &mut figures).await?;
         }
         match agents.kill(usize::from(gone), limit).await? {
-            Some(after) => figures.all_down_ms.push(ms(after)),
+            Some(after) => figures.all_down_ms.push(to_millis(after)),
             None => figures.incomplete += 1,
         }
         figures.false_deaths += agents.false_deaths();
@@ -151,7 +152,7 @@ async fn measure(args: &Args, binaries: &Binaries, system: System, nodes: u16) -
     Ok(figures)
 }
 
-async fn cost(agents: &Agents, during: Duration, figures: &mut Figures) -> Result<()> {
+async fn measure_idle_cost(agents: &Agents, during: Duration, figures: &mut Figures) -> Result<()> {
     let read = || agents.running().iter().map(|agent| cpu_of(agent.pid())).collect::<Result<Vec<_>>>();
     let (begun, before) = (Instant::now(), read()?);
     tokio::time::sleep(during).await;
@@ -161,7 +162,7 @@ async fn cost(agents: &Agents, during: Duration, figures: &mut Figures) -> Resul
     let memory: Vec<_> =
         agents.running().iter().map(|agent| memory_of(agent.pid())).collect::<Result<_>>()?;
     figures.idle_cpu_percent_median = median(&cpu);
-    figures.idle_cpu_percent_max = most(&cpu);
+    figures.idle_cpu_percent_max = maximum(&cpu);
     figures.resident_mib_median =
         median(&memory.iter().map(|m| m.resident_bytes as f64 / MIB).collect::<Vec<_>>());
     figures.private_mib_median =
@@ -169,10 +170,10 @@ async fn cost(agents: &Agents, during: Duration, figures: &mut Figures) -> Resul
     Ok(())
 }
 
-fn line(system: System, figures: &Figures) -> Vec<String> {
+fn table_row(system: System, figures: &Figures) -> Vec<String> {
     let times = |of: &[f64]| match of {
         [] => "-".to_owned(),
-        of => format!("{} ({})", us(median(of) * 1e3), us(most(of) * 1e3)),
+        of => format!("{} ({})", us(median(of) * 1e3), us(maximum(of) * 1e3)),
     };
     let down = times(&figures.all_down_ms);
     vec![
@@ -188,7 +189,7 @@ fn line(system: System, figures: &Figures) -> Vec<String> {
     ]
 }
 
-fn ms(duration: Duration) -> f64 {
+fn to_millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1_000.0
 }
 
@@ -202,6 +203,6 @@ fn median(of: &[f64]) -> f64 {
     }
 }
 
-fn most(of: &[f64]) -> f64 {
+fn maximum(of: &[f64]) -> f64 {
     of.iter().copied().fold(0.0, f64::max)
 }

@@ -7,7 +7,7 @@
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::latency::{Latencies, Summary};
 use chinwag_bench::machine::Machine;
-use chinwag_bench::processes::{Binaries, Lab};
+use chinwag_bench::processes::{Binaries, ProcessOverlay};
 use chinwag_bench::report::{self, note, number, us};
 use clap::Parser;
 use serde::Serialize;
@@ -17,11 +17,11 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 /// Target for the median.
-const TARGET: Duration = Duration::from_millis(50);
+const MEDIAN_TARGET: Duration = Duration::from_millis(50);
 /// Unmeasured runs at the start, which fill the page cache.
-const WARM_UP: usize = 5;
+const WARM_UP_RUNS: usize = 5;
 /// A process that does nothing.
-const NOTHING: &str = "true";
+const NO_OP_PROGRAM: &str = "true";
 
 /// Measure commands of the CLI as processes, compared with a process that does nothing
 #[derive(Debug, Parser)]
@@ -42,7 +42,7 @@ struct Args {
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct CommandResult {
     command: String,
     runs: u64,
     #[serde(flatten)]
@@ -59,9 +59,9 @@ fn main() -> ExitCode {
 async fn run() -> Result<ExitCode> {
     let args = Args::parse();
     let machine = Machine::here();
-    let lab = Lab::start(Binaries::find(args.bin_dir.as_deref())?, 3).await?;
+    let lab = ProcessOverlay::start(Binaries::find(args.bin_dir.as_deref())?, 3).await?;
     let lines = [
-        NOTHING.to_owned(),
+        NO_OP_PROGRAM.to_owned(),
         "chinwag -n alpha set greeting hello".to_owned(),
         "chinwag -n beta get greeting".to_owned(),
         "chinwag -n gamma status".to_owned(),
@@ -71,18 +71,18 @@ async fn run() -> Result<ExitCode> {
     let mut first = lab.chinwag();
     first.args(["-n", "alpha", "set", "greeting", "hello", "--wait", "all"]);
     first.stdout(Stdio::null()).stderr(Stdio::null());
-    once(&mut first)?;
-    let mut rows: Vec<Row> = Vec::new();
+    time_one_run(&mut first)?;
+    let mut rows: Vec<CommandResult> = Vec::new();
     for line in lines {
         note(&format!("{line} ..."));
         let mut words = line.split(' ');
         let program = words.next().unwrap_or_default();
-        let mut command = if program == NOTHING { Command::new(NOTHING) } else { lab.chinwag() };
+        let mut command = if program == NO_OP_PROGRAM { Command::new(NO_OP_PROGRAM) } else { lab.chinwag() };
         command.args(words);
-        let latencies = time(&mut command, &args)?;
+        let latencies = time_command_runs(&mut command, &args)?;
         let latency = latencies.summary();
         let nothing = rows.first().map_or(latency.p50_us, |row| row.latency.p50_us);
-        rows.push(Row {
+        rows.push(CommandResult {
             command: line,
             runs: latencies.count(),
             latency,
@@ -90,7 +90,7 @@ async fn run() -> Result<ExitCode> {
         });
     }
     let result = json!({
-        "bench": "cli", "commands": rows, "target_us": TARGET.as_micros() as u64, "machine": machine,
+        "bench": "cli", "commands": rows, "target_us": MEDIAN_TARGET.as_micros() as u64, "machine": machine,
     });
     let table: Vec<Vec<String>> = rows
         .iter()
@@ -101,25 +101,25 @@ async fn run() -> Result<ExitCode> {
         })
         .collect();
     let table = report::table(&["", "runs", "p50", "p90", "p99", "max", "x nothing"], &table);
-    let target = us(TARGET.as_micros() as f64);
+    let target = us(MEDIAN_TARGET.as_micros() as f64);
     let text = format!("commands, from start to end; target {target}\n\n{table}\n{}\n", machine.line());
     report::print(args.json, &result, &text).context("standard output is closed")?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn time(command: &mut Command, args: &Args) -> Result<Latencies> {
+fn time_command_runs(command: &mut Command, args: &Args) -> Result<Latencies> {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    for _ in 0..WARM_UP {
-        once(command)?;
+    for _ in 0..WARM_UP_RUNS {
+        time_one_run(command)?;
     }
     let (begun, mut latencies) = (Instant::now(), Latencies::default());
     while latencies.count() < args.count && begun.elapsed() < Duration::from_secs(args.seconds) {
-        latencies.record(once(command)?);
+        latencies.record(time_one_run(command)?);
     }
     Ok(latencies)
 }
 
-fn once(command: &mut Command) -> Result<Duration> {
+fn time_one_run(command: &mut Command) -> Result<Duration> {
     let started = Instant::now();
     let status = command.status().with_context(|| format!("cannot run {command:?}"))?;
     let took = started.elapsed();

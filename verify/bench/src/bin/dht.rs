@@ -29,11 +29,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// chinwag's default number of owners per record; Kademlia is set to the same for an equal guarantee.
-const OWNERS: usize = 5;
+const OWNERS_PER_RECORD: usize = 5;
 /// Kademlia's own replication factor.
-const K: usize = 20;
+const KAD_DEFAULT_REPLICATION: usize = 20;
 /// Unmeasured operations at the start, so that connections and caches are warm.
-const WARM_UP: u64 = 64;
+const WARM_UP_OPERATIONS: u64 = 64;
 /// Number of records, which gets read repeatedly.
 const RECORDS: u64 = 500;
 /// Concurrency of the unmeasured operations.
@@ -41,10 +41,10 @@ const PREPARE_CONCURRENCY: usize = 32;
 /// Time limit for them.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Duration of the idle measurement.
-const IDLE: Duration = Duration::from_secs(2);
+const IDLE_MEASUREMENT_TIME: Duration = Duration::from_secs(2);
 /// Number of TCP echoes for the round-trip time.
 const PINGS: u64 = 1_000;
-const PING_FOR: Duration = Duration::from_secs(3);
+const PING_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Measure DHT puts or gets of chinwag and of stock libp2p Kademlia
 #[derive(Debug, Clone, Parser)]
@@ -78,8 +78,8 @@ struct Args {
     #[arg(long, value_name = "BYTES", default_value_t = 128, value_parser = clap::value_parser!(u16).range(1..=32_768))]
     value_bytes: u16,
     /// Systems to measure
-    #[arg(long, value_enum, default_value_t = Which::Both)]
-    system: Which,
+    #[arg(long, value_enum, default_value_t = SystemChoice::Both)]
+    system: SystemChoice,
     /// Type of file system for chinwag's data; Kademlia stores nothing
     #[arg(long, value_enum, default_value_t = Store::Memory)]
     store: Store,
@@ -99,7 +99,7 @@ enum Op {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Which {
+enum SystemChoice {
     Chinwag,
     Kad,
     Both,
@@ -107,7 +107,7 @@ enum Which {
 
 /// The printed results of one system.
 #[derive(Debug, Serialize)]
-struct Row {
+struct SystemResult {
     settings: String,
     #[serde(flatten)]
     figures: Figures,
@@ -160,17 +160,17 @@ fn runtime() -> Result<tokio::runtime::Runtime> {
 
 async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
     let machine = Machine::here();
-    let ping = ping(ip, PINGS, PING_FOR).await?.summary();
-    let mut systems: Vec<(&str, Row)> = Vec::new();
-    if args.system != Which::Kad {
+    let ping = ping(ip, PINGS, PING_TIME_MAX).await?.summary();
+    let mut systems: Vec<(&str, SystemResult)> = Vec::new();
+    if args.system != SystemChoice::Kad {
         note("chinwag ...");
-        systems.push(("chinwag", chinwag(args, ip, &ping).await?));
+        systems.push(("chinwag", measure_chinwag(args, ip, &ping).await?));
     }
-    if args.system != Which::Chinwag {
+    if args.system != SystemChoice::Chinwag {
         note("kad, 5 copies ...");
-        systems.push(("kad", kad(args, ip, &ping, OWNERS).await?));
+        systems.push(("kad", measure_kad(args, ip, &ping, OWNERS_PER_RECORD).await?));
         note("kad, 20 copies ...");
-        systems.push(("kad_k20", kad(args, ip, &ping, K).await?));
+        systems.push(("kad_k20", measure_kad(args, ip, &ping, KAD_DEFAULT_REPLICATION).await?));
     }
     let nodes = usize::from(args.nodes);
     let mut result = json!({
@@ -184,14 +184,14 @@ async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
         .map(|(name, row)| Ok(((*name).to_owned(), serde_json::to_value(row)?)))
         .collect::<Result<_>>()?;
     fields.insert("systems".to_owned(), rows.into());
-    fields.insert("ratio".to_owned(), ratios(&systems));
+    fields.insert("ratio".to_owned(), ratios_to_chinwag(&systems));
     fields.insert("machine".to_owned(), serde_json::to_value(&machine)?);
-    report::print(args.json, &result, &text(args, &ping, &systems, &machine))?;
+    report::print(args.json, &result, &format_report(args, &ping, &systems, &machine))?;
     Ok(())
 }
 
 /// Ratios of the other systems' figures to chinwag's, where both did the same work.
-fn ratios(systems: &[(&str, Row)]) -> Value {
+fn ratios_to_chinwag(systems: &[(&str, SystemResult)]) -> Value {
     let Some((_, ours)) = systems.iter().find(|(name, _)| *name == "chinwag") else {
         return Value::Null;
     };
@@ -210,7 +210,7 @@ fn ratios(systems: &[(&str, Row)]) -> Value {
     Value::Object(ratios.collect())
 }
 
-fn text(args: &Args, ping: &Summary, systems: &[(&str, Row)], machine: &Machine) -> String {
+fn format_report(args: &Args, ping: &Summary, systems: &[(&str, SystemResult)], machine: &Machine) -> String {
     let op = if args.op == Op::Put { "put" } else { "get" };
     let hung = args.hung.of(usize::from(args.nodes));
     let mut text = format!(
@@ -278,7 +278,7 @@ fn value(args: &Args) -> Vec<u8> {
     vec![b'v'; usize::from(args.value_bytes)]
 }
 
-fn plan(args: &Args) -> Plan {
+fn load_plan(args: &Args) -> Plan {
     Plan {
         count: args.count,
         concurrent: usize::from(args.concurrent),
@@ -287,15 +287,15 @@ fn plan(args: &Args) -> Plan {
 }
 
 /// The operations before the measurement: warm-up, or writing the records to be read.
-fn preparation(args: &Args) -> (&'static str, Plan) {
+fn preparation_plan(args: &Args) -> (&'static str, Plan) {
     let (phase, count) = match args.op {
-        Op::Put => ("warm-up", WARM_UP),
+        Op::Put => ("warm-up", WARM_UP_OPERATIONS),
         Op::Get => ("put", args.count.min(RECORDS)),
     };
     (phase, Plan { count, concurrent: PREPARE_CONCURRENCY, at_most: PREPARE_TIMEOUT })
 }
 
-fn prepared(outcome: &Outcome, plan: &Plan) -> Result<()> {
+fn check_preparation(outcome: &Outcome, plan: &Plan) -> Result<()> {
     let (made, failed, reasons) = (outcome.latencies.count(), outcome.failed, &outcome.reasons);
     ensure!(failed == 0, "{failed} of {made} operations failed before anything was measured: {reasons:?}");
     ensure!(made == plan.count, "only {made} records were written in time; try: a smaller --count");
@@ -303,18 +303,24 @@ fn prepared(outcome: &Outcome, plan: &Plan) -> Result<()> {
 }
 
 /// Processor time per second while idle, after the members have finished their start-up work.
-async fn idle(args: &Args) -> f64 {
+async fn measure_idle_cpu(args: &Args) -> f64 {
     tokio::time::sleep(Duration::from_secs(args.settle)).await;
     let (begun, cpu) = (Instant::now(), cost::cpu());
-    tokio::time::sleep(IDLE).await;
+    tokio::time::sleep(IDLE_MEASUREMENT_TIME).await;
     (cost::cpu() - cpu).as_secs_f64() * 1e6 / begun.elapsed().as_secs_f64()
 }
 
-fn row(settings: String, outcome: &Outcome, ping: &Summary, bring_up: Duration, idle_us_per_s: f64) -> Row {
+fn system_result(
+    settings: String,
+    outcome: &Outcome,
+    ping: &Summary,
+    bring_up: Duration,
+    idle_us_per_s: f64,
+) -> SystemResult {
     let figures = outcome.figures();
     let each = figures.operations.max(1) as f64;
     let idle_us_per_op = idle_us_per_s * outcome.elapsed.as_secs_f64() / each;
-    Row {
+    SystemResult {
         settings,
         rtt_multiple_p50: figures.latency.p50_us / ping.p50_us,
         rtt_multiple_p99: figures.latency.p99_us / ping.p50_us,
@@ -326,7 +332,7 @@ fn row(settings: String, outcome: &Outcome, ping: &Summary, bring_up: Duration, 
     }
 }
 
-async fn chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<Row> {
+async fn measure_chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<SystemResult> {
     let (nodes, begun) = (usize::from(args.nodes), Instant::now());
     let hung = args.hung.of(nodes);
     let overlay = Overlay::start(ip, nodes, hung, args.store, args.dir.as_deref()).await?;
@@ -335,7 +341,7 @@ async fn chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<Row> {
     let daemons: Arc<[_]> = overlay.daemons().into();
     // Reads use another daemon than the write did.
     let of = |daemons: &Arc<[_]>, number: u64| Arc::clone(&daemons[number as usize % daemons.len()]);
-    let (phase, preparing) = preparation(args);
+    let (phase, preparing) = preparation_plan(args);
     let (all, bytes) = (daemons.clone(), value(args));
     let put = move |phase: &'static str| {
         let (all, bytes) = (all.clone(), bytes.clone());
@@ -344,26 +350,26 @@ async fn chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<Row> {
             async move { ours::put(&daemon, &key(phase, number), &bytes).await }
         }
     };
-    prepared(&load::drive(preparing, put(phase)).await, &preparing)?;
-    let idle = idle(args).await;
+    check_preparation(&load::drive(preparing, put(phase)).await, &preparing)?;
+    let idle = measure_idle_cpu(args).await;
     overlay.hang()?;
     let outcome = match args.op {
-        Op::Put => load::drive(plan(args), put("put")).await,
+        Op::Put => load::drive(load_plan(args), put("put")).await,
         Op::Get => {
             let get = move |number: u64| {
                 let record = number % preparing.count;
                 let daemon = of(&daemons, record + 1);
                 async move { ours::get(&daemon, &key("put", record)).await }
             };
-            load::drive(plan(args), get).await
+            load::drive(load_plan(args), get).await
         }
     };
     overlay.end().await;
     let settings = "5 owners, majority; TCP, Noise, Yamux, one lane kept open".to_owned();
-    Ok(row(settings, &outcome, ping, bring_up, idle))
+    Ok(system_result(settings, &outcome, ping, bring_up, idle))
 }
 
-async fn kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize) -> Result<Row> {
+async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize) -> Result<SystemResult> {
     let (nodes, begun) = (usize::from(args.nodes), Instant::now());
     let hung = args.hung.of(nodes);
     // A node doesn't count itself among the nodes that store a record.
@@ -390,7 +396,7 @@ async fn kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize) -> Res
 
     let running: Arc<[_]> = running.into();
     let of = |nodes: &Arc<[Arc<Node>]>, number: u64| Arc::clone(&nodes[number as usize % nodes.len()]);
-    let (phase, preparing) = preparation(args);
+    let (phase, preparing) = preparation_plan(args);
     let (all, bytes) = (running.clone(), value(args));
     let put = move |phase: &'static str| {
         let (all, bytes) = (all.clone(), bytes.clone());
@@ -399,25 +405,25 @@ async fn kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize) -> Res
             async move { node.put(&key(phase, number), bytes, Quorum::Majority).await }
         }
     };
-    prepared(&load::drive(preparing, put(phase)).await, &preparing)?;
-    let idle = idle(args).await;
+    check_preparation(&load::drive(preparing, put(phase)).await, &preparing)?;
+    let idle = measure_idle_cpu(args).await;
     stopped.iter().try_for_each(Member::hang)?;
     // With Kademlia's default replication, a get ends with the first copy, as in most programs.
-    let copies = if replication.get() > OWNERS { 1 } else { replication.get() / 2 + 1 };
+    let copies = if replication.get() > OWNERS_PER_RECORD { 1 } else { replication.get() / 2 + 1 };
     let outcome = match args.op {
-        Op::Put => load::drive(plan(args), put("put")).await,
+        Op::Put => load::drive(load_plan(args), put("put")).await,
         Op::Get => {
             let get = move |number: u64| {
                 let record = number % preparing.count;
                 let node = of(&running, record + 1);
                 async move { node.get(&key("put", record), copies).await }
             };
-            load::drive(plan(args), get).await
+            load::drive(load_plan(args), get).await
         }
     };
     let settings = format!(
         "libp2p-kad 0.49, replication {replication}, put: majority, get: {copies} {}, in memory",
         if copies == 1 { "copy" } else { "copies" }
     );
-    Ok(row(settings, &outcome, ping, bring_up, idle))
+    Ok(system_result(settings, &outcome, ping, bring_up, idle))
 }

@@ -7,7 +7,7 @@
 use anyhow::{Context as _, Result};
 use chinwag_bench::cost::{cpu_of, memory_of};
 use chinwag_bench::machine::Machine;
-use chinwag_bench::processes::{Binaries, Lab};
+use chinwag_bench::processes::{Binaries, ProcessOverlay};
 use chinwag_bench::report::{self, note, number};
 use clap::Parser;
 use serde::Serialize;
@@ -43,7 +43,7 @@ struct Args {
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct DaemonCost {
     name: &'static str,
     resident_mib: f64,
     private_mib: f64,
@@ -60,7 +60,7 @@ async fn run() -> Result<ExitCode> {
     let machine = Machine::here();
     let binaries = Binaries::find(args.bin_dir.as_deref())?;
     let age = binaries.age().unwrap_or_default();
-    let lab = Lab::start(binaries, usize::from(args.nodes)).await?;
+    let lab = ProcessOverlay::start(binaries, usize::from(args.nodes)).await?;
     note(&format!("{} daemons agree; measuring for {} s ...", args.nodes, args.seconds));
     tokio::time::sleep(Duration::from_secs(args.settle)).await;
 
@@ -70,15 +70,15 @@ async fn run() -> Result<ExitCode> {
     let (elapsed, after) = (begun.elapsed(), read()?);
     let rows = lab.daemons().iter().zip(before.iter().zip(after)).map(|(daemon, (before, after))| {
         let memory = memory_of(daemon.pid())?;
-        Ok(Row {
+        Ok(DaemonCost {
             name: daemon.name,
             resident_mib: memory.resident_bytes as f64 / MIB,
             private_mib: memory.private_bytes as f64 / MIB,
             cpu_percent: after.saturating_sub(*before).as_secs_f64() / elapsed.as_secs_f64() * 100.0,
         })
     });
-    let rows = rows.collect::<Result<Vec<Row>>>()?;
-    let most = |of: fn(&Row) -> f64| rows.iter().map(of).fold(0.0, f64::max);
+    let rows = rows.collect::<Result<Vec<DaemonCost>>>()?;
+    let most = |of: fn(&DaemonCost) -> f64| rows.iter().map(of).fold(0.0, f64::max);
     let (resident, cpu) = (most(|row| row.resident_mib), most(|row| row.cpu_percent));
 
     let result = json!({

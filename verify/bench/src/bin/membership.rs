@@ -50,7 +50,7 @@ enum Benchmark {
         #[arg(long, value_name = "TIME", default_value = "120s")]
         limit: Span,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// All members join through one at once: time until all know each other
     Join {
@@ -58,7 +58,7 @@ enum Benchmark {
         #[arg(long, value_name = "TIME", default_value = "600s")]
         limit: Span,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// An idle overlay: its cost
     Steady {
@@ -66,7 +66,7 @@ enum Benchmark {
         #[arg(long = "for", value_name = "TIME", default_value = "60s")]
         lasts: Span,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// 5 % of the members stall repeatedly: number of false deaths
     Stalls {
@@ -77,7 +77,7 @@ enum Benchmark {
         #[arg(long = "for", value_name = "TIME", default_value = "5m")]
         lasts: Span,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Some members are cut off: accuracy of the views a minute after the partition ends
     Partition {
@@ -88,12 +88,12 @@ enum Benchmark {
         #[arg(long = "for", value_name = "TIME", default_value = "60s")]
         lasts: Span,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
 }
 
 #[derive(Debug, Clone, Args)]
-struct Common {
+struct CommonArgs {
     /// Number of members
     #[arg(long, value_name = "N", default_value_t = 128, value_parser = clap::value_parser!(u16).range(2..=8_192))]
     nodes: u16,
@@ -133,7 +133,7 @@ fn split(text: &str) -> Result<Part, String> {
 }
 
 impl Benchmark {
-    fn parts(&self) -> (&'static str, Experiment, &Common) {
+    fn parts(&self) -> (&'static str, Experiment, &CommonArgs) {
         match self {
             Benchmark::Crash { kill, gone, crashes, limit, common } => {
                 let times = usize::from(*crashes);
@@ -180,7 +180,7 @@ fn run() -> Result<ExitCode> {
     systems.dedup();
     let (mut by_system, mut columns, mut targets) = (Map::new(), Vec::new(), Vec::new());
     for system in systems {
-        if let Some(why) = skipped(system, nodes) {
+        if let Some(why) = skip_reason(system, nodes) {
             note(&format!("{system}: skipped, {why}"));
             by_system.insert(system.to_string(), json!({ "skipped": why }));
             columns.push((system.to_string(), None));
@@ -202,17 +202,18 @@ fn run() -> Result<ExitCode> {
         "profile": setting.profile, "loss": setting.loss, "delivery": setting.delivery,
         "settle_s": common.settle.0.as_secs_f64(),
     });
-    if let (Value::Object(result), Value::Object(details)) = (&mut result, details(experiment)) {
+    if let (Value::Object(result), Value::Object(details)) = (&mut result, experiment_parameters(experiment))
+    {
         result.extend(details);
         result.insert("systems".to_owned(), Value::Object(by_system));
         result.insert("machine".to_owned(), json!(machine));
     }
-    let text = text(name, experiment, &setting, common, &columns, &targets, &machine);
+    let text = format_report(name, experiment, &setting, common, &columns, &targets, &machine);
     report::print(common.json, &result, &text)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn skipped(system: System, nodes: usize) -> Option<String> {
+fn skip_reason(system: System, nodes: usize) -> Option<String> {
     (system == System::Chitchat && nodes > CHITCHAT_NODES_MAX).then(|| {
         format!(
             "its messages hold a line for every member, and a run with more than {CHITCHAT_NODES_MAX} takes too long"
@@ -224,7 +225,7 @@ fn measure(
     system: System,
     experiment: Experiment,
     setting: &Setting,
-    common: &Common,
+    common: &CommonArgs,
     identities: &Rc<Identities>,
 ) -> Result<Figures> {
     /// Interval of progress messages.
@@ -247,7 +248,7 @@ fn measure(
 }
 
 /// The parameters of the experiment, in addition to the common ones.
-fn details(experiment: Experiment) -> Value {
+fn experiment_parameters(experiment: Experiment) -> Value {
     let part = |part: Part| match part {
         Part::Count(count) => json!(count),
         Part::Share(share) => json!(format!("{}%", share * 100.0)),
@@ -267,16 +268,16 @@ fn details(experiment: Experiment) -> Value {
     }
 }
 
-fn text(
+fn format_report(
     name: &str,
     experiment: Experiment,
     setting: &Setting,
-    common: &Common,
+    common: &CommonArgs,
     columns: &[(String, Option<Figures>)],
     targets: &[Target],
     machine: &Machine,
 ) -> String {
-    let details = details(experiment);
+    let details = experiment_parameters(experiment);
     let details: Vec<String> = details
         .as_object()
         .into_iter()

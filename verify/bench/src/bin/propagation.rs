@@ -27,14 +27,14 @@ const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// One member writes, the others read.
 const MEMBERS: usize = 3;
 /// Unmeasured writes at the start.
-const WARM_UP: u64 = 20;
+const WARM_UP_WRITES: u64 = 20;
 /// Number of TCP echoes and durable appends, from which the lower bound is computed.
-const FLOOR: u64 = 1_000;
-const FLOOR_FOR: Duration = Duration::from_secs(3);
+const LOWER_BOUND_SAMPLES: u64 = 1_000;
+const LOWER_BOUND_TIME_MAX: Duration = Duration::from_secs(3);
 /// Time limit for one write.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Capacity of the channel for observations; one write causes two.
-const SEEN_MAX: usize = 64;
+const SIGHTINGS_QUEUED_MAX: usize = 64;
 
 /// Measure how long a write takes to be visible at two other daemons
 #[derive(Debug, Parser)]
@@ -59,7 +59,7 @@ struct Args {
 
 /// The measured times.
 #[derive(Debug, Default)]
-struct Times {
+struct PropagationTimes {
     acknowledged: Latencies,
     /// From the acknowledgement until the first of the others shows the write, and until both do. Zero if they showed
     /// it before.
@@ -77,11 +77,11 @@ fn main() -> ExitCode {
 async fn run() -> Result<ExitCode> {
     let args = Args::parse();
     let machine = Machine::here();
-    let ping = ping(LOOPBACK, FLOOR, FLOOR_FOR).await?.summary();
-    let sync = appends(&args)?;
+    let ping = ping(LOOPBACK, LOWER_BOUND_SAMPLES, LOWER_BOUND_TIME_MAX).await?.summary();
+    let sync = time_durable_appends(&args)?;
     let overlay = Overlay::start(LOOPBACK, MEMBERS, 0, args.store, args.dir.as_deref()).await?;
     note("three daemons agree; writing ...");
-    let timed = times(overlay.daemons(), &args).await;
+    let timed = time_propagation(overlay.daemons(), &args).await;
     overlay.end().await;
     let times = timed?;
 
@@ -122,11 +122,11 @@ async fn run() -> Result<ExitCode> {
 }
 
 /// The duration of one durable append in the daemons' directory.
-fn appends(args: &Args) -> Result<Summary> {
+fn time_durable_appends(args: &Args) -> Result<Summary> {
     let dir = scratch::directory(args.store, args.dir.as_deref())?;
     let (file, begun, mut latencies) =
         (AppendFile::create(dir.path())?, Instant::now(), Latencies::default());
-    while latencies.count() < FLOOR && begun.elapsed() < FLOOR_FOR {
+    while latencies.count() < LOWER_BOUND_SAMPLES && begun.elapsed() < LOWER_BOUND_TIME_MAX {
         let started = Instant::now();
         file.append(&[0; 128])?;
         latencies.record(started.elapsed());
@@ -134,17 +134,17 @@ fn appends(args: &Args) -> Result<Summary> {
     Ok(latencies.summary())
 }
 
-async fn times(daemons: &[Arc<Handle>], args: &Args) -> Result<Times> {
+async fn time_propagation(daemons: &[Arc<Handle>], args: &Args) -> Result<PropagationTimes> {
     let (writer, others) = daemons.split_first().context("there are no daemons")?;
-    let (tell, mut seen) = mpsc::channel(SEEN_MAX);
+    let (tell, mut seen) = mpsc::channel(SIGHTINGS_QUEUED_MAX);
     for other in others {
-        tokio::spawn(watch(other.clone(), tell.clone()));
+        tokio::spawn(report_visible_keys(other.clone(), tell.clone()));
     }
     drop(tell);
-    let (mut begun, mut times) = (Instant::now(), Times::default());
-    for number in 0..WARM_UP + args.count {
-        if number == WARM_UP {
-            (begun, times) = (Instant::now(), Times::default());
+    let (mut begun, mut times) = (Instant::now(), PropagationTimes::default());
+    for number in 0..WARM_UP_WRITES + args.count {
+        if number == WARM_UP_WRITES {
+            (begun, times) = (Instant::now(), PropagationTimes::default());
         }
         if begun.elapsed() > Duration::from_secs(args.seconds) {
             break;
@@ -152,12 +152,12 @@ async fn times(daemons: &[Arc<Handle>], args: &Args) -> Result<Times> {
         let key = format!("bench/{number}");
         let op = Op::Set { key: key.parse()?, value: vec![b'v'; 128].try_into()? };
         let called = Instant::now();
-        writer.write(vec![op], Wait::Local, TIMEOUT).await?;
+        writer.write(vec![op], Wait::Local, WRITE_TIMEOUT).await?;
         let acknowledged = Instant::now();
         times.acknowledged.record(acknowledged - called);
         let mut at = Vec::new();
         while at.len() < others.len() {
-            let sighting = timeout(TIMEOUT, seen.recv()).await;
+            let sighting = timeout(WRITE_TIMEOUT, seen.recv()).await;
             let sighting = sighting.with_context(|| format!("{key} is not seen"))?;
             match sighting.context("the watchers have ended")? {
                 Ok((seen, when)) if seen == key => at.push(when),
@@ -178,7 +178,7 @@ async fn times(daemons: &[Arc<Handle>], args: &Args) -> Result<Times> {
 /// A key and the time at which it became visible, or the reason why observation has ended.
 type Sighting = Result<(String, Instant), String>;
 
-async fn watch(daemon: Arc<Handle>, tell: mpsc::Sender<Sighting>) {
+async fn report_visible_keys(daemon: Arc<Handle>, tell: mpsc::Sender<Sighting>) {
     let Ok(mut changes) = daemon.changes().await else { return };
     // The daemon ends when its last handle is dropped.
     drop(daemon);

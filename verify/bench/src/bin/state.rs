@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use chinwag_bench::machine::Machine;
 use chinwag_bench::report;
 use chinwag_bench::scratch::Store;
-use chinwag_bench::state::figures::Sheet;
+use chinwag_bench::state::figures::ExperimentResults;
 use chinwag_bench::state::{churn, delta, idle, join, large, merge, open, reconcile, rounds, spread, writes};
 use clap::{Args, Parser, Subcommand};
 use serde_json::{Map, Value, json};
@@ -29,73 +29,73 @@ enum Benchmark {
     /// Two replicas differ in some keys: time to find the difference, and bytes sent
     Delta {
         #[command(flatten)]
-        keys: Keys,
+        keys: WorkloadArgs,
         /// Numbers of differing keys, measured one after the other
         #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [160, 1_600, 160_000])]
         differ: Vec<usize>,
         /// Runs for each number; fewer for large ones
-        #[arg(long, value_name = "N", default_value_t = 20, value_parser = number(1, 10_000))]
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = bounded_number_parser(1, 10_000))]
         runs: usize,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Rate at which received writes are merged, on one core
     Merge {
         /// Number of registers, and of elements in sets
-        #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = number(100, 10_000_000))]
+        #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = bounded_number_parser(100, 10_000_000))]
         elements: usize,
         /// Number of sets
-        #[arg(long, value_name = "N", default_value_t = 100, value_parser = number(1, 100_000))]
+        #[arg(long, value_name = "N", default_value_t = 100, value_parser = bounded_number_parser(1, 100_000))]
         sets: usize,
         /// Size of a value or element in bytes
-        #[arg(long, value_name = "BYTES", default_value_t = 32, value_parser = number(16, 4_096))]
+        #[arg(long, value_name = "BYTES", default_value_t = 32, value_parser = bounded_number_parser(16, 4_096))]
         value_bytes: usize,
         /// Number of elements in which the two merged sets differ
-        #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = number(2, 100_000))]
+        #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = bounded_number_parser(2, 100_000))]
         differ: usize,
         /// Number of runs
-        #[arg(long, value_name = "N", default_value_t = 5, value_parser = number(1, 1_000))]
+        #[arg(long, value_name = "N", default_value_t = 5, value_parser = bounded_number_parser(1, 1_000))]
         runs: usize,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// A newcomer receives the whole state: processor time, and duration on a link of 1 to 50 ms
     Join {
         #[command(flatten)]
-        keys: Keys,
+        keys: WorkloadArgs,
         /// Number of runs
-        #[arg(long, value_name = "N", default_value_t = 3, value_parser = number(1, 1_000))]
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = bounded_number_parser(1, 1_000))]
         runs: usize,
         /// Longest commit time of the newcomer, in microseconds; the shortest is a quarter of it
-        #[arg(long, value_name = "US", default_value_t = 4_000, value_parser = number(0, 1_000_000))]
+        #[arg(long, value_name = "US", default_value_t = 4_000, value_parser = bounded_number_parser(0, 1_000_000))]
         fsync_us: usize,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// One write: time until all members have it, and number of copies sent
     Spread {
         /// Number of members; more than 128 don't form a full mesh
-        #[arg(long, value_name = "N", default_value_t = 100, value_parser = number(2, 5_000))]
+        #[arg(long, value_name = "N", default_value_t = 100, value_parser = bounded_number_parser(2, 5_000))]
         nodes: usize,
         /// Number of writes, each by another member
-        #[arg(long, value_name = "N", default_value_t = 20, value_parser = number(1, 10_000))]
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = bounded_number_parser(1, 10_000))]
         writes: usize,
         /// Share of lost frames
         #[arg(long, value_name = "SHARE", default_value_t = 0.0)]
         loss: f64,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// One write that only anti-entropy spreads: number of rounds until all members have it
     Rounds {
         /// Number of members; more than 128 don't form a full mesh
-        #[arg(long, value_name = "N", default_value_t = 1_024, value_parser = number(2, 5_000))]
+        #[arg(long, value_name = "N", default_value_t = 1_024, value_parser = bounded_number_parser(2, 5_000))]
         nodes: usize,
         /// Number of overlays, each with its own seed
-        #[arg(long, value_name = "N", default_value_t = 10, value_parser = number(1, 10_000))]
+        #[arg(long, value_name = "N", default_value_t = 10, value_parser = bounded_number_parser(1, 10_000))]
         seeds: usize,
         /// Number of writes in each, one after the other
-        #[arg(long, value_name = "N", default_value_t = 10, value_parser = number(1, 10_000))]
+        #[arg(long, value_name = "N", default_value_t = 10, value_parser = bounded_number_parser(1, 10_000))]
         writes: usize,
         /// Print one JSON object
         #[arg(long)]
@@ -104,19 +104,19 @@ enum Benchmark {
     /// Cost of converging again: two replicas of which one has more writes, and two halves that both wrote
     Reconcile {
         /// Number of cells in two replicas
-        #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = number(1_000, 10_000_000))]
+        #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = bounded_number_parser(1_000, 10_000_000))]
         cells: usize,
         /// Numbers of differing cells, measured one after the other
         #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [1, 100, 1_000])]
         differ: Vec<usize>,
         /// Size of a value in bytes
-        #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = number(1, 65_536))]
+        #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = bounded_number_parser(1, 65_536))]
         value_bytes: usize,
         /// Number of members in the overlay that is split in half
-        #[arg(long, value_name = "N", default_value_t = 20, value_parser = number(2, 1_000))]
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = bounded_number_parser(2, 1_000))]
         nodes: usize,
         /// Number of writes on each side
-        #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = number(100, 1_000_000))]
+        #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = bounded_number_parser(100, 1_000_000))]
         writes: usize,
         /// Print one JSON object
         #[arg(long)]
@@ -128,7 +128,7 @@ enum Benchmark {
         #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [1, 16, 1_000, 10_000])]
         writers: Vec<usize>,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Durable writes of one daemon, of SQLite and of etcd: writes per second, latency, and the limit of the disk
     Writes {
@@ -139,36 +139,36 @@ enum Benchmark {
         #[arg(long, value_name = "SECONDS", default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=600))]
         seconds: u64,
         /// Size of a value in bytes
-        #[arg(long, value_name = "BYTES", default_value_t = 128, value_parser = number(1, 32_768))]
+        #[arg(long, value_name = "BYTES", default_value_t = 128, value_parser = bounded_number_parser(1, 32_768))]
         value_bytes: usize,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgs,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Time to open a store with many keys after kill -9, for a daemon, SQLite and etcd
     Open {
         /// Number of keys
-        #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = number(1, 3_000_000))]
+        #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = bounded_number_parser(1, 3_000_000))]
         keys: usize,
         /// Size of a value in bytes
-        #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = number(16, 4_096))]
+        #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = bounded_number_parser(16, 4_096))]
         value_bytes: usize,
         /// Number of runs
-        #[arg(long, value_name = "N", default_value_t = 3, value_parser = number(1, 100))]
+        #[arg(long, value_name = "N", default_value_t = 3, value_parser = bounded_number_parser(1, 100))]
         runs: usize,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgs,
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
     },
     /// Delay of another client while the largest maps and sets are read, written and deleted
     Large {
         /// Number of runs
-        #[arg(long, value_name = "N", default_value_t = 21, value_parser = number(1, 1_000))]
+        #[arg(long, value_name = "N", default_value_t = 21, value_parser = bounded_number_parser(1, 1_000))]
         runs: usize,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgs,
         /// Print one JSON object
         #[arg(long)]
         json: bool,
@@ -176,16 +176,16 @@ enum Benchmark {
     /// Keys are created and deleted constantly on a single daemon: memory and disk use over time
     Churn {
         /// Number of keys created
-        #[arg(long, value_name = "N", default_value_t = 2_000_000, value_parser = number(1_000, 1_000_000_000))]
+        #[arg(long, value_name = "N", default_value_t = 2_000_000, value_parser = bounded_number_parser(1_000, 1_000_000_000))]
         keys: usize,
         /// Number of keys that exist at any time
-        #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = number(1, 1_000_000))]
+        #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = bounded_number_parser(1, 1_000_000))]
         live: usize,
         /// Size of a value in bytes
-        #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = number(1, 4_096))]
+        #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = bounded_number_parser(1, 4_096))]
         value_bytes: usize,
         #[command(flatten)]
-        place: Place,
+        place: DirectoryArgs,
         /// Print one JSON object
         #[arg(long)]
         json: bool,
@@ -194,7 +194,7 @@ enum Benchmark {
 
 /// The data directories of real daemons.
 #[derive(Debug, Clone, Args)]
-struct Place {
+struct DirectoryArgs {
     /// Type of file system
     #[arg(long, value_enum, default_value_t = Store::Disk)]
     store: Store,
@@ -208,20 +208,20 @@ struct Place {
 
 /// The data.
 #[derive(Debug, Clone, Args)]
-struct Keys {
+struct WorkloadArgs {
     /// Number of nodes that have written
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = number(1, 10_000))]
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = bounded_number_parser(1, 10_000))]
     writers: usize,
     /// Number of keys per node
-    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = number(1, 10_000_000))]
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = bounded_number_parser(1, 10_000_000))]
     keys: usize,
     /// Size of a value in bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = number(1, 65_536))]
+    #[arg(long, value_name = "BYTES", default_value_t = 64, value_parser = bounded_number_parser(1, 65_536))]
     value_bytes: usize,
 }
 
 #[derive(Debug, Clone, Args)]
-struct Common {
+struct CommonArgs {
     /// Measure chinwag only
     #[arg(long)]
     alone: bool,
@@ -231,7 +231,10 @@ struct Common {
 }
 
 /// A number within bounds.
-fn number(least: u64, most: u64) -> impl Fn(&str) -> Result<usize, String> + Clone + Send + Sync + 'static {
+fn bounded_number_parser(
+    least: u64,
+    most: u64,
+) -> impl Fn(&str) -> Result<usize, String> + Clone + Send + Sync + 'static {
     move |text| {
         let number: u64 = text.replace('_', "").parse().map_err(|_| format!("{text} is no number"))?;
         if (least..=most).contains(&number) {
@@ -260,15 +263,15 @@ fn run() -> Result<ExitCode> {
     result.insert("targets".to_owned(), json!(sheet.targets));
     result.insert("took_s".to_owned(), json!(took));
     result.insert("machine".to_owned(), json!(machine));
-    report::print(json, &Value::Object(result), &text(name, &sheet, &machine))
+    report::print(json, &Value::Object(result), &format_report(name, &sheet, &machine))
         .context("standard output is closed")?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn measure(what: Benchmark) -> Result<(&'static str, Sheet, bool)> {
+fn measure(what: Benchmark) -> Result<(&'static str, ExperimentResults, bool)> {
     Ok(match what {
         Benchmark::Delta { keys, differ, runs, common } => {
-            let Keys { writers, keys, value_bytes } = keys;
+            let WorkloadArgs { writers, keys, value_bytes } = keys;
             let all = writers * keys;
             let differ = differ.into_iter().map(|differ| differ.min(all)).collect();
             let options =
@@ -280,7 +283,7 @@ fn measure(what: Benchmark) -> Result<(&'static str, Sheet, bool)> {
             ("merge", merge::run(&options)?, common.json)
         }
         Benchmark::Join { keys, runs, fsync_us, common } => {
-            let Keys { writers, keys, value_bytes } = keys;
+            let WorkloadArgs { writers, keys, value_bytes } = keys;
             let fsync_us = fsync_us as u64 / 4..fsync_us as u64;
             let options =
                 join::Options { writers, keys, value_bytes, runs, fsync_us, chitchat: !common.alone };
@@ -302,27 +305,27 @@ fn measure(what: Benchmark) -> Result<(&'static str, Sheet, bool)> {
             ("idle", idle::run(&options)?, common.json)
         }
         Benchmark::Writes { clients, seconds, value_bytes, place, common } => {
-            let (Place { store, dir, bin_dir }, others) = (place, !common.alone);
+            let (DirectoryArgs { store, dir, bin_dir }, others) = (place, !common.alone);
             let options = writes::Options { clients, seconds, value_bytes, store, dir, bin_dir, others };
             ("writes", writes::run(&options)?, common.json)
         }
         Benchmark::Open { keys, value_bytes, runs, place, common } => {
-            let (Place { store, dir, bin_dir }, others) = (place, !common.alone);
+            let (DirectoryArgs { store, dir, bin_dir }, others) = (place, !common.alone);
             let options = open::Options { keys, value_bytes, runs, store, dir, bin_dir, others };
             ("open", open::run(&options)?, common.json)
         }
-        Benchmark::Large { runs, place: Place { store, dir, bin_dir }, json } => {
+        Benchmark::Large { runs, place: DirectoryArgs { store, dir, bin_dir }, json } => {
             ("large", large::run(&large::Options { runs, store, dir, bin_dir })?, json)
         }
         Benchmark::Churn { keys, live, value_bytes, place, json } => {
-            let Place { store, dir, bin_dir } = place;
+            let DirectoryArgs { store, dir, bin_dir } = place;
             let options = churn::Options { keys, live, value_bytes, store, dir, bin_dir };
             ("churn", churn::run(&options)?, json)
         }
     })
 }
 
-fn text(name: &str, sheet: &Sheet, machine: &Machine) -> String {
+fn format_report(name: &str, sheet: &ExperimentResults, machine: &Machine) -> String {
     let details: Vec<String> = sheet.details.iter().map(|(name, value)| format!("{name} {value}")).collect();
     format!("{name}: {}\n\n{}\n{}\n", details.join(", "), sheet.table(), machine.line())
 }

@@ -32,7 +32,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 /// Time limit for each step.
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Duration of one turn of a measurement.
-const TURN: Duration = Duration::from_secs(1);
+const TURN_DURATION: Duration = Duration::from_secs(1);
 const MS: Duration = Duration::from_millis(1);
 
 /// Measure the cost of signatures and of a flooding member
@@ -76,11 +76,11 @@ async fn run() -> Result<ExitCode> {
     let (args, machine) = (Args::parse(), Machine::here());
     let dir = scratch::directory(args.store, args.dir.as_deref())?;
     chinwag_daemon::init_overlay(&dir.path().join("first"), "bench".parse()?, true)?;
-    let first = start(dir.path(), "first", None).await?;
+    let first = start_daemon(dir.path(), "first", None).await?;
     let figures = match args.what {
-        Benchmark::Signing => signing(first, dir.path(), args.seconds).await?,
-        Benchmark::CatchUp => catch_up(first, dir.path()).await?,
-        Benchmark::Flood => flood(first, dir.path(), args.seconds).await?,
+        Benchmark::Signing => measure_signing_cost(first, dir.path(), args.seconds).await?,
+        Benchmark::CatchUp => measure_catch_up(first, dir.path()).await?,
+        Benchmark::Flood => measure_flood(first, dir.path(), args.seconds).await?,
     };
     let rows: Vec<_> = figures.iter().map(|(name, value)| vec![name.clone(), number(*value)]).collect();
     let text = format!("{}\n{}\n", report::table(&["figure", "value"], &rows), machine.line());
@@ -93,7 +93,7 @@ async fn run() -> Result<ExitCode> {
 }
 
 /// Starts a daemon on two threads of its own, like `chinwagd`. They run until the program ends.
-async fn start(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle> {
+async fn start_daemon(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle> {
     let config = ours::config(Ipv4Addr::LOCALHOST.into(), &dir.join(name), name)?;
     // With a truncated log, a returning member would receive a state transfer, which has no signatures.
     let config = Config { join: invite.map(InviteSource::Invite), history_max: 256 << 20, ..config };
@@ -101,12 +101,12 @@ async fn start(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle>
     Ok(runtime.spawn(Daemon::start(config)).await??)
 }
 
-async fn join(first: &Handle, dir: &Path, name: &str) -> Result<Handle> {
-    start(dir, name, Some(first.invite(1, TIMEOUT).await?)).await
+async fn start_joining_daemon(first: &Handle, dir: &Path, name: &str) -> Result<Handle> {
+    start_daemon(dir, name, Some(first.invite(1, TIMEOUT).await?)).await
 }
 
 /// Writes these keys in one request.
-async fn write(daemon: &Handle, keys: Range<u64>) -> Result<()> {
+async fn write_keys(daemon: &Handle, keys: Range<u64>) -> Result<()> {
     let ops = keys.map(|n| workload::set(&format!("bench/{n}"), &format!("{n:064}")));
     daemon.write(ops.collect::<Result<_>>()?, Wait::Local, TIMEOUT).await?;
     Ok(())
@@ -126,10 +126,10 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-async fn signing(signed: Handle, dir: &Path, turns: u64) -> Result<Figures> {
+async fn measure_signing_cost(signed: Handle, dir: &Path, turns: u64) -> Result<Figures> {
     const WRITES: u32 = 10_000;
     // A daemon without an overlay signs nothing.
-    let daemons = [signed, start(dir, "unsigned", None).await?].map(Arc::new);
+    let daemons = [signed, start_daemon(dir, "unsigned", None).await?].map(Arc::new);
     let (mut percents, mut rates) = ([Vec::new(), Vec::new()], Vec::new());
     for _ in 0..turns {
         for (daemon, percents) in daemons.iter().cloned().zip(&mut percents) {
@@ -138,13 +138,13 @@ async fn signing(signed: Handle, dir: &Path, turns: u64) -> Result<Figures> {
             let paced = move |n: u64| {
                 let daemon = daemon.clone();
                 async move {
-                    sleep_until(begun + TURN / WRITES * n as u32).await;
-                    write(&daemon, n..n + 1).await.map_err(|error| error.to_string())
+                    sleep_until(begun + TURN_DURATION / WRITES * n as u32).await;
+                    write_keys(&daemon, n..n + 1).await.map_err(|error| error.to_string())
                 }
             };
             let outcome = load::drive(plan, paced).await;
             ensure!(outcome.failed == 0, "writes failed: {:?}", outcome.reasons);
-            percents.push(100.0 * outcome.cpu.div_duration_f64(TURN));
+            percents.push(100.0 * outcome.cpu.div_duration_f64(TURN_DURATION));
             rates.push(outcome.figures().per_second);
         }
     }
@@ -158,18 +158,18 @@ async fn signing(signed: Handle, dir: &Path, turns: u64) -> Result<Figures> {
     ])
 }
 
-async fn catch_up(first: Handle, dir: &Path) -> Result<Figures> {
+async fn measure_catch_up(first: Handle, dir: &Path) -> Result<Figures> {
     const WRITES: u64 = 100_000;
-    let absent = join(&first, dir, "absent").await?;
-    write(&first, 0..1).await?;
+    let absent = start_joining_daemon(&first, dir, "absent").await?;
+    write_keys(&first, 0..1).await?;
     await_key(&absent, 0).await?;
     absent.stop().await;
     report::note("writing ...");
     for n in 1..=WRITES {
-        write(&first, n..n + 1).await?;
+        write_keys(&first, n..n + 1).await?;
     }
     let (begun, cpu) = (Instant::now(), cost::cpu());
-    let returned = start(dir, "absent", None).await?;
+    let returned = start_daemon(dir, "absent", None).await?;
     // Entries may arrive in any order. Each chunk of them has several of these keys.
     for n in (1..=WRITES).rev().step_by(100) {
         await_key(&returned, n).await?;
@@ -178,10 +178,13 @@ async fn catch_up(first: Handle, dir: &Path) -> Result<Figures> {
     Ok(vec![("took_s".into(), took.as_secs_f64()), ("work_of_both_s".into(), cpu.as_secs_f64())])
 }
 
-async fn flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
-    let (second, hostile) = (join(&first, dir, "second").await?, join(&first, dir, "hostile").await?);
+async fn measure_flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
+    let (second, hostile) = (
+        start_joining_daemon(&first, dir, "second").await?,
+        start_joining_daemon(&first, dir, "hostile").await?,
+    );
     for n in 0..100 {
-        write(&first, n * 100..(n + 1) * 100).await?;
+        write_keys(&first, n * 100..(n + 1) * 100).await?;
     }
     await_key(&second, 9_999).await?;
     await_key(&hostile, 9_999).await?;
@@ -190,22 +193,23 @@ async fn flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
         ("calm", None),
         ("requests", Some(Message::NextSlice { number: 0, after: None })),
         ("acks", Some(Message::Ack { clock: Default::default() })),
-        ("copies", Some(relay(&first).await?)),
+        ("copies", Some(signed_bundle_message(&first).await?)),
     ];
     let mut latencies = vec![Latencies::default(); floods.len()];
     let victim = first.id().await?;
     for _ in 0..turns {
         for ((_, message), latencies) in floods.iter().zip(&mut latencies) {
-            let sender =
-                message.clone().map(|message| tokio::spawn(repeat(network.clone(), victim, message)));
-            sleep(TURN / 2).await;
+            let sender = message
+                .clone()
+                .map(|message| tokio::spawn(flood_with_message(network.clone(), victim, message)));
+            sleep(TURN_DURATION / 2).await;
             timeout(TIMEOUT, time_writes(&first, &second, latencies)).await??;
             if let Some(sender) = sender {
                 ensure!(!sender.is_finished(), "the hostile member was disconnected");
                 sender.abort();
                 // Discards the frames that are still on their way. The members reconnect.
                 first.network().await.context("the first member has no network")?.close(hostile.id().await?);
-                sleep(2 * TURN).await;
+                sleep(2 * TURN_DURATION).await;
             }
         }
     }
@@ -223,7 +227,7 @@ async fn flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
 }
 
 /// A full bundle with a valid signature.
-async fn relay(member: &Handle) -> Result<Message> {
+async fn signed_bundle_message(member: &Handle) -> Result<Message> {
     let overlay = member.overlay().await?.context("the daemon has no overlay")?.overlay();
     let author = Keypair::from_secret([7; 32]);
     let mut entries = Workload::new(1, 64, 64).write(0..64)?;
@@ -232,7 +236,7 @@ async fn relay(member: &Handle) -> Result<Message> {
 }
 
 /// Offers a message 64 times a millisecond, until the connection ends.
-async fn repeat(network: Network, to: NodeId, message: Message) {
+async fn flood_with_message(network: Network, to: NodeId, message: Message) {
     let lane = message.lane();
     let frame = Frame::Gossip(message);
     let bytes = wire::encode(&frame);
@@ -246,9 +250,9 @@ async fn repeat(network: Network, to: NodeId, message: Message) {
 /// Records, for one turn, the time from each request at `writer` until `reader` shows the write.
 async fn time_writes(writer: &Handle, reader: &Handle, latencies: &mut Latencies) -> Result<()> {
     let (mut changes, begun) = (reader.changes().await?, Instant::now());
-    while begun.elapsed() < TURN {
+    while begun.elapsed() < TURN_DURATION {
         let asked = Instant::now();
-        write(writer, 0..1).await?;
+        write_keys(writer, 0..1).await?;
         let change = changes.next().await.and_then(Result::ok);
         ensure!(change.is_some_and(|change| change.subject() == "bench/0"), "the write was not shown");
         latencies.record(asked.elapsed());

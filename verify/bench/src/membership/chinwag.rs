@@ -8,7 +8,7 @@ mod replay;
 
 pub use self::identity::Identities;
 
-use self::connection::{End, Held};
+use self::connection::{ConnectionEnd, PartitionedFrames};
 use self::replay::Recording;
 use super::ledger::{Belief, Ledger};
 use super::network::Network;
@@ -41,7 +41,7 @@ pub struct Chinwag {
     /// Serial number of connections and dials.
     serial: u64,
     /// Frames that met a cut and will be retransmitted.
-    held: BTreeMap<(usize, usize), Held>,
+    held: BTreeMap<(usize, usize), PartitionedFrames>,
     ledger: Ledger,
     traffic: Traffic,
     measures: bool,
@@ -53,7 +53,7 @@ pub struct Chinwag {
 /// A member's connections and dials.
 #[derive(Default)]
 struct Node {
-    ends: BTreeMap<usize, End>,
+    ends: BTreeMap<usize, ConnectionEnd>,
     dials: BTreeMap<usize, u64>,
     /// Its host is gone: nothing answers.
     has_vanished: bool,
@@ -165,7 +165,7 @@ impl Overlay for Chinwag {
         self.nodes[member].has_vanished = true;
         self.ledger.mark_dead(member);
         for (peer, connection) in self.each_connection(member) {
-            self.expect_idle(peer, member, connection);
+            self.schedule_idle_check(peer, member, connection);
         }
     }
 
@@ -173,7 +173,7 @@ impl Overlay for Chinwag {
         self.hosts.stop(member);
         self.ledger.mark_dead(member);
         for (peer, connection) in self.each_connection(member) {
-            self.post(
+            self.transmit_frame(
                 member,
                 peer,
                 Lane::Bulk,
@@ -202,7 +202,7 @@ impl Overlay for Chinwag {
         for n in 0..self.nodes.len() {
             for (peer, connection) in self.each_connection(n) {
                 if self.network.is_cut(n, peer) {
-                    self.expect_idle(n, peer, connection);
+                    self.schedule_idle_check(n, peer, connection);
                 }
             }
         }
@@ -210,7 +210,7 @@ impl Overlay for Chinwag {
 
     fn heal(&mut self) {
         self.network.set_partition(None);
-        self.release_held();
+        self.retransmit_partitioned_frames();
     }
 
     fn suspicions(&self) -> Suspicions {
@@ -221,11 +221,11 @@ impl Overlay for Chinwag {
         &self.ledger
     }
 
-    fn watch(&mut self, members: &[usize]) {
+    fn record_inputs_of(&mut self, members: &[usize]) {
         self.watched = members.to_vec();
     }
 
-    fn alone_ns(&self) -> Vec<u32> {
+    fn replay_times_ns(&self) -> Vec<u32> {
         self.recordings.values().flat_map(|recording| self.replay(recording)).collect()
     }
 
@@ -285,7 +285,7 @@ mod tests {
     use super::*;
     use chinwag_membership::State;
 
-    fn grown(nodes: usize, seed: u64) -> Chinwag {
+    fn converged_overlay(nodes: usize, seed: u64) -> Chinwag {
         let setting = setting(nodes);
         let identities = Rc::new(Identities::new(nodes));
         let mut overlay = Chinwag::new(&setting, identities, seed);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     /// The ledger is computed from events; this compares it with the members' views.
-    fn agrees(overlay: &Chinwag) {
+    fn assert_ledger_matches_views(overlay: &Chinwag) {
         for by in overlay.hosts.up() {
             let membership = overlay.hosts.core(by).unwrap();
             for of in (0..overlay.nodes.len()).filter(|of| *of != by) {
@@ -313,31 +313,31 @@ mod tests {
     }
 
     #[test]
-    fn the_ledger_matches_the_members_views() {
-        let mut overlay = grown(24, 1);
-        agrees(&overlay);
+    fn recorded_beliefs_match_the_members_views_through_crashes_and_a_partition() {
+        let mut overlay = converged_overlay(24, 1);
+        assert_ledger_matches_views(&overlay);
         assert!(overlay.ledger.is_complete());
         overlay.vanish(3);
         overlay.kill(4);
         overlay.run(Duration::from_millis(1_700));
-        agrees(&overlay);
+        assert_ledger_matches_views(&overlay);
         overlay.run(Duration::from_secs(10));
-        agrees(&overlay);
-        assert_eq!([3, 4].map(|dead| overlay.ledger.down_by(dead)), [22, 22]);
+        assert_ledger_matches_views(&overlay);
+        assert_eq!([3, 4].map(|dead| overlay.ledger.down_verdict_count(dead)), [22, 22]);
         overlay.partition(8);
         overlay.run(Duration::from_secs(20));
-        agrees(&overlay);
-        assert!(overlay.ledger.wrong() > 0);
+        assert_ledger_matches_views(&overlay);
+        assert!(overlay.ledger.wrong_belief_count() > 0);
         overlay.heal();
         overlay.run(Duration::from_secs(60));
-        agrees(&overlay);
-        assert_eq!(overlay.ledger.wrong(), 0);
+        assert_ledger_matches_views(&overlay);
+        assert_eq!(overlay.ledger.wrong_belief_count(), 0);
     }
 
     #[test]
-    fn runs_are_deterministic() {
+    fn equal_seeds_give_equal_accusations_and_message_counts() {
         let accusations = |seed| {
-            let mut overlay = grown(16, seed);
+            let mut overlay = converged_overlay(16, seed);
             overlay.vanish(2);
             overlay.run(Duration::from_secs(10));
             (overlay.ledger.accusations().to_vec(), overlay.traffic.messages)

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PORT: u16 = 7_171;
 /// Retention of deleted keys. There are none.
-const GRACE: Duration = Duration::from_secs(3_600);
+const DELETED_KEY_RETENTION: Duration = Duration::from_secs(3_600);
 
 /// An overlay of chitchat members.
 pub struct ChitchatOverlay {
@@ -86,7 +86,7 @@ fn config(profile: Profile, n: usize) -> ChitchatConfig {
         listen_addr: address(n),
         seed_nodes: if n == 0 { Vec::new() } else { vec![address(0).to_string()] },
         failure_detector_config: detector,
-        marked_for_deletion_grace_period: GRACE,
+        marked_for_deletion_grace_period: DELETED_KEY_RETENTION,
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,
@@ -118,7 +118,7 @@ impl ChitchatOverlay {
     }
 
     /// Updates the ledger with the members' current beliefs.
-    fn look(&mut self) {
+    fn poll_beliefs(&mut self) {
         let at = self.now();
         for by in 0..self.nodes.len() {
             let node = &mut self.nodes[by];
@@ -170,7 +170,7 @@ impl Overlay for ChitchatOverlay {
             let next = (self.now() + POLL_INTERVAL).min(end);
             let until = self.began + next;
             self.runtime.block_on(async { tokio::time::sleep_until(until).await });
-            self.look();
+            self.poll_beliefs();
             if next >= end {
                 return;
             }
@@ -231,19 +231,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_is_detected_and_a_paused_member_is_silent() {
+    fn crashed_and_paused_members_are_declared_down_and_a_resumed_one_recovers() {
         let mut overlay = ChitchatOverlay::new(&setting(8), 1).unwrap();
         (0..8).for_each(|_| overlay.start());
         overlay.run(Duration::from_secs(60));
         assert!(overlay.ledger.is_complete());
         overlay.vanish(3);
         overlay.run(Duration::from_secs(90));
-        assert_eq!(overlay.ledger.down_by(3), 7);
+        assert_eq!(overlay.ledger.down_verdict_count(3), 7);
         overlay.pause(5);
         overlay.run(Duration::from_secs(90));
-        assert_eq!(overlay.ledger.down_by(5), 6);
+        assert_eq!(overlay.ledger.down_verdict_count(5), 6);
         overlay.resume(5);
         overlay.run(Duration::from_secs(90));
-        assert_eq!(overlay.ledger.down_by(5), 0);
+        assert_eq!(overlay.ledger.down_verdict_count(5), 0);
     }
 }

@@ -11,11 +11,11 @@ use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 
 /// Interval at which conditions are checked. The exact times are in the ledger.
-const STEP: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Members start within this time, so that their periods aren't synchronous.
 const START_WINDOW: Duration = Duration::from_secs(1);
 /// Time limit for the initial join. A run that exceeds it isn't counted.
-const GROW_MAX: Duration = Duration::from_secs(900);
+const INITIAL_JOIN_TIMEOUT: Duration = Duration::from_secs(900);
 /// Random delay before a crash, so that it isn't synchronous with any member's period.
 const JITTER_MS: u64 = 2_000;
 /// Observation time after a detected crash or after the stalls, to include late false deaths.
@@ -81,33 +81,33 @@ pub fn run(
     // A separate generator, so that all systems experience the same faults.
     let mut rng = ChaCha8Rng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 1);
     if let Experiment::Join { limit } = experiment {
-        return vec![join(setting.nodes, limit, overlay)];
+        return vec![measure_join(setting.nodes, limit, overlay)];
     }
     if let Experiment::Steady { .. } = experiment {
         let every = setting.nodes.div_ceil(REPLAYED_MEMBERS);
-        overlay.watch(&(0..setting.nodes).step_by(every).collect::<Vec<_>>());
+        overlay.record_inputs_of(&(0..setting.nodes).step_by(every).collect::<Vec<_>>());
     }
-    let is_grown = grow(setting.nodes, settle, &mut rng, overlay);
+    let is_grown = start_members_and_settle(setting.nodes, settle, &mut rng, overlay);
     if !is_grown {
         return vec![Run { spreads: Vec::new(), sums: vec![("not_grown_runs", 1.0)] }];
     }
     let run = match experiment {
         Experiment::Crash { times, gone, kill, limit } => {
-            return crashes(times, settle, &mut rng, overlay, |rng, overlay| {
-                crash(setting.nodes, gone, kill, limit, rng, overlay)
+            return measure_crashes(times, settle, &mut rng, overlay, |rng, overlay| {
+                measure_crash(setting.nodes, gone, kill, limit, rng, overlay)
             });
         }
-        Experiment::Join { limit } => join(setting.nodes, limit, overlay),
-        Experiment::Steady { lasts } => steady(setting.nodes, lasts, overlay),
-        Experiment::Stalls { stall, lasts } => stalls(setting.nodes, stall, lasts, &mut rng, overlay),
-        Experiment::Partition { split, lasts } => partition(split.of(setting.nodes), lasts, overlay),
+        Experiment::Join { limit } => measure_join(setting.nodes, limit, overlay),
+        Experiment::Steady { lasts } => measure_idle_overlay(setting.nodes, lasts, overlay),
+        Experiment::Stalls { stall, lasts } => measure_stalls(setting.nodes, stall, lasts, &mut rng, overlay),
+        Experiment::Partition { split, lasts } => measure_partition(split.of(setting.nodes), lasts, overlay),
     };
     vec![run]
 }
 
 /// Performs several crashes among the remaining members, each after the overlay has settled. If it doesn't settle,
 /// there are no further crashes.
-fn crashes(
+fn measure_crashes(
     times: usize,
     settle: Duration,
     rng: &mut ChaCha8Rng,
@@ -128,17 +128,22 @@ fn run_until(overlay: &mut dyn Overlay, limit: Duration, holds: impl Fn(&Ledger)
         if overlay.now() >= end {
             return false;
         }
-        overlay.run(STEP);
+        overlay.run(CHECK_INTERVAL);
     }
     true
 }
 
-fn grow(nodes: usize, settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn Overlay) -> bool {
+fn start_members_and_settle(
+    nodes: usize,
+    settle: Duration,
+    rng: &mut ChaCha8Rng,
+    overlay: &mut dyn Overlay,
+) -> bool {
     for _ in 0..nodes {
         overlay.start();
         overlay.run(START_WINDOW / nodes as u32);
     }
-    run_until(overlay, GROW_MAX, |ledger| ledger.present_pairs() == nodes * (nodes - 1))
+    run_until(overlay, INITIAL_JOIN_TIMEOUT, |ledger| ledger.present_pairs() == nodes * (nodes - 1))
         && wait_settled(settle, rng, overlay)
 }
 
@@ -146,14 +151,14 @@ fn grow(nodes: usize, settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn 
 /// suspicions, and possibly a current false death.
 fn wait_settled(settle: Duration, rng: &mut ChaCha8Rng, overlay: &mut dyn Overlay) -> bool {
     overlay.run(settle + Duration::from_millis(rng.random_range(0..JITTER_MS)));
-    run_until(overlay, GROW_MAX, Ledger::is_full)
+    run_until(overlay, INITIAL_JOIN_TIMEOUT, Ledger::survivors_know_exactly_each_other)
 }
 
 fn false_deaths_since(ledger: &Ledger, since: Duration) -> impl Iterator<Item = &FalseDeath> {
     ledger.false_deaths().iter().filter(move |death| death.at > since)
 }
 
-fn crash(
+fn measure_crash(
     nodes: usize,
     gone: Part,
     kill: bool,
@@ -169,7 +174,8 @@ fn crash(
         if kill { overlay.kill(*victim) } else { overlay.vanish(*victim) }
     }
     let survivors = overlay.ledger().survivors();
-    let all_know = |ledger: &Ledger| victims.iter().all(|victim| ledger.down_by(*victim) == survivors);
+    let all_know =
+        |ledger: &Ledger| victims.iter().all(|victim| ledger.down_verdict_count(*victim) == survivors);
     run_until(overlay, limit, all_know);
     overlay.run(OBSERVATION_TIME);
     let ledger = overlay.ledger();
@@ -212,17 +218,17 @@ fn crash(
     }
 }
 
-fn join(nodes: usize, limit: Duration, overlay: &mut dyn Overlay) -> Run {
+fn measure_join(nodes: usize, limit: Duration, overlay: &mut dyn Overlay) -> Run {
     overlay.measure();
     (0..nodes).for_each(|_| overlay.start());
-    let is_complete = run_until(overlay, limit, |ledger| ledger.complete().is_some());
+    let is_complete = run_until(overlay, limit, |ledger| ledger.views_complete_at().is_some());
     let ledger = overlay.ledger();
     let seconds = |at: Option<Duration>| at.map(|at| at.as_secs_f64());
     let per_node = |count: u64| Some(count as f64 / nodes as f64).filter(|_| is_complete);
     Run {
         spreads: vec![
-            ("complete_s", seconds(ledger.complete())),
-            ("views_99_percent_s", seconds(ledger.ninety_nine_percent())),
+            ("complete_s", seconds(ledger.views_complete_at())),
+            ("views_99_percent_s", seconds(ledger.views_99_percent_complete_at())),
             ("bytes_per_node", per_node(overlay.traffic().bytes)),
             ("messages_per_node", per_node(overlay.traffic().messages)),
         ],
@@ -234,7 +240,7 @@ fn join(nodes: usize, limit: Duration, overlay: &mut dyn Overlay) -> Run {
     }
 }
 
-fn steady(nodes: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
+fn measure_idle_overlay(nodes: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
     let begun = overlay.now();
     overlay.measure();
     let cpu = cost::cpu();
@@ -244,7 +250,7 @@ fn steady(nodes: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
     let suspicions = overlay.ledger().false_suspicions().iter().filter(|at| **at > begun).count();
     let traffic = overlay.traffic();
     let handled = traffic.handled.max(1) as f64;
-    let alone = overlay.alone_ns();
+    let alone = overlay.replay_times_ns();
     // Some systems decode and encode while handling a message, so these can't be timed separately.
     let handles_alone = !traffic.handle_ns.is_empty();
     let mut run = Run {
@@ -280,7 +286,7 @@ fn mean_without_interruptions(times: &[u32]) -> Option<f64> {
 /// One member's stalls: start and duration.
 type Stalls = Vec<(Duration, Duration)>;
 
-fn stalls(
+fn measure_stalls(
     nodes: usize,
     stall: Stall,
     lasts: Duration,
@@ -318,7 +324,7 @@ fn stalls(
     let of_stalling: Vec<&FalseDeath> = deaths.iter().copied().filter(is_stalling).collect();
     let before = |death: &FalseDeath| stalls_before(&past_stalls[death.of - 1], death.at);
     let after_first = of_stalling.iter().filter(|death| before(death).len() > 1).count();
-    let after_as_long = of_stalling.iter().filter(|death| has_been_as_long(before(death))).count();
+    let after_as_long = of_stalling.iter().filter(|death| last_stall_has_precedent(before(death))).count();
     let healthy = deaths.len() - of_stalling.len();
     let healthy_seconds = (overlay.now() - begun).as_secs_f64() * (nodes - stalling_count) as f64;
     Run {
@@ -342,20 +348,20 @@ fn stalls_before(stalls: &Stalls, at: Duration) -> &[(Duration, Duration)] {
 }
 
 /// Whether an earlier stall was at least as long as the last one.
-fn has_been_as_long(stalls: &[(Duration, Duration)]) -> bool {
+fn last_stall_has_precedent(stalls: &[(Duration, Duration)]) -> bool {
     stalls.split_last().is_some_and(|((_, last), earlier)| earlier.iter().any(|(_, long)| long >= last))
 }
 
-fn partition(boundary: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
+fn measure_partition(boundary: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
     overlay.partition(boundary);
     overlay.run(lasts);
-    let wrong_before = overlay.ledger().wrong();
+    let wrong_before = overlay.ledger().wrong_belief_count();
     let healed = overlay.now();
     overlay.heal();
-    let is_right = run_until(overlay, HEAL_MAX, |ledger| ledger.alive_pairs() == pairs(ledger));
+    let is_right = run_until(overlay, HEAL_MAX, |ledger| ledger.alive_pairs() == survivor_pairs(ledger));
     let took = (overlay.now() - healed).as_secs_f64();
     overlay.run((healed + HEAL_MAX).saturating_sub(overlay.now()));
-    let wrong = overlay.ledger().wrong();
+    let wrong = overlay.ledger().wrong_belief_count();
     Run {
         spreads: vec![
             ("wrong_beliefs", Some(wrong as f64)),
@@ -366,7 +372,7 @@ fn partition(boundary: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run
     }
 }
 
-fn pairs(ledger: &Ledger) -> usize {
+fn survivor_pairs(ledger: &Ledger) -> usize {
     let survivors = ledger.survivors();
     survivors * (survivors - 1)
 }
@@ -375,21 +381,21 @@ fn pairs(ledger: &Ledger) -> usize {
 mod tests {
     use super::*;
 
-    const fn s(seconds: u64) -> Duration {
+    const fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
     }
 
     #[test]
-    fn a_stall_is_compared_with_earlier_stalls() {
-        let stalls = vec![(s(10), s(3)), (s(20), s(4)), (s(30), s(2))];
-        assert_eq!(stalls_before(&stalls, s(9)), []);
-        assert!(!has_been_as_long(stalls_before(&stalls, s(12))));
-        assert!(!has_been_as_long(stalls_before(&stalls, s(22))), "the first was shorter");
-        assert!(has_been_as_long(stalls_before(&stalls, s(31))));
+    fn a_stall_has_a_precedent_only_if_an_earlier_stall_was_as_long() {
+        let stalls = vec![(secs(10), secs(3)), (secs(20), secs(4)), (secs(30), secs(2))];
+        assert_eq!(stalls_before(&stalls, secs(9)), []);
+        assert!(!last_stall_has_precedent(stalls_before(&stalls, secs(12))));
+        assert!(!last_stall_has_precedent(stalls_before(&stalls, secs(22))), "the first was shorter");
+        assert!(last_stall_has_precedent(stalls_before(&stalls, secs(31))));
     }
 
     #[test]
-    fn interruptions_are_left_out_of_the_mean() {
+    fn the_mean_handling_time_omits_the_slowest_thousandth() {
         let mut times = vec![100; 1_999];
         times.push(5_000_000);
         assert_eq!(mean_without_interruptions(&times), Some(100.0));

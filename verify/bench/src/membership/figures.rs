@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_values_that_were_measured() {
+    fn percentiles_are_measured_values_without_interpolation() {
         let of = |count: usize| Spread::of((1..=count).rev().map(|n| n as f64).collect());
         assert_eq!(of(100), Some(Spread { median: 50.0, p99: 99.0, max: 100.0 }));
         assert_eq!(of(20), Some(Spread { median: 10.0, p99: 20.0, max: 20.0 }));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_that_was_not_reached_is_left_out() {
+    fn a_run_without_a_value_is_left_out_of_the_distribution_but_not_of_sums() {
         let run = |value, deaths| Run {
             spreads: vec![("all_down_s", value)],
             sums: vec![("false_deaths", deaths), ("node_seconds", 1_000.0)],

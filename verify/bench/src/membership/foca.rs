@@ -10,7 +10,7 @@
 use super::ledger::{Belief, Ledger};
 use super::network::Network;
 use super::options::Setting;
-use super::{Overlay, PASSES, Suspicions, Traffic};
+use super::{Overlay, REPLAY_PASSES, Suspicions, Traffic};
 use ::foca::{
     Config, Foca, Identity, NoCustomBroadcast, Notification, PeriodicParams, PostcardCodec, Runtime, Timer,
 };
@@ -26,11 +26,11 @@ use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
 /// Speed of `fast` relative to `lan`.
-const FAST: u32 = 5;
+const FAST_PROFILE_SPEEDUP: u32 = 5;
 /// Interval at which a member without peers repeats its announcement.
-const ANNOUNCE_AGAIN: Duration = Duration::from_secs(1);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 /// foca's example uses the seconds since 1970; a number of this size takes five bytes.
-const FIRST_BUMP: u64 = 1_700_000_000;
+const FIRST_IDENTITY_VERSION: u64 = 1_700_000_000;
 const PORT: u16 = 7_171;
 
 /// The identity of a member.
@@ -43,7 +43,7 @@ struct Id {
 impl Id {
     fn new(member: usize) -> Self {
         let [.., high, low] = (member as u32).to_be_bytes();
-        Id { addr: (Ipv4Addr::new(10, 0, high, low), PORT).into(), bump: FIRST_BUMP }
+        Id { addr: (Ipv4Addr::new(10, 0, high, low), PORT).into(), bump: FIRST_IDENTITY_VERSION }
     }
 
     fn member(&self) -> usize {
@@ -72,14 +72,14 @@ impl Identity for Id {
 
 /// The result of one call of foca.
 #[derive(Default)]
-struct Outcome {
+struct FocaOutputs {
     sent: Vec<(usize, Vec<u8>)>,
     timers: Vec<(Duration, Timer<Id>)>,
     beliefs: Vec<(usize, Belief)>,
     suspects: Vec<usize>,
 }
 
-impl Runtime<Id> for Outcome {
+impl Runtime<Id> for FocaOutputs {
     fn notify(&mut self, notification: Notification<'_, Id>) {
         match notification {
             Notification::MemberUp(id) => self.beliefs.push((id.member(), Belief::Alive)),
@@ -154,12 +154,15 @@ fn config(profile: Profile, nodes: usize) -> Config {
         Profile::Wan => Config::new_wan(size),
         Profile::Fast => {
             let faster = |params: Option<PeriodicParams>| {
-                params.map(|params| PeriodicParams { frequency: params.frequency / FAST, ..params })
+                params.map(|params| PeriodicParams {
+                    frequency: params.frequency / FAST_PROFILE_SPEEDUP,
+                    ..params
+                })
             };
             Config {
-                probe_period: lan.probe_period / FAST,
-                probe_rtt: lan.probe_rtt / FAST,
-                suspect_to_down_after: lan.suspect_to_down_after / FAST,
+                probe_period: lan.probe_period / FAST_PROFILE_SPEEDUP,
+                probe_rtt: lan.probe_rtt / FAST_PROFILE_SPEEDUP,
+                suspect_to_down_after: lan.suspect_to_down_after / FAST_PROFILE_SPEEDUP,
                 periodic_announce: faster(lan.periodic_announce),
                 periodic_announce_to_down_members: faster(lan.periodic_announce_to_down_members),
                 periodic_gossip: faster(lan.periodic_gossip),
@@ -190,10 +193,10 @@ impl FocaOverlay {
         Foca::new(Id::new(n), self.config.clone(), ChaCha8Rng::seed_from_u64(seed), PostcardCodec)
     }
 
-    fn pass(&self, n: usize, recording: &Recording) -> Vec<u32> {
+    fn replay_once(&self, n: usize, recording: &Recording) -> Vec<u32> {
         let (mut foca, mut times) = (self.member(n, recording.seed), Vec::new());
         for (which, event) in recording.inputs.iter().enumerate() {
-            let mut outcome = Outcome::default();
+            let mut outcome = FocaOutputs::default();
             let begun = Instant::now();
             // Errors concern refused packets, as in the original run.
             let _ = match event {
@@ -214,7 +217,7 @@ impl FocaOverlay {
             recording.inputs.push(event.clone());
         }
         let node = &mut self.nodes[n];
-        let mut outcome = Outcome::default();
+        let mut outcome = FocaOutputs::default();
         let is_message = matches!(event, SimEvent::Data(_));
         let begun = (self.measures && is_message).then(Instant::now);
         // Errors concern refused packets; foca's example ignores them too.
@@ -222,7 +225,7 @@ impl FocaOverlay {
             SimEvent::Data(bytes) => node.foca.handle_data(&bytes, &mut outcome),
             SimEvent::Timer(timer) => node.foca.handle_timer(timer, &mut outcome),
             SimEvent::Announce if node.foca.num_members() == 0 => {
-                self.queue.put(self.now + ANNOUNCE_AGAIN, (n, SimEvent::Announce));
+                self.queue.put(self.now + ANNOUNCE_INTERVAL, (n, SimEvent::Announce));
                 node.foca.announce(Id::new(0), &mut outcome)
             }
             SimEvent::Announce => Ok(()),
@@ -335,13 +338,13 @@ impl Overlay for FocaOverlay {
         &self.ledger
     }
 
-    fn watch(&mut self, members: &[usize]) {
+    fn record_inputs_of(&mut self, members: &[usize]) {
         self.watched = members.to_vec();
     }
 
-    fn alone_ns(&self) -> Vec<u32> {
+    fn replay_times_ns(&self) -> Vec<u32> {
         let passes = |(n, recording): (&usize, &Recording)| -> Vec<u32> {
-            (0..PASSES).flat_map(|_| self.pass(*n, recording)).collect()
+            (0..REPLAY_PASSES).flat_map(|_| self.replay_once(*n, recording)).collect()
         };
         self.recordings.iter().flat_map(passes).collect()
     }
@@ -371,7 +374,7 @@ mod tests {
             assert!(overlay.ledger.is_complete());
             overlay.vanish(3);
             overlay.run(Duration::from_secs(60));
-            assert_eq!(overlay.ledger.down_by(3), 15);
+            assert_eq!(overlay.ledger.down_verdict_count(3), 15);
             overlay.ledger.accusations().to_vec()
         };
         assert_eq!(run_seed(1), run_seed(1));

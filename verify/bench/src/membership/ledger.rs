@@ -98,7 +98,7 @@ impl Ledger {
             return;
         }
         self.beliefs[by * self.members + of] = belief;
-        self.withdraw(of, before);
+        self.uncount_belief(of, before);
         self.alive_pairs += usize::from(belief == Belief::Alive);
         self.present_pairs += usize::from(belief.is_present());
         if belief.is_accusation() {
@@ -124,7 +124,7 @@ impl Ledger {
     }
 
     /// Removes an outdated belief from the counts.
-    fn withdraw(&mut self, of: usize, belief: Belief) {
+    fn uncount_belief(&mut self, of: usize, belief: Belief) {
         self.alive_pairs -= usize::from(belief == Belief::Alive);
         self.present_pairs -= usize::from(belief.is_present());
         self.accused_by[of] -= usize::from(belief.is_accusation());
@@ -142,7 +142,7 @@ impl Ledger {
             return;
         }
         for of in 0..self.members {
-            self.withdraw(of, self.belief(member, of));
+            self.uncount_belief(of, self.belief(member, of));
             self.beliefs[member * self.members + of] = Belief::Unknown;
         }
     }
@@ -158,25 +158,25 @@ impl Ledger {
     }
 
     /// Whether all survivors know exactly each other.
-    pub fn is_full(&self) -> bool {
+    pub fn survivors_know_exactly_each_other(&self) -> bool {
         let survivors = self.survivors();
         let gone = |member: usize| !self.dead[member] || self.down_by[member] == survivors;
         self.present_pairs == survivors * (survivors - 1) && (0..self.members).all(gone)
     }
 
     /// Number of survivors that consider a member dead.
-    pub fn down_by(&self, of: usize) -> usize {
+    pub fn down_verdict_count(&self, of: usize) -> usize {
         self.down_by[of]
     }
 
     /// Whether all survivors consider exactly each other alive.
     pub fn is_complete(&self) -> bool {
         let survivors = self.survivors();
-        self.alive_pairs == survivors * (survivors - 1) && self.wrong() == 0
+        self.alive_pairs == survivors * (survivors - 1) && self.wrong_belief_count() == 0
     }
 
     /// Number of wrong beliefs of survivors about each other.
-    pub fn wrong(&self) -> usize {
+    pub fn wrong_belief_count(&self) -> usize {
         let alive = |member: &usize| !self.dead[*member];
         let others = |by: usize| (0..self.members).filter(move |of| *of != by);
         let wrong =
@@ -195,12 +195,12 @@ impl Ledger {
     }
 
     /// When 99 % of all views' entries first existed.
-    pub fn ninety_nine_percent(&self) -> Option<Duration> {
+    pub fn views_99_percent_complete_at(&self) -> Option<Duration> {
         self.ninety_nine_percent
     }
 
     /// When all of them existed.
-    pub fn complete(&self) -> Option<Duration> {
+    pub fn views_complete_at(&self) -> Option<Duration> {
         self.complete
     }
 
@@ -224,46 +224,59 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    const AT: Duration = Duration::from_secs(1);
+    const BELIEF_TIME: Duration = Duration::from_secs(1);
 
-    fn grown(members: usize) -> Ledger {
+    fn all_alive_ledger(members: usize) -> Ledger {
         let mut ledger = Ledger::new(members);
         for by in 0..members {
-            (0..members).for_each(|of| ledger.note(AT, by, of, Belief::Alive));
+            (0..members).for_each(|of| ledger.note(BELIEF_TIME, by, of, Belief::Alive));
         }
         ledger
     }
 
     #[test]
-    fn views_are_complete_with_the_last_entry() {
-        let mut ledger = grown(3);
-        assert!(ledger.is_complete() && ledger.complete() == Some(AT));
-        ledger.note(AT, 0, 1, Belief::Suspect);
-        assert_eq!((ledger.is_complete(), ledger.wrong()), (false, 1));
+    fn one_suspicion_makes_views_incomplete_and_a_second_accuser_is_not_counted() {
+        let mut ledger = all_alive_ledger(3);
+        assert!(ledger.is_complete() && ledger.views_complete_at() == Some(BELIEF_TIME));
+        ledger.note(BELIEF_TIME, 0, 1, Belief::Suspect);
+        assert_eq!((ledger.is_complete(), ledger.wrong_belief_count()), (false, 1));
         assert_eq!((ledger.alive_pairs(), ledger.present_pairs()), (5, 6));
-        ledger.note(AT, 2, 1, Belief::Suspect);
-        assert_eq!(ledger.false_suspicions(), [AT], "one suspicion that two believe");
+        ledger.note(BELIEF_TIME, 2, 1, Belief::Suspect);
+        assert_eq!(ledger.false_suspicions(), [BELIEF_TIME], "one suspicion that two believe");
     }
 
     #[test]
     fn one_false_death_is_counted_once_however_many_believe_it() {
-        let mut ledger = grown(4);
-        (0..3).for_each(|by| ledger.note(AT, by, 3, Belief::Down));
+        let mut ledger = all_alive_ledger(4);
+        (0..3).for_each(|by| ledger.note(BELIEF_TIME, by, 3, Belief::Down));
         assert_eq!(ledger.false_deaths().len(), 1);
-        (0..3).for_each(|by| ledger.note(AT, by, 3, Belief::Alive));
-        ledger.note(2 * AT, 1, 3, Belief::Down);
-        assert_eq!(ledger.false_deaths(), [FalseDeath { at: AT, of: 3 }, FalseDeath { at: 2 * AT, of: 3 }]);
+        (0..3).for_each(|by| ledger.note(BELIEF_TIME, by, 3, Belief::Alive));
+        ledger.note(2 * BELIEF_TIME, 1, 3, Belief::Down);
+        assert_eq!(
+            ledger.false_deaths(),
+            [FalseDeath { at: BELIEF_TIME, of: 3 }, FalseDeath { at: 2 * BELIEF_TIME, of: 3 }]
+        );
     }
 
     #[test]
-    fn beliefs_of_dead_members_are_ignored() {
-        let mut ledger = grown(3);
+    fn beliefs_held_by_dead_members_are_ignored() {
+        let mut ledger = all_alive_ledger(3);
         ledger.mark_dead(2);
-        assert!(!ledger.is_complete() && !ledger.is_full(), "two survivors still believe in it");
-        (0..2).for_each(|by| ledger.note(AT, by, 2, Belief::Down));
-        ledger.note(AT, 2, 0, Belief::Down);
-        assert!(ledger.is_complete() && ledger.is_full() && ledger.false_deaths().is_empty());
+        assert!(
+            !ledger.is_complete() && !ledger.survivors_know_exactly_each_other(),
+            "two survivors still believe in it"
+        );
+        (0..2).for_each(|by| ledger.note(BELIEF_TIME, by, 2, Belief::Down));
+        ledger.note(BELIEF_TIME, 2, 0, Belief::Down);
+        assert!(
+            ledger.is_complete()
+                && ledger.survivors_know_exactly_each_other()
+                && ledger.false_deaths().is_empty()
+        );
         assert!(ledger.is_dead(2) && !ledger.is_dead(1));
-        assert_eq!((ledger.survivors(), ledger.down_by(2), ledger.down_by(0)), (2, 2, 0));
+        assert_eq!(
+            (ledger.survivors(), ledger.down_verdict_count(2), ledger.down_verdict_count(0)),
+            (2, 2, 0)
+        );
     }
 }

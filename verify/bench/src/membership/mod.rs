@@ -20,7 +20,7 @@ use self::ledger::Ledger;
 use std::time::Duration;
 
 /// Number of replays of recorded inputs, to time a member alone.
-const PASSES: usize = 5;
+const REPLAY_PASSES: usize = 5;
 
 /// An overlay of one system, member by member, on a network of its own.
 pub trait Overlay {
@@ -58,11 +58,11 @@ pub trait Overlay {
     fn ledger(&self) -> &Ledger;
 
     /// Records all inputs of these members. Must be called before any member starts.
-    fn watch(&mut self, _members: &[usize]) {}
+    fn record_inputs_of(&mut self, _members: &[usize]) {}
 
     /// Replay time of each message recorded since [`Overlay::measure`], in nanoseconds. Empty if a system
     /// can't be replayed.
-    fn alone_ns(&self) -> Vec<u32> {
+    fn replay_times_ns(&self) -> Vec<u32> {
         Vec::new()
     }
 

@@ -11,7 +11,7 @@ const LATENCY_US: Range<u64> = 1_000..50_000;
 const JITTER_US: u64 = 1_000;
 /// The first retransmission delay of a stream; it doubles each time. Twice the round-trip time, and at least TCP's
 /// minimum (RFC 6298 with Linux's minimum time-out).
-const RETRY: Duration = Duration::from_millis(200);
+const FIRST_RETRANSMISSION_DELAY: Duration = Duration::from_millis(200);
 /// Maximum number of retransmissions, so that a loss of 100 % ends.
 const RETRIES_MAX: u32 = 12;
 
@@ -74,30 +74,30 @@ impl Network {
     }
 
     /// Whether this packet is lost.
-    pub fn loses(&mut self) -> bool {
+    pub fn draw_packet_loss(&mut self) -> bool {
         self.loss > 0.0 && self.rng.random_bool(self.loss)
     }
 
     /// The latency of a datagram, or `None` if it is lost.
     pub fn datagram(&mut self, from: usize, to: usize) -> Option<Duration> {
-        (!self.is_cut(from, to) && !self.loses()).then(|| self.latency_between(from, to))
+        (!self.is_cut(from, to) && !self.draw_packet_loss()).then(|| self.latency_between(from, to))
     }
 
     /// The delay of a packet in a stream, including retransmissions.
     pub fn stream(&mut self) -> Duration {
-        self.sent_again() + self.latency()
+        self.retransmission_delay() + self.latency()
     }
 
     /// Like [`Network::stream`], on the link between two members.
     pub fn stream_between(&mut self, from: usize, to: usize) -> Duration {
-        self.sent_again() + self.latency_between(from, to)
+        self.retransmission_delay() + self.latency_between(from, to)
     }
 
     /// The delay until a retransmission succeeds.
-    fn sent_again(&mut self) -> Duration {
-        let (mut waited, mut wait) = (Duration::ZERO, RETRY);
+    fn retransmission_delay(&mut self) -> Duration {
+        let (mut waited, mut wait) = (Duration::ZERO, FIRST_RETRANSMISSION_DELAY);
         for _ in 0..RETRIES_MAX {
-            if !self.loses() {
+            if !self.draw_packet_loss() {
                 break;
             }
             waited += wait;
@@ -109,7 +109,7 @@ impl Network {
 
 /// The time between the repair of a cut that lasted `cut_for`, and the next retransmission of a stream.
 pub fn first_retry_after(cut_for: Duration) -> Duration {
-    let (mut waited, mut wait) = (RETRY, RETRY);
+    let (mut waited, mut wait) = (FIRST_RETRANSMISSION_DELAY, FIRST_RETRANSMISSION_DELAY);
     while waited < cut_for {
         wait *= 2;
         waited += wait;
@@ -122,18 +122,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn streams_are_late_where_datagrams_are_lost() {
+    fn packet_loss_drops_datagrams_and_delays_stream_packets() {
         let mut network = Network::new(1, 0.2);
         let lost = (0..10_000).filter(|_| network.datagram(0, 1).is_none()).count();
         assert!((1_800..2_200).contains(&lost), "{lost}");
-        let late = (0..10_000).filter(|_| network.stream() >= RETRY).count();
+        let late = (0..10_000).filter(|_| network.stream() >= FIRST_RETRANSMISSION_DELAY).count();
         assert!((1_800..2_200).contains(&late), "{late}");
         let mut network = Network::new(1, 0.0);
-        assert!((0..1_000).all(|_| network.stream() < RETRY && network.datagram(0, 1).is_some()));
+        assert!(
+            (0..1_000)
+                .all(|_| network.stream() < FIRST_RETRANSMISSION_DELAY && network.datagram(0, 1).is_some())
+        );
     }
 
     #[test]
-    fn a_link_has_its_latency_in_both_directions() {
+    fn a_link_has_the_same_latency_in_both_directions() {
         let mut network = Network::of_links(10_000..50_000, 1, 0.0);
         let us = |network: &mut Network, a, b| network.datagram(a, b).unwrap().as_micros() as i128;
         let first = us(&mut network, 3, 7);
@@ -158,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn retries_double() {
+    fn the_retransmission_delay_doubles_during_a_partition() {
         let after = |ms| first_retry_after(Duration::from_millis(ms)).as_millis();
         assert_eq!([after(100), after(300), after(5_000)], [200, 600, 6_200]);
     }

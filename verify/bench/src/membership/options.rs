@@ -187,7 +187,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn valid_options_parse() {
+    fn percentages_member_counts_durations_and_stall_ranges_parse() {
         assert_eq!("20%".parse(), Ok(Share(0.2)));
         assert_eq!("50%".parse::<Part>().map(|some| some.of(16)), Ok(8));
         assert_eq!("3".parse::<Part>().map(|some| some.of(2)), Ok(1));
@@ -199,7 +199,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn invalid_options_are_refused() {
+    fn malformed_percentages_durations_and_stall_ranges_are_refused() {
         assert!("0.2".parse::<Share>().is_err() && "120%".parse::<Share>().is_err());
         assert!("ten".parse::<Part>().is_err());
         assert!(["5", "s", "5h", "99999999999m"].iter().all(|text| text.parse::<Span>().is_err()));

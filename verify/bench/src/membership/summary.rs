@@ -25,10 +25,12 @@ pub fn table(systems: &[(String, Option<Figures>)], targets: &[Target]) -> Strin
             let mut row = vec![name.to_owned()];
             for (at, (_, figures)) in systems.iter().enumerate() {
                 row.push(
-                    figures.as_ref().map_or_else(|| "skipped".to_owned(), |figures| cell(figures, name)),
+                    figures
+                        .as_ref()
+                        .map_or_else(|| "skipped".to_owned(), |figures| format_figure(figures, name)),
                 );
                 if at == 0 && !targets.is_empty() {
-                    row.push(verdict(name, targets));
+                    row.push(format_target_results(name, targets));
                 }
             }
             row
@@ -38,15 +40,15 @@ pub fn table(systems: &[(String, Option<Figures>)], targets: &[Target]) -> Strin
     report::table(&head, &rows)
 }
 
-fn cell(figures: &Figures, name: &str) -> String {
+fn format_figure(figures: &Figures, name: &str) -> String {
     match (figures.spread(name), figures.sum(name)) {
-        (Some(spread), _) => format!("{} / {}", number(spread.median), number(spread.p99)),
-        (_, Some(sum)) => number(sum),
+        (Some(spread), _) => format!("{} / {}", format_number(spread.median), format_number(spread.p99)),
+        (_, Some(sum)) => format_number(sum),
         _ => "-".to_owned(),
     }
 }
 
-fn verdict(name: &str, targets: &[Target]) -> String {
+fn format_target_results(name: &str, targets: &[Target]) -> String {
     let of_name = targets.iter().filter(|target| target.figure == name);
     let words: Vec<String> = of_name
         .map(|target| {
@@ -55,13 +57,13 @@ fn verdict(name: &str, targets: &[Target]) -> String {
                 Statistic::P99 => "p99 ",
                 Statistic::Max | Statistic::Sum => "",
             };
-            format!("{which}{} {}", number(target.limit), if target.met { "met" } else { "missed" })
+            format!("{which}{} {}", format_number(target.limit), if target.met { "met" } else { "missed" })
         })
         .collect();
     words.join(", ")
 }
 
 /// Integers in full, other numbers with about three digits.
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     if value.fract() == 0.0 { format!("{value:.0}") } else { report::number(value) }
 }

@@ -59,7 +59,7 @@ pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> 
         Experiment::Crash { gone, kill, .. } => {
             let mut targets = vec![all_complete(), at_most("false_deaths", Statistic::Sum, 0.0)];
             if gone == Part::Count(1) && setting.nodes >= CONFIRMING_NODES_MIN {
-                let times = crash_times(kill, setting);
+                let times = crash_detection_targets(kill, setting);
                 targets.extend(times.iter().map(|(figure, of, limit)| at_most(figure, *of, *limit)));
             }
             targets
@@ -79,8 +79,8 @@ pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> 
         ],
         Experiment::Partition { lasts, .. } => {
             /// Longer stalls have no target.
-            const LONGEST: Duration = Duration::from_secs(600);
-            if lasts <= LONGEST {
+            const TARGETED_STALL_MAX: Duration = Duration::from_secs(600);
+            if lasts <= TARGETED_STALL_MAX {
                 vec![all_complete(), at_most("wrong_beliefs", Statistic::Max, 0.0)]
             } else {
                 Vec::new()
@@ -90,7 +90,7 @@ pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> 
 }
 
 /// Targets for the detection time of a single crash.
-fn crash_times(kill: bool, setting: &Setting) -> Vec<(&'static str, Statistic, f64)> {
+fn crash_detection_targets(kill: bool, setting: &Setting) -> Vec<(&'static str, Statistic, f64)> {
     match (setting.profile, setting.loss) {
         (_, loss) if loss > 0.2 => Vec::new(),
         (_, 0.0) if kill => vec![("all_suspect_s", Statistic::P99, 0.6), ("all_down_s", Statistic::P99, 1.5)],
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_are_met_or_missed() {
+    fn a_target_is_missed_if_its_figure_is_too_high_or_unmeasured() {
         let run = Run {
             spreads: vec![("first_suspect_s", Some(1.0)), ("all_down_s", Some(7.0))],
             sums: vec![("complete_runs", 1.0), ("false_deaths", 0.0)],

@@ -26,13 +26,13 @@ use tokio::time::Instant;
 /// Maximum size of a datagram; chitchat respects it.
 const DATAGRAM_BYTES_MAX: usize = 65_507;
 /// Prevents chitchat from removing nodes or collecting garbage during a measurement.
-const LONG: Duration = Duration::from_secs(7 * 24 * 3_600);
+const RETENTION_TIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// Gossip interval of a server that should exchange only on request.
-pub const NEVER: Duration = Duration::from_secs(24 * 3_600);
+pub const ON_REQUEST_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 
 /// Messages sent and their cost, by kind of message.
 #[derive(Debug, Clone, Default)]
-pub struct Tally {
+pub struct CostCounters {
     /// Number of messages and their total size.
     pub sent: BTreeMap<&'static str, (u64, u64)>,
     /// Processing time until an answer of this kind; `nothing` without an answer.
@@ -41,7 +41,7 @@ pub struct Tally {
     pub codec: Duration,
 }
 
-impl Tally {
+impl CostCounters {
     /// Bytes of all messages.
     pub fn bytes(&self) -> u64 {
         self.sent.values().map(|(_, bytes)| bytes).sum()
@@ -56,7 +56,7 @@ impl Tally {
 struct State {
     network: Network,
     ports: BTreeMap<SocketAddr, UnboundedSender<RecvOutcome>>,
-    tally: Tally,
+    tally: CostCounters,
     /// Whether answers to a first message arrive.
     answers_arrive: bool,
 }
@@ -79,11 +79,11 @@ impl Transport for Link {
         let codec = self.codec.open(address).await?;
         let (sender, inbox) = unbounded_channel();
         self.state().ports.insert(address, sender);
-        Ok(Box::new(Port { address, link: self.clone(), inbox, codec, took: None }))
+        Ok(Box::new(SimSocket { address, link: self.clone(), inbox, codec, took: None }))
     }
 }
 
-struct Port {
+struct SimSocket {
     address: SocketAddr,
     link: Link,
     inbox: UnboundedReceiver<RecvOutcome>,
@@ -92,8 +92,8 @@ struct Port {
     took: Option<Duration>,
 }
 
-impl Port {
-    fn answered(&mut self, with: &'static str) {
+impl SimSocket {
+    fn record_answer_time(&mut self, with: &'static str) {
         if let Some(took) = self.took.take() {
             let time = cost::thread_cpu() - took;
             self.link.state().tally.answering.entry(with).or_default().push(time);
@@ -111,14 +111,14 @@ fn name(message: &ChitchatMessage) -> &'static str {
 }
 
 #[async_trait]
-impl Socket for Port {
+impl Socket for SimSocket {
     fn local_addr(&self) -> Result<SocketAddr> {
         Ok(self.address)
     }
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> Result<SendOutcome> {
         let name = name(&envelope.message);
-        self.answered(name);
+        self.record_answer_time(name);
         let begun = cost::thread_cpu();
         let SendOutcome { num_bytes_sent } = self.codec.send(self.address, envelope).await?;
         let coded = self.codec.recv().await?;
@@ -141,7 +141,7 @@ impl Socket for Port {
     }
 
     async fn recv(&mut self) -> Result<RecvOutcome> {
-        self.answered("nothing");
+        self.record_answer_time("nothing");
         let received = self.inbox.recv().await.context("the link is gone")?;
         self.took = Some(cost::thread_cpu());
         Ok(received)
@@ -162,7 +162,7 @@ fn address(number: usize) -> SocketAddr {
 }
 
 /// The name of a writing node, with a realistic length.
-fn holder(writer: usize) -> ChitchatId {
+fn writer_id(writer: usize) -> ChitchatId {
     ChitchatId::new(format!("node-{writer:04}"), workload::WALL_MS, address(writer + 2))
 }
 
@@ -174,10 +174,10 @@ fn config(number: usize, every: Duration, seeds: bool) -> ChitchatConfig {
         listen_addr: address(number),
         seed_nodes: if seeds { vec![address(1 - number).to_string()] } else { Vec::new() },
         failure_detector_config: FailureDetectorConfig {
-            dead_node_grace_period: LONG,
+            dead_node_grace_period: RETENTION_TIME,
             ..FailureDetectorConfig::default()
         },
-        marked_for_deletion_grace_period: LONG,
+        marked_for_deletion_grace_period: RETENTION_TIME,
         catchup_callback: None,
         extra_liveness_predicate: None,
         protocol_version: ProtocolVersion::V1,
@@ -185,7 +185,7 @@ fn config(number: usize, every: Duration, seeds: bool) -> ChitchatConfig {
 }
 
 impl Pair {
-    /// Two servers with this gossip interval; [`NEVER`] for exchanges on request only.
+    /// Two servers with this gossip interval; [`ON_REQUEST_INTERVAL`] for exchanges on request only.
     ///
     /// # Errors
     /// If the runtime can't be created.
@@ -198,20 +198,20 @@ impl Pair {
         let state = State {
             network: Network::between(latency_us, seed, 0.0),
             ports: BTreeMap::new(),
-            tally: Tally::default(),
+            tally: CostCounters::default(),
             answers_arrive: true,
         };
         let codec = ChannelTransport::with_mtu(DATAGRAM_BYTES_MAX);
         let link = Link { state: Arc::new(Mutex::new(state)), codec };
         let began = runtime.block_on(async { Instant::now() });
-        let seeds = every != NEVER;
+        let seeds = every != ON_REQUEST_INTERVAL;
         let spawn =
             |number| runtime.block_on(spawn_chitchat(config(number, every, seeds), Vec::new(), &link));
         let servers = [spawn(0)?, spawn(1)?];
         let mut pair = Pair { runtime, link, servers, began };
         // The servers' initial gossip.
         pair.run(Duration::from_millis(200));
-        pair.take_tally();
+        pair.take_cost_counters();
         Ok(pair)
     }
 
@@ -233,7 +233,7 @@ impl Pair {
         let reset = |chitchat: &mut Chitchat| {
             for (writer, values) in versions.iter().enumerate() {
                 let last = values.last().map_or(0, |(_, value)| value.version);
-                chitchat.reset_node_state_if_update(&holder(writer), values.iter().cloned(), last, 0);
+                chitchat.reset_node_state_if_update(&writer_id(writer), values.iter().cloned(), last, 0);
             }
         };
         self.runtime.block_on(self.servers[server].with_chitchat(reset));
@@ -254,7 +254,7 @@ impl Pair {
     /// Number of keys of which a server has the newest version.
     pub fn known(&self, server: usize, writers: usize) -> usize {
         let count = |chitchat: &mut Chitchat| {
-            let states = (0..writers).filter_map(|writer| chitchat.node_state(&holder(writer)));
+            let states = (0..writers).filter_map(|writer| chitchat.node_state(&writer_id(writer)));
             states.map(|state| state.num_key_values()).sum()
         };
         self.runtime.block_on(self.servers[server].with_chitchat(count))
@@ -264,7 +264,7 @@ impl Pair {
     pub fn are_equal(&self, writers: usize) -> bool {
         let versions = |server: usize| -> Vec<Option<(u64, usize)>> {
             let of = |chitchat: &mut Chitchat| {
-                let state = |writer| chitchat.node_state(&holder(writer));
+                let state = |writer| chitchat.node_state(&writer_id(writer));
                 (0..writers).map(|w| state(w).map(|s| (s.max_version(), s.num_key_values()))).collect()
             };
             self.runtime.block_on(self.servers[server].with_chitchat(of))
@@ -284,7 +284,7 @@ impl Pair {
     }
 
     /// Returns the counters and resets them.
-    pub fn take_tally(&mut self) -> Tally {
+    pub fn take_cost_counters(&mut self) -> CostCounters {
         std::mem::take(&mut self.link.state().tally)
     }
 }
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn an_exchange_transfers_missing_keys() {
-        let mut pair = Pair::new(NEVER, 1_000..50_000, 1).unwrap();
+        let mut pair = Pair::new(ON_REQUEST_INTERVAL, 1_000..50_000, 1).unwrap();
         let workload = Workload::new(3, 300, 16);
         pair.fill(0, &workload, 16, &[]);
         pair.fill(1, &workload, 16, &[1, 2, 3]);
@@ -303,13 +303,13 @@ mod tests {
         for _ in 0..2 {
             pair.exchange(false).unwrap();
         }
-        let tally = pair.take_tally();
+        let tally = pair.take_cost_counters();
         assert_eq!(tally.answering["syn_ack"].len(), 2);
         assert!(!pair.are_equal(3), "answers were lost");
         pair.exchange(true).unwrap();
         assert!(pair.are_equal(3));
         assert_eq!(pair.known(0, 3), 300);
-        let sent = pair.take_tally().sent;
+        let sent = pair.take_cost_counters().sent;
         assert_eq!(["syn", "syn_ack", "ack"].map(|name| sent[name].0), [1, 1, 1]);
     }
 }

@@ -3,8 +3,8 @@
 //! Like `tests/overlay/faults/soak.rs`, which runs for ten minutes, but with a number of keys, the daemon's default
 //! settings, and keys with a limited lifetime.
 
-use super::figures::{Bound, Column, Sheet, Statistic};
-use super::open::bytes_of;
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::open::directory_bytes;
 use crate::cost;
 use crate::http::Connections;
 use crate::processes::Binaries;
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// Keys created per request, and the maximum number deleted with it.
-const BATCH: usize = 250;
+const KEYS_PER_REQUEST: usize = 250;
 /// Number of samples.
 const SAMPLES: usize = 80;
 /// Maximum ratio of the end to the second quarter, in which the log has reached its final size.
@@ -44,16 +44,16 @@ pub struct Options {
 
 /// Memory and disk use of the daemon.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Size {
+struct MemoryAndDiskUse {
     resident_mib: f64,
     disk_mib: f64,
 }
 
-impl Size {
-    fn of(daemon: &Standalone, data: &Path) -> Result<Size> {
-        Ok(Size {
+impl MemoryAndDiskUse {
+    fn of(daemon: &Standalone, data: &Path) -> Result<MemoryAndDiskUse> {
+        Ok(MemoryAndDiskUse {
             resident_mib: cost::memory_of(daemon.pid())?.resident_bytes as f64 / MIB,
-            disk_mib: bytes_of(data)? as f64 / MIB,
+            disk_mib: directory_bytes(data)? as f64 / MIB,
         })
     }
 }
@@ -62,12 +62,12 @@ impl Size {
 ///
 /// # Errors
 /// If the daemon doesn't start, refuses a request, or has the wrong state at the end.
-pub fn run(options: &Options) -> Result<Sheet> {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(measure(options))
 }
 
-async fn measure(options: &Options) -> Result<Sheet> {
+async fn measure(options: &Options) -> Result<ExperimentResults> {
     let dir = scratch::directory(options.store, options.dir.as_deref())?;
     let data = dir.path().join("data");
     let mut daemon = Standalone::start(&Binaries::find(options.bin_dir.as_deref())?, &data, &[])?;
@@ -77,7 +77,7 @@ async fn measure(options: &Options) -> Result<Sheet> {
     for sample in 1..=SAMPLES {
         let until = options.keys * sample / SAMPLES;
         while made < until {
-            let keys = made..until.min(made + BATCH);
+            let keys = made..until.min(made + KEYS_PER_REQUEST);
             made = keys.end;
             // Once there are enough keys, as many are deleted as created.
             let gone = keys.start.saturating_sub(options.live)..keys.end.saturating_sub(options.live);
@@ -86,9 +86,9 @@ async fn measure(options: &Options) -> Result<Sheet> {
             let ops = keys.map(set).chain(gone.map(del)).map(Into::into).collect();
             write(&connections, &WriteRequest { ops, ..WriteRequest::default() }).await?;
         }
-        let size = Size::of(&daemon, &data)?;
+        let size = MemoryAndDiskUse::of(&daemon, &data)?;
         if sample % (SAMPLES / 8) == 0 {
-            let Size { resident_mib, disk_mib } = size;
+            let MemoryAndDiskUse { resident_mib, disk_mib } = size;
             note(&format!("{made} keys: {resident_mib:.1} MiB resident, {disk_mib:.1} MiB on the disk"));
         }
         samples.push(size);
@@ -101,9 +101,9 @@ async fn measure(options: &Options) -> Result<Sheet> {
     let mut column = Column::default();
     column.one("keys_per_s", options.keys as f64 / took.as_secs_f64());
     column.one("took_s", took.as_secs_f64());
-    grown(&mut column, "resident", samples.iter().map(|size| size.resident_mib).collect());
-    grown(&mut column, "disk", samples.iter().map(|size| size.disk_mib).collect());
-    let mut sheet = Sheet {
+    add_growth_figures(&mut column, "resident", samples.iter().map(|size| size.resident_mib).collect());
+    add_growth_figures(&mut column, "disk", samples.iter().map(|size| size.disk_mib).collect());
+    let mut sheet = ExperimentResults {
         details: vec![
             ("keys", json!(options.keys)),
             ("live", json!(options.live)),
@@ -112,7 +112,7 @@ async fn measure(options: &Options) -> Result<Sheet> {
             ("store", json!(options.store)),
         ],
         columns: vec![("chinwag", column)],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
     sheet.target("resident_growth_ratio", Statistic::Median, Bound::AtMost, GROWTH_MAX);
     sheet.target("disk_growth_ratio", Statistic::Median, Bound::AtMost, GROWTH_MAX);
@@ -129,7 +129,7 @@ async fn write(connections: &Connections, request: &WriteRequest) -> Result<()> 
 
 /// Adds the first, the highest and the last sample, and the ratio of the highest in the last quarter to the highest in
 /// the second.
-fn grown(column: &mut Column, what: &str, samples: Vec<f64>) {
+fn add_growth_figures(column: &mut Column, what: &str, samples: Vec<f64>) {
     let highest = |of: &[f64]| of.iter().copied().fold(0.0, f64::max);
     let (quarter, end) = (samples.len() / 4, samples.len());
     let growth = highest(&samples[end - quarter..]) / highest(&samples[quarter..2 * quarter]);
@@ -147,8 +147,9 @@ mod tests {
     fn growth_ratio_ignores_the_initial_fill() {
         let ratio = |samples: Vec<f64>| {
             let mut column = Column::default();
-            grown(&mut column, "disk", samples);
-            let mut sheet = Sheet { columns: vec![("chinwag", column)], ..Sheet::default() };
+            add_growth_figures(&mut column, "disk", samples);
+            let mut sheet =
+                ExperimentResults { columns: vec![("chinwag", column)], ..ExperimentResults::default() };
             sheet.target("disk_growth_ratio", Statistic::Median, Bound::AtMost, GROWTH_MAX);
             (sheet.systems()["chinwag"]["disk_max_mib"].as_f64().unwrap(), sheet.targets[0].met)
         };

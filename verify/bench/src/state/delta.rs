@@ -4,10 +4,10 @@
 //! second replica receives these writes. The computing time covers comparing and sending clocks, finding the missing
 //! entries and collecting them, but not applying them.
 
-use super::chitchat::{NEVER, Pair};
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::chitchat::{ON_REQUEST_INTERVAL, Pair};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::workload::{self, Workload};
-use super::world::{Rules, World, phantoms};
+use super::world::{NetworkAndDiskModel, World, phantoms};
 use super::{CLOCK_EXCHANGE_TIME, us};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_base::Lane;
@@ -23,7 +23,7 @@ const DIFF_INPUTS: [&str; 9] =
 /// Entries per push.
 const ENTRIES_PER_PUSH: usize = 200;
 /// A longer exchange isn't counted.
-const LIMIT: Duration = Duration::from_secs(120);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Parameters.
 #[derive(Debug, Clone)]
@@ -46,19 +46,19 @@ pub struct Options {
 ///
 /// # Errors
 /// If the replicas don't converge.
-pub fn run(options: &Options) -> Result<Sheet> {
-    let mut sheet = Sheet {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("writers", json!(options.writers)),
             ("keys", json!(options.writers * options.keys)),
             ("value_bytes", json!(options.value_bytes)),
             ("runs", json!(options.runs)),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
-    sheet.columns.push(("chinwag", chinwag(options)?));
+    sheet.columns.push(("chinwag", measure_chinwag(options)?));
     if options.chitchat {
-        sheet.columns.push(("chitchat", chitchat(options)?));
+        sheet.columns.push(("chitchat", measure_chitchat(options)?));
     }
     for differ in &options.differ {
         if *differ == 160 {
@@ -68,17 +68,17 @@ pub fn run(options: &Options) -> Result<Sheet> {
     Ok(sheet)
 }
 
-fn runs(options: &Options, differ: usize) -> usize {
+fn run_count(options: &Options, differ: usize) -> usize {
     /// Limit for the total number of written keys, so that no difference takes minutes.
     const WRITES_MAX: usize = 200_000;
     options.runs.min(WRITES_MAX / differ.max(1)).max(1)
 }
 
 /// Two replicas that have all keys and have exchanged their clocks. Only the second receives the phantoms' writes.
-pub(super) fn pair(workload: &mut Workload, config: Config, in_log: bool) -> Result<World> {
+pub(super) fn synchronised_pair(workload: &mut Workload, config: Config, in_log: bool) -> Result<World> {
     let base = workload.write(0..workload.keys())?;
     workload.next_generation();
-    let rules = Rules { timed: true, ..Rules::default() };
+    let rules = NetworkAndDiskModel { timed: true, ..NetworkAndDiskModel::default() };
     let mut world = World::new(config, rules, 1);
     let recovered = if in_log {
         let rows = workload::log(&base);
@@ -101,7 +101,7 @@ pub(super) fn pair(workload: &mut Workload, config: Config, in_log: bool) -> Res
 }
 
 /// Pushes the phantoms' writes to the second replica only.
-pub(super) fn push(world: &mut World, entries: &[Arc<chinwag_crdt::Entry>]) -> Result<()> {
+pub(super) fn push_to_second_replica(world: &mut World, entries: &[Arc<chinwag_crdt::Entry>]) -> Result<()> {
     world.rules.gossip_lane = false;
     let mut by_writer: std::collections::BTreeMap<_, Vec<_>> = std::collections::BTreeMap::new();
     for entry in entries {
@@ -122,23 +122,23 @@ pub(super) fn push(world: &mut World, entries: &[Arc<chinwag_crdt::Entry>]) -> R
     Ok(())
 }
 
-fn chinwag(options: &Options) -> Result<Column> {
+fn measure_chinwag(options: &Options) -> Result<Column> {
     let mut workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
-    let mut world = pair(&mut workload, Config::default(), true)?;
+    let mut world = synchronised_pair(&mut workload, Config::default(), true)?;
     let mut column = Column::default();
     for &differ in &options.differ {
         let (mut compute, mut bytes, mut over, mut apply, mut codec) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for run in 0..runs(options, differ) {
+        for run in 0..run_count(options, differ) {
             let all = workload.keys();
             let step = (all / differ.max(1)).max(1);
             let entries = workload.write((0..differ).map(|n| (n * step + run) % all))?;
             let ideal: usize = entries.iter().map(|entry| workload::ideal_bytes(entry)).sum();
-            push(&mut world, &entries)?;
-            world.take_tally();
-            let came = world.try_run_until(LIMIT, |world| world.are_equal(0, 1));
-            came.with_context(|| format!("{differ} keys were not reconciled within {LIMIT:?}"))?;
-            let tally = world.take_tally();
+            push_to_second_replica(&mut world, &entries)?;
+            world.take_cost_counters();
+            let came = world.try_run_until(EXCHANGE_TIMEOUT, |world| world.are_equal(0, 1));
+            came.with_context(|| format!("{differ} keys were not reconciled within {EXCHANGE_TIMEOUT:?}"))?;
+            let tally = world.take_cost_counters();
             let computing = tally.handled(&DIFF_INPUTS);
             compute.push(us(computing));
             apply.push(us(tally.work().saturating_sub(computing + tally.codec)));
@@ -157,20 +157,20 @@ fn chinwag(options: &Options) -> Result<Column> {
     Ok(column)
 }
 
-fn chitchat(options: &Options) -> Result<Column> {
+fn measure_chitchat(options: &Options) -> Result<Column> {
     let workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let mut column = Column::default();
     for &differ in &options.differ {
-        let mut pair = Pair::new(NEVER, 1_000..50_000, 1)?;
+        let mut pair = Pair::new(ON_REQUEST_INTERVAL, 1_000..50_000, 1)?;
         let step = (workload.keys() / differ.max(1)).max(1);
         let newer: Vec<usize> = (0..differ).map(|n| n * step % workload.keys()).collect();
         pair.fill(0, &workload, options.value_bytes, &[]);
         pair.fill(1, &workload, options.value_bytes, &newer);
         let mut compute = Vec::new();
-        for _ in 0..runs(options, differ) {
+        for _ in 0..run_count(options, differ) {
             pair.exchange(false)?;
         }
-        let tally = pair.take_tally();
+        let tally = pair.take_cost_counters();
         compute.extend(tally.answering.get("syn_ack").into_iter().flatten().map(|time| us(*time)));
         // It sends one datagram per exchange; the rest takes further exchanges.
         let mut exchanges = 0;
@@ -179,7 +179,7 @@ fn chitchat(options: &Options) -> Result<Column> {
             exchanges += 1;
             ensure!(exchanges < 1_000, "chitchat did not reconcile {differ} keys in {exchanges} exchanges");
         }
-        let tally = pair.take_tally();
+        let tally = pair.take_cost_counters();
         column.spread(format!("differ_{differ}_compute_us"), compute);
         column.one(format!("differ_{differ}_sent_bytes"), tally.bytes() as f64);
         column.one(format!("differ_{differ}_exchanges"), f64::from(exchanges));
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_systems_reconcile_and_are_counted() {
+    fn chinwag_and_chitchat_report_the_cost_of_finding_differing_keys() {
         let options =
             Options { writers: 4, keys: 100, value_bytes: 32, differ: vec![8, 400], runs: 2, chitchat: true };
         let sheet = run(&options).unwrap();

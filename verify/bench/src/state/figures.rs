@@ -107,7 +107,7 @@ pub struct Target {
 
 /// The result of an experiment.
 #[derive(Debug, Clone, Default)]
-pub struct Sheet {
+pub struct ExperimentResults {
     /// Parameters of the run, for people and for repeating it.
     pub details: Vec<(&'static str, Value)>,
     /// chinwag first.
@@ -116,7 +116,7 @@ pub struct Sheet {
     pub targets: Vec<Target>,
 }
 
-impl Sheet {
+impl ExperimentResults {
     /// Adds a target for a figure of the first column.
     pub fn target(&mut self, figure: impl Into<String>, of: Statistic, bound: Bound, limit: f64) {
         let figure = figure.into();
@@ -151,7 +151,7 @@ impl Sheet {
             let of = if target.of == Statistic::P99 { "p99 " } else { "" };
             let bound = if target.bound == Bound::AtMost { "<=" } else { ">=" };
             let met = if target.met { "met" } else { "MISSED" };
-            let words = format!("{of}{bound} {}: {met}", short(target.limit));
+            let words = format!("{of}{bound} {}: {met}", format_number(target.limit));
             verdicts.entry(&target.figure).or_default().push(words);
         }
         let mut head = vec!["median / p99"];
@@ -169,9 +169,9 @@ impl Sheet {
                     row.push(match (&column.skipped, column.get(name)) {
                         (Some(_), _) => "skipped".to_owned(),
                         (None, None) => "-".to_owned(),
-                        (None, Some(Figure::One(value))) => short(value),
+                        (None, Some(Figure::One(value))) => format_number(value),
                         (None, Some(Figure::Spread(spread))) => {
-                            format!("{} / {}", short(spread.median), short(spread.p99))
+                            format!("{} / {}", format_number(spread.median), format_number(spread.p99))
                         }
                     });
                     if at == 0 {
@@ -192,7 +192,7 @@ impl Sheet {
 }
 
 /// Integers in full, other numbers with about three digits.
-fn short(value: f64) -> String {
+fn format_number(value: f64) -> String {
     if value.fract() == 0.0 { format!("{value:.0}") } else { report::number(value) }
 }
 
@@ -201,13 +201,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_bound_the_figures_of_the_first_column() {
+    fn targets_are_checked_against_chinwags_figures_and_shown_in_the_table() {
         let mut ours = Column::default();
         ours.spread("compute_us", vec![10.0, 20.0, 30.0]);
         ours.one("joins_per_s", 5.0);
         let mut theirs = Column::default();
         theirs.one("compute_us", 900.5);
-        let mut sheet = Sheet { columns: vec![("chinwag", ours), ("peer", theirs)], ..Sheet::default() };
+        let mut sheet = ExperimentResults {
+            columns: vec![("chinwag", ours), ("peer", theirs)],
+            ..ExperimentResults::default()
+        };
         sheet.target("compute_us", Statistic::Median, Bound::AtMost, 20.0);
         sheet.target("compute_us", Statistic::P99, Bound::AtMost, 20.0);
         sheet.target("joins_per_s", Statistic::Median, Bound::AtLeast, 6.0);

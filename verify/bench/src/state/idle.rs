@@ -1,10 +1,10 @@
 //! The traffic between two replicas with equal state, depending on the number of writers.
 
 use super::CLOCK_EXCHANGE_TIME;
-use super::chitchat::{NEVER, Pair};
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::chitchat::{ON_REQUEST_INTERVAL, Pair};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::workload::{self, Workload};
-use super::world::{Rules, World};
+use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Result, ensure};
 use chinwag_crdt::Row;
 use chinwag_gossip::{Config, Recovered};
@@ -30,17 +30,20 @@ pub struct Options {
 ///
 /// # Errors
 /// If the replicas differ.
-pub fn run(options: &Options) -> Result<Sheet> {
-    let mut sheet = Sheet { details: vec![("writers", json!(options.writers))], ..Sheet::default() };
+pub fn run(options: &Options) -> Result<ExperimentResults> {
+    let mut sheet = ExperimentResults {
+        details: vec![("writers", json!(options.writers))],
+        ..ExperimentResults::default()
+    };
     let mut column = Column::default();
     for writers in &options.writers {
-        chinwag(*writers, &mut column)?;
+        measure_chinwag(*writers, &mut column)?;
     }
     sheet.columns.push(("chinwag", column));
     if options.chitchat {
         let mut column = Column::default();
         for writers in &options.writers {
-            chitchat(*writers, &mut column)?;
+            measure_chitchat(*writers, &mut column)?;
         }
         sheet.columns.push(("chitchat", column));
     }
@@ -50,11 +53,11 @@ pub fn run(options: &Options) -> Result<Sheet> {
     Ok(sheet)
 }
 
-fn chinwag(writers: usize, column: &mut Column) -> Result<()> {
+fn measure_chinwag(writers: usize, column: &mut Column) -> Result<()> {
     let entries = Workload::new(writers, writers, VALUE_BYTES).write(0..writers)?;
     let rows: Vec<_> =
         (1..).zip(entries.into_iter().map(|entry| Row::Bundle(std::sync::Arc::new(entry.into())))).collect();
-    let mut world = World::new(Config::default(), Rules::default(), 1);
+    let mut world = World::new(Config::default(), NetworkAndDiskModel::default(), 1);
     for number in 0..2 {
         let recovered = Recovered { rows: rows.clone(), ..Recovered::default() };
         world.add(workload::replica(1_000_000 + number, 1), recovered);
@@ -62,10 +65,10 @@ fn chinwag(writers: usize, column: &mut Column) -> Result<()> {
     world.set_members(&[]);
     world.connect(0, 1);
     world.run(CLOCK_EXCHANGE_TIME);
-    world.take_tally();
+    world.take_cost_counters();
     world.run(DURATION);
     ensure!(world.are_equal(0, 1), "the two replicas hold the same");
-    let tally = world.take_tally();
+    let tally = world.take_cost_counters();
     ensure!(tally.exchanges.0 == tally.exchanges.1 && tally.exchanges.0 > 0, "{:?}", tally.exchanges);
     let compared = |name: &str| tally.frames.get(name).copied().unwrap_or_default();
     let (question, answer) = (compared("compare"), compared("same"));
@@ -76,16 +79,16 @@ fn chinwag(writers: usize, column: &mut Column) -> Result<()> {
     Ok(())
 }
 
-fn chitchat(writers: usize, column: &mut Column) -> Result<()> {
+fn measure_chitchat(writers: usize, column: &mut Column) -> Result<()> {
     let workload = Workload::new(writers, writers, VALUE_BYTES);
-    let mut pair = Pair::new(NEVER, 1_000..50_000, 1)?;
+    let mut pair = Pair::new(ON_REQUEST_INTERVAL, 1_000..50_000, 1)?;
     pair.fill(0, &workload, VALUE_BYTES, &[]);
     pair.fill(1, &workload, VALUE_BYTES, &[]);
     // The servers learn of each other.
     pair.exchange(true)?;
-    pair.take_tally();
+    pair.take_cost_counters();
     pair.exchange(true)?;
-    let tally = pair.take_tally();
+    let tally = pair.take_cost_counters();
     let digest = tally.sent.get("syn").map_or(0, |(_, bytes)| *bytes);
     column.one(format!("writers_{writers}_exchange_bytes"), tally.bytes() as f64);
     column.one(format!("writers_{writers}_digest_bytes"), digest as f64);
@@ -97,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_exchange_at_rest_does_not_grow_with_writers() {
+    fn idle_exchange_bytes_grow_with_writers_for_chitchat_but_not_for_chinwag() {
         let sheet = run(&Options { writers: vec![1, 64], chitchat: true }).unwrap();
         let systems = sheet.systems();
         let bytes = |system: &str, writers: usize| {

@@ -5,7 +5,7 @@
 //! in its own simulator, and as for chinwag here, each link has a constant latency.
 
 use super::figures::Column;
-use super::spread::{LIMIT, Options, Spread, VALUE_BYTES, WRITE_GAP};
+use super::spread::{DELIVERY_TIMEOUT, Options, Spread, VALUE_BYTES, WRITE_GAP};
 use crate::membership::network::Network;
 use anyhow::{Result, ensure};
 use chinwag_base::Moment;
@@ -25,9 +25,9 @@ type Peer = [u8; 32];
 /// Time between the starts of two members.
 const START_EVERY: Duration = Duration::from_millis(50);
 /// Waiting time after the last start; members exchange neighbours once a minute.
-const SETTLE: Duration = Duration::from_secs(120);
+const SETTLE_TIME: Duration = Duration::from_secs(120);
 /// Unmeasured broadcasts at the start; each prunes redundant links.
-pub(super) const WARM_UP: usize = 20;
+pub(super) const WARM_UP_BROADCASTS: usize = 20;
 /// Number of members whose address a newcomer has.
 const BOOTSTRAP_PEERS: usize = 3;
 
@@ -113,7 +113,7 @@ impl World {
                 OutEvent::DisconnectPeer(peer) => {
                     let to = number(&peer);
                     let takes = self.network.stream_between(at, to);
-                    let arrives = self.in_order(at, to, takes);
+                    let arrives = self.ordered_arrival_time(at, to, takes);
                     self.queue.put(arrives, SimEvent::Gone { of: at, to });
                 }
                 OutEvent::EmitEvent(..) | OutEvent::PeerData(..) => {}
@@ -122,7 +122,7 @@ impl World {
         Ok(())
     }
 
-    fn in_order(&mut self, from: usize, to: usize, takes: Duration) -> Moment {
+    fn ordered_arrival_time(&mut self, from: usize, to: usize, takes: Duration) -> Moment {
         let last = self.arrives.entry((from, to)).or_default();
         *last = (*last).max(self.now + takes);
         *last
@@ -130,7 +130,7 @@ impl World {
 
     fn send(&mut self, from: usize, to: usize, message: Message<Peer>) {
         let takes = self.network.stream_between(from, to);
-        let at = self.in_order(from, to, takes);
+        let at = self.ordered_arrival_time(from, to, takes);
         self.queue.put(at, SimEvent::Arrive { from, to, message });
     }
 
@@ -173,11 +173,11 @@ pub fn column(options: &Options) -> Result<Column> {
         world.add(known)?;
         world.run(START_EVERY)?;
     }
-    world.run(SETTLE)?;
+    world.run(SETTLE_TIME)?;
     let mut spread = Spread::default();
-    for round in 0..WARM_UP + options.writes {
-        let is_counted = round >= WARM_UP;
-        if round == WARM_UP {
+    for round in 0..WARM_UP_BROADCASTS + options.writes {
+        let is_counted = round >= WARM_UP_BROADCASTS;
+        if round == WARM_UP_BROADCASTS {
             world.network = Network::of_links(10_000..50_000, 2, options.loss);
         }
         let writer = rng.random_range(0..options.nodes);
@@ -187,7 +187,8 @@ pub fn column(options: &Options) -> Result<Column> {
         (world.data, world.bytes) = (0, 0);
         let begun = world.now;
         world.broadcast(writer, content)?;
-        let is_everywhere = world.run_until(LIMIT, |world| world.received.len() >= options.nodes)?;
+        let is_everywhere =
+            world.run_until(DELIVERY_TIMEOUT, |world| world.received.len() >= options.nodes)?;
         ensure!(is_everywhere || is_counted, "a broadcast before any loss has not reached everybody");
         if !is_everywhere || !is_counted {
             world.run(WRITE_GAP)?;
@@ -202,13 +203,13 @@ pub fn column(options: &Options) -> Result<Column> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::Sheet;
+    use super::super::figures::ExperimentResults;
     use super::*;
 
     fn figures(nodes: usize, loss: f64) -> serde_json::Value {
         let options = Options { nodes, writes: 5, loss, iroh_gossip: true };
         let columns = vec![("iroh_gossip", column(&options).unwrap())];
-        Sheet { columns, ..Sheet::default() }.systems()["iroh_gossip"].clone()
+        ExperimentResults { columns, ..ExperimentResults::default() }.systems()["iroh_gossip"].clone()
     }
 
     #[test]
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_stream_frames_arrive_late() {
+    fn packet_loss_delays_a_broadcast() {
         let all = |loss| figures(40, loss)["all_have_it_ms"]["median"].as_f64().unwrap();
         let (without, with) = (all(0.0), all(0.3));
         assert!(with > without + 150.0, "{without} ms, then {with} ms");

@@ -1,9 +1,9 @@
 //! A newcomer receives the whole state.
 
 use super::chitchat::Pair;
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::workload::{self, Workload};
-use super::world::{Rules, World};
+use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_gossip::{Config, Recovered};
 use chinwag_world::World as _;
@@ -11,7 +11,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// A longer join isn't counted.
-const LIMIT: Duration = Duration::from_secs(3_600);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Parameters.
 #[derive(Debug, Clone)]
@@ -34,8 +34,8 @@ pub struct Options {
 ///
 /// # Errors
 /// If the newcomer doesn't receive everything.
-pub fn run(options: &Options) -> Result<Sheet> {
-    let mut sheet = Sheet {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("writers", json!(options.writers)),
             ("keys", json!(options.writers * options.keys)),
@@ -44,22 +44,22 @@ pub fn run(options: &Options) -> Result<Sheet> {
             ("fsync_us", json!([options.fsync_us.start, options.fsync_us.end])),
             ("runs", json!(options.runs)),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
     let mut column = Column::default();
     for (prefix, in_log) in [("", false), ("by_log_", true)] {
-        chinwag(options, in_log, prefix, &mut column)?;
+        measure_chinwag(options, in_log, prefix, &mut column)?;
     }
     sheet.columns.push(("chinwag", column));
     if options.chitchat {
-        sheet.columns.push(("chitchat", chitchat(options)?));
+        sheet.columns.push(("chitchat", measure_chitchat(options)?));
     }
     sheet.target("work_of_both_s", Statistic::Median, Bound::AtMost, 1.0);
     Ok(sheet)
 }
 
 /// The sender has the state as cells without a log, or the complete log.
-fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -> Result<()> {
+fn measure_chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -> Result<()> {
     let mut workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let base = workload.write(0..workload.keys())?;
     let ideal: usize = base.iter().map(|entry| workload::ideal_bytes(entry)).sum();
@@ -75,18 +75,22 @@ fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -
     let (mut took, mut work, mut ours, mut codec, mut bytes, mut messages) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for run in 0..options.runs {
-        let rules = Rules { timed: true, fsync_us: options.fsync_us.clone(), ..Rules::default() };
+        let rules = NetworkAndDiskModel {
+            timed: true,
+            fsync_us: options.fsync_us.clone(),
+            ..NetworkAndDiskModel::default()
+        };
         let mut world = World::new(config.clone(), rules, run as u64 + 1);
         world.add(workload::replica(10_000, 1), recovered.clone());
         world.add(workload::replica(10_001, 1), Recovered::default());
         world.set_members(&[]);
-        world.take_tally();
+        world.take_cost_counters();
         world.connect(1, 0);
         let time = world
-            .try_run_until(LIMIT, |world| world.are_equal(0, 1))
+            .try_run_until(JOIN_TIMEOUT, |world| world.are_equal(0, 1))
             .context("the newcomer did not get all")?;
         ensure!(world.gossip(1).replica().len() == workload.keys(), "the newcomer has all keys");
-        let tally = world.take_tally();
+        let tally = world.take_cost_counters();
         took.push(time.as_secs_f64());
         work.push(tally.work().as_secs_f64());
         let newcomers = tally.handling.iter().filter(|((node, _), _)| *node == 1).map(|(_, time)| *time);
@@ -105,21 +109,24 @@ fn chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -
     Ok(())
 }
 
-fn chitchat(options: &Options) -> Result<Column> {
+fn measure_chitchat(options: &Options) -> Result<Column> {
     /// chitchat's default gossip interval.
-    const EVERY: Duration = Duration::from_secs(1);
+    const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
     let workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let (mut took, mut work, mut bytes, mut messages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for run in 0..options.runs {
-        let mut pair = Pair::new(EVERY, 1_000..50_000, run as u64 + 1)?;
+        let mut pair = Pair::new(GOSSIP_INTERVAL, 1_000..50_000, run as u64 + 1)?;
         pair.fill(0, &workload, options.value_bytes, &[]);
-        pair.take_tally();
+        pair.take_cost_counters();
         let begun = pair.now();
         while pair.known(1, options.writers) < workload.keys() {
             pair.run(Duration::from_millis(20));
-            ensure!(pair.now() - begun < LIMIT, "chitchat's newcomer did not get all within {LIMIT:?}");
+            ensure!(
+                pair.now() - begun < JOIN_TIMEOUT,
+                "chitchat's newcomer did not get all within {JOIN_TIMEOUT:?}"
+            );
         }
-        let tally = pair.take_tally();
+        let tally = pair.take_cost_counters();
         took.push((pair.now() - begun).as_secs_f64());
         work.push(tally.work().as_secs_f64());
         bytes.push(tally.bytes() as f64);
@@ -138,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newcomer_gets_everything_from_cells_from_the_log_and_from_chitchat() {
+    fn a_join_is_measured_by_state_transfer_by_log_replay_and_for_chitchat() {
         let options = Options {
             writers: 4,
             keys: 500,

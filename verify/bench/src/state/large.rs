@@ -4,7 +4,7 @@
 //! over and over during each large request. Its longest read is the time for which that task was held, plus the time of a
 //! read and of the scheduler, which `idle` shows.
 
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use crate::http::Connections;
 use crate::processes::Binaries;
 use crate::scratch::{self, Store};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 /// Full maps that are read in pages: more than fit one.
 const MAPS: usize = 64;
 /// The length of `idle`, about that of a large request.
-const IDLE: Duration = Duration::from_millis(5);
+const IDLE_BASELINE_TIME: Duration = Duration::from_millis(5);
 
 /// Parameters.
 #[derive(Debug, Clone)]
@@ -40,9 +40,10 @@ pub struct Options {
 ///
 /// # Errors
 /// If the daemon doesn't start, or refuses a request.
-pub fn run(options: &Options) -> Result<Sheet> {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut sheet = Sheet { details: vec![("runs", json!(options.runs))], ..Sheet::default() };
+    let mut sheet =
+        ExperimentResults { details: vec![("runs", json!(options.runs))], ..ExperimentResults::default() };
     sheet.columns.push(("chinwag", runtime.block_on(measure(options))?));
     for (figure, target) in
         [("page_of_maps", 1.0), ("page_of_keys", 1.0), ("delete_map", 3.0), ("delete_set", 3.0)]
@@ -72,7 +73,7 @@ async fn measure(options: &Options) -> Result<Column> {
     let mut note = |name, ms| delays.entry(name).or_default().push(ms);
     for _ in 0..options.runs {
         let idle = async {
-            tokio::time::sleep(IDLE).await;
+            tokio::time::sleep(IDLE_BASELINE_TIME).await;
             Ok(())
         };
         note("idle", longest_read_ms(api, idle).await?);

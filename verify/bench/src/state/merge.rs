@@ -9,7 +9,7 @@
 //! `crdts_with_digest` also computes one hash per join, the least that a digest of the state costs. It still has no sketch
 //! and no log.
 
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::workload::{self, WALL_MS, Workload, as_value};
 use crate::cost;
 use anyhow::{Result, ensure};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Writes per commit: as many as in a chunk of an exchange.
-const COMMIT: usize = 1_024;
+const WRITES_PER_COMMIT: usize = 1_024;
 /// The element type of `crdts`, as long as ours.
 type Element = String;
 
@@ -47,8 +47,8 @@ pub struct Options {
 ///
 /// # Errors
 /// If a merge gives a wrong result.
-pub fn run(options: &Options) -> Result<Sheet> {
-    let mut sheet = Sheet {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("elements", json!(options.elements)),
             ("sets", json!(options.sets)),
@@ -56,12 +56,12 @@ pub fn run(options: &Options) -> Result<Sheet> {
             ("differ", json!(options.differ)),
             ("runs", json!(options.runs)),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
-    sheet.columns.push(("chinwag", chinwag(options)?));
+    sheet.columns.push(("chinwag", measure_chinwag(options)?));
     if options.crdts {
-        sheet.columns.push(("crdts", others(options, false)?));
-        sheet.columns.push(("crdts_with_digest", others(options, true)?));
+        sheet.columns.push(("crdts", measure_crdts_crate(options, false)?));
+        sheet.columns.push(("crdts_with_digest", measure_crdts_crate(options, true)?));
     }
     sheet.target("register_joins_per_s", Statistic::Median, Bound::AtLeast, 1e6);
     sheet.target("set_joins_per_s", Statistic::Median, Bound::AtLeast, 1e6);
@@ -70,7 +70,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
 }
 
 /// The processor time of a function, in seconds.
-fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
+fn with_cpu_seconds<T>(work: impl FnOnce() -> T) -> (T, f64) {
     let begun = cost::thread_cpu();
     let result = work();
     (result, (cost::thread_cpu() - begun).as_secs_f64().max(Duration::from_nanos(1).as_secs_f64()))
@@ -83,13 +83,13 @@ fn element(n: usize, bytes: usize) -> String {
 }
 
 /// Stages and commits entries like a chunk of an exchange.
-fn take(replica: &mut Replica, entries: Vec<Arc<Bundle>>) -> Result<()> {
+fn stage_and_commit(replica: &mut Replica, entries: Vec<Arc<Bundle>>) -> Result<()> {
     let wall = WallTime::from_unix_ms(WALL_MS);
     let mut staged = 0;
     for entry in entries {
         ensure!(replica.stage_remote(entry, wall) == Staged::New, "an entry was not taken");
         staged += 1;
-        if staged % COMMIT == 0 {
+        if staged % WRITES_PER_COMMIT == 0 {
             replica.commit();
             replica.cut_log(replica.position());
         }
@@ -122,15 +122,15 @@ impl Writer {
     }
 }
 
-fn chinwag(options: &Options) -> Result<Column> {
+fn measure_chinwag(options: &Options) -> Result<Column> {
     let mut column = Column::default();
     let (mut registers, mut sets) = (Vec::new(), Vec::new());
     for run in 0..options.runs {
         let mut workload = Workload::new(16, options.elements, options.value_bytes);
         let mut replica = Replica::new(workload::replica(10_000, 1));
-        take(&mut replica, bundles(workload.write(0..options.elements)?))?;
+        stage_and_commit(&mut replica, bundles(workload.write(0..options.elements)?))?;
         let newer = bundles(workload.write(0..options.elements)?);
-        let (taken, seconds) = timed(|| take(&mut replica, newer));
+        let (taken, seconds) = with_cpu_seconds(|| stage_and_commit(&mut replica, newer));
         taken?;
         ensure!(replica.len() == options.elements, "all registers are there");
         registers.push(options.elements as f64 / seconds);
@@ -141,7 +141,7 @@ fn chinwag(options: &Options) -> Result<Column> {
         let adds: Vec<Arc<Bundle>> = (0..options.elements)
             .map(|n| writer.add(&keys[n % keys.len()], n, options.value_bytes))
             .collect::<Result<_>>()?;
-        let (taken, seconds) = timed(|| take(&mut replica, adds));
+        let (taken, seconds) = with_cpu_seconds(|| stage_and_commit(&mut replica, adds));
         taken?;
         let all: usize = keys.iter().map(|key| replica.set_len(key)).sum();
         ensure!(all == options.elements, "all elements are there");
@@ -159,7 +159,7 @@ fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
     let base: Vec<Arc<Bundle>> =
         (0..options.elements).map(|n| writer.add(&key, n, options.value_bytes)).collect::<Result<_>>()?;
     let mut theirs = Replica::new(workload::replica(2, 1));
-    take(&mut theirs, base.clone())?;
+    stage_and_commit(&mut theirs, base.clone())?;
     let half = options.differ / 2;
     let mut other = Writer { me: workload::replica(2, 1), counter: 0 };
     let mut difference = Vec::new();
@@ -175,16 +175,16 @@ fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
     let me = workload::replica(3, 1);
     for _ in 0..options.runs {
         let mut ours = Replica::new(me);
-        take(&mut ours, base.clone())?;
+        stage_and_commit(&mut ours, base.clone())?;
         let entries = difference.clone();
-        let (taken, seconds) = timed(|| take(&mut ours, entries));
+        let (taken, seconds) = with_cpu_seconds(|| stage_and_commit(&mut ours, entries));
         taken?;
         ensure!(ours.digest() == theirs.digest(), "the sets are equal after their writes");
         by_writes.push(seconds * 1e3);
 
         let mut ours = Replica::new(me);
-        take(&mut ours, base.clone())?;
-        let ((), seconds) = timed(|| join_all(&mut ours, &theirs));
+        stage_and_commit(&mut ours, base.clone())?;
+        let ((), seconds) = with_cpu_seconds(|| join_all(&mut ours, &theirs));
         ensure!(ours.digest() == theirs.digest(), "the sets are equal after a state transfer");
         by_cells.push(seconds * 1e3);
     }
@@ -217,12 +217,12 @@ fn apply_all<T: CmRDT>(state: &mut T, ops: Vec<T::Op>, hashed: Option<usize>) ->
             digest += Digest::of("chinwag set", black_box(item));
         }
     };
-    let ((), seconds) = timed(|| ops.into_iter().for_each(apply));
+    let ((), seconds) = with_cpu_seconds(|| ops.into_iter().for_each(apply));
     black_box(digest);
     seconds
 }
 
-fn others(options: &Options, with_digest: bool) -> Result<Column> {
+fn measure_crdts_crate(options: &Options, with_digest: bool) -> Result<Column> {
     type Registers = Map<String, MVReg<String, ReplicaId>, ReplicaId>;
     let mut column = Column::default();
     // As in chinwag: the key and the value, each with its length, and the dot.
@@ -262,7 +262,7 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
             theirs.apply(op);
         }
         let copy = theirs.clone();
-        let ((), seconds) = timed(|| replica.merge(copy));
+        let ((), seconds) = with_cpu_seconds(|| replica.merge(copy));
         ensure!(replica == theirs, "the maps are equal");
         maps.push(seconds * 1e3);
 
@@ -290,7 +290,7 @@ fn others(options: &Options, with_digest: bool) -> Result<Column> {
             theirs.apply(op);
         }
         let copy = theirs.clone();
-        let ((), seconds) = timed(|| ours.merge(copy));
+        let ((), seconds) = with_cpu_seconds(|| ours.merge(copy));
         ensure!(ours == theirs, "the sets are equal");
         merged.push(seconds * 1e3);
     }
@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_systems_merge() {
+    fn merge_times_are_reported_for_chinwag_and_the_crdts_crate() {
         let options = Options { elements: 400, sets: 4, value_bytes: 32, differ: 20, runs: 2, crdts: true };
         let sheet = run(&options).unwrap();
         let systems = sheet.systems();

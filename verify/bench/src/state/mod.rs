@@ -6,7 +6,7 @@
 //!
 //! Experiments that involve a disk ([`writes`], [`open`], [`churn`], [`large`]) use real processes and wall-clock time.
 //!
-//! Each experiment is a module with options and a function that fills a [`figures::Sheet`].
+//! Each experiment is a module with options and a function that fills a [`figures::ExperimentResults`].
 
 pub mod chitchat;
 pub mod churn;

@@ -4,7 +4,7 @@
 //! Only the process is killed, not the machine: for all systems, the files are in the page cache. SQLite runs in this
 //! process; `kill -9` would leave its files as they are, so a copy of them is opened.
 
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use crate::cost;
 use crate::etcd::{self, Etcd};
 use crate::http::Connections;
@@ -26,9 +26,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Operations per request to chinwag.
-const BATCH: usize = 256;
+const OPS_PER_REQUEST: usize = 256;
 /// Concurrent requests while a store is filled.
-const FILLERS: usize = 8;
+const FILL_CONCURRENCY: usize = 8;
 /// Time limit for filling a store.
 const FILL_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time limit for opening a store.
@@ -62,7 +62,7 @@ impl Options {
     }
 
     /// A key from the middle of the file.
-    fn probe(&self) -> usize {
+    fn middle_key_number(&self) -> usize {
         self.keys / 2
     }
 }
@@ -75,19 +75,19 @@ fn key(number: usize) -> String {
 ///
 /// # Errors
 /// If a system doesn't start, refuses a request, or has lost data.
-pub fn run(options: &Options) -> Result<Sheet> {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(measure(options))
 }
 
-async fn measure(options: &Options) -> Result<Sheet> {
+async fn measure(options: &Options) -> Result<ExperimentResults> {
     let dir = scratch::directory(options.store, options.dir.as_deref())?;
     let at = |name: &str| -> Result<PathBuf> {
         let path = dir.path().join(name);
         std::fs::create_dir(&path)?;
         Ok(path)
     };
-    let mut sheet = Sheet {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("keys", json!(options.keys)),
             ("value_bytes", json!(options.value_bytes)),
@@ -97,13 +97,13 @@ async fn measure(options: &Options) -> Result<Sheet> {
             ("etcd_version", json!(etcd::version().filter(|_| options.others))),
             ("sqlite_version", json!(Some(rusqlite::version()).filter(|_| options.others))),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
-    sheet.columns.push(("chinwag", chinwag(options, &at("chinwag")?).await?));
+    sheet.columns.push(("chinwag", measure_chinwag(options, &at("chinwag")?).await?));
     if options.others {
-        sheet.columns.push(("sqlite", of_sqlite(options, &at("sqlite")?, &at("copy")?)?));
+        sheet.columns.push(("sqlite", measure_sqlite(options, &at("sqlite")?, &at("copy")?)?));
         let etcd = if etcd::is_installed() {
-            of_etcd(options, &at("etcd")?).await?
+            measure_etcd(options, &at("etcd")?).await?
         } else {
             Column::skipped(etcd::NOT_INSTALLED)
         };
@@ -138,31 +138,31 @@ impl OpenTimes {
     }
 }
 
-fn ms(since: Instant) -> f64 {
+fn elapsed_ms(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1e3
 }
 
 /// Retries until the server answers. Returns the time since `begun`.
-async fn until<T, F>(begun: Instant, mut ask: impl FnMut() -> F) -> Result<f64>
+async fn retry_until_answered<T, F>(begun: Instant, mut ask: impl FnMut() -> F) -> Result<f64>
 where
     F: Future<Output = Result<T>>,
 {
     loop {
         match ask().await {
-            Ok(_) => return Ok(ms(begun)),
+            Ok(_) => return Ok(elapsed_ms(begun)),
             Err(error) if begun.elapsed() > OPEN_TIMEOUT => return Err(error.context("it does not open")),
             Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
+async fn measure_chinwag(options: &Options, data: &Path) -> Result<Column> {
     note(&format!("chinwag takes {} keys ...", options.keys));
     let binaries = Binaries::find(options.bin_dir.as_deref())?;
     let mut daemon = Standalone::start(&binaries, data, &[])?;
-    let peer = peer_of(&daemon.connections().await?, &data.with_file_name("peer")).await?;
+    let peer = start_peer(&daemon.connections().await?, &data.with_file_name("peer")).await?;
     let begun = Instant::now();
-    fill(options, BATCH, daemon.connections().await?, |connections, rows| async move {
+    fill(options, OPS_PER_REQUEST, daemon.connections().await?, |connections, rows| async move {
         let ops = rows.into_iter().map(|(key, value)| WriteOp::Set { key, value: value.into() }.into());
         let request = WriteRequest { ops: ops.collect(), ..WriteRequest::default() };
         connections.post(paths::WRITE, serde_json::to_vec(&request)?).await.map(drop)
@@ -170,12 +170,12 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
     .await?;
     let filled = begun.elapsed();
     let mut alive = Vec::new();
-    let (mut opened, path) = (OpenTimes::default(), paths::cell(&key(options.probe()), &[]));
+    let (mut opened, path) = (OpenTimes::default(), paths::cell(&key(options.middle_key_number()), &[]));
     for run in 1..=options.runs {
         note(&format!("chinwag is opened, {run} of {} ...", options.runs));
         await_peer(&daemon.connections().await?).await?;
         daemon.kill_9();
-        until(Instant::now(), async || {
+        retry_until_answered(Instant::now(), async || {
             ensure!(peer.members().await?.alive == 1, "the peer does not notice the crash");
             Ok(())
         })
@@ -186,7 +186,7 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
         let is_alive = async {
             while let Some(Ok(event)) = events.next().await {
                 if event.subject() == "member.alive" {
-                    return Some(ms(begun));
+                    return Some(elapsed_ms(begun));
                 }
             }
             None
@@ -194,24 +194,24 @@ async fn chinwag(options: &Options, data: &Path) -> Result<Column> {
         alive
             .push(tokio::time::timeout(OPEN_TIMEOUT, is_alive).await?.context("the peer has missed events")?);
         let connections = daemon.connections().await?;
-        opened.members.push(until(begun, || connections.get(paths::MEMBERS)).await?);
-        opened.reads.push(until(begun, || connections.get(&path)).await?);
+        opened.members.push(retry_until_answered(begun, || connections.get(paths::MEMBERS)).await?);
+        opened.reads.push(retry_until_answered(begun, || connections.get(&path)).await?);
         opened.processor.push(cost::cpu_of(daemon.pid())?.as_secs_f64() * 1e3);
         let cell: Value = serde_json::from_slice(&connections.get(&path).await?)?;
-        let value = String::from_utf8(options.value(options.probe()))?;
+        let value = String::from_utf8(options.value(options.middle_key_number()))?;
         ensure!(cell.to_string().contains(&value), "the daemon has lost a value: {cell}");
         let status: Value = serde_json::from_slice(&connections.get(paths::STATUS).await?)?;
         ensure!(status["keys"] == options.keys, "the daemon has lost keys: {status}");
     }
     let resident = cost::memory_of(daemon.pid())?.resident_bytes;
     peer.stop().await;
-    let mut column = opened.into_column(filled, bytes_of(data)?, Some(resident));
+    let mut column = opened.into_column(filled, directory_bytes(data)?, Some(resident));
     column.spread("alive_at_peer_after_ms", alive);
     Ok(column)
 }
 
 /// Starts a second member of a daemon's overlay.
-async fn peer_of(daemon: &Connections, data: &Path) -> Result<Handle> {
+async fn start_peer(daemon: &Connections, data: &Path) -> Result<Handle> {
     let invite: InviteReply = serde_json::from_slice(&daemon.post(paths::INVITE, b"{}".to_vec()).await?)?;
     let config = crate::ours::config(Ipv4Addr::LOCALHOST.into(), data, "peer")?;
     Ok(Daemon::start(Config {
@@ -230,10 +230,10 @@ async fn await_peer(daemon: &Connections) -> Result<()> {
         ensure!(status.in_sync.members == 2, "the peer does not catch up");
         Ok(())
     };
-    until(Instant::now(), is_in_sync).await.map(drop)
+    retry_until_answered(Instant::now(), is_in_sync).await.map(drop)
 }
 
-async fn of_etcd(options: &Options, data: &Path) -> Result<Column> {
+async fn measure_etcd(options: &Options, data: &Path) -> Result<Column> {
     note(&format!("etcd takes {} keys ...", options.keys));
     let mut server = Etcd::start(data)?;
     server.ready().await?;
@@ -243,24 +243,24 @@ async fn of_etcd(options: &Options, data: &Path) -> Result<Column> {
     })
     .await?;
     let filled = begun.elapsed();
-    let (mut opened, probe) = (OpenTimes::default(), key(options.probe()));
+    let (mut opened, probe) = (OpenTimes::default(), key(options.middle_key_number()));
     for run in 1..=options.runs {
         note(&format!("etcd is opened, {run} of {} ...", options.runs));
         server.kill_9();
         let begun = Instant::now();
         server.restart()?;
         let connections = server.connections();
-        opened.members.push(until(begun, || etcd::members(&connections)).await?);
-        opened.reads.push(until(begun, || etcd::get(&connections, &probe)).await?);
+        opened.members.push(retry_until_answered(begun, || etcd::members(&connections)).await?);
+        opened.reads.push(retry_until_answered(begun, || etcd::get(&connections, &probe)).await?);
         opened.processor.push(cost::cpu_of(server.pid())?.as_secs_f64() * 1e3);
         let value = etcd::get(&connections, &probe).await?;
-        ensure!(value == options.value(options.probe()), "etcd has lost a value");
+        ensure!(value == options.value(options.middle_key_number()), "etcd has lost a value");
     }
     let resident = cost::memory_of(server.pid())?.resident_bytes;
-    Ok(opened.into_column(filled, bytes_of(data)?, Some(resident)))
+    Ok(opened.into_column(filled, directory_bytes(data)?, Some(resident)))
 }
 
-fn of_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<Column> {
+fn measure_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<Column> {
     note(&format!("SQLite takes {} keys ...", options.keys));
     let mut db = sqlite::open(dir)?;
     let begun = Instant::now();
@@ -271,16 +271,16 @@ fn of_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<Column> {
         let files = sqlite::copy_of_files(dir, copy)?;
         let begun = Instant::now();
         let db = sqlite::open(copy)?;
-        let value = sqlite::get(&db, &key(options.probe()))?;
-        opened.reads.push(ms(begun));
-        ensure!(value == Some(options.value(options.probe())), "SQLite has lost a value");
+        let value = sqlite::get(&db, &key(options.middle_key_number()))?;
+        opened.reads.push(elapsed_ms(begun));
+        ensure!(value == Some(options.value(options.middle_key_number())), "SQLite has lost a value");
         drop(db);
         for file in files {
             // Its log is deleted when it is closed.
             let _ = std::fs::remove_file(file);
         }
     }
-    Ok(opened.into_column(filled, bytes_of(dir)?, None))
+    Ok(opened.into_column(filled, directory_bytes(dir)?, None))
 }
 
 /// Writes all keys, `batch` per request, with several concurrent requests.
@@ -291,7 +291,7 @@ where
 {
     let (options, connections) = (options.clone(), Arc::new(connections));
     let count = options.keys.div_ceil(batch) as u64;
-    let plan = Plan { count, concurrent: FILLERS, at_most: FILL_TIMEOUT };
+    let plan = Plan { count, concurrent: FILL_CONCURRENCY, at_most: FILL_TIMEOUT };
     let outcome = load::drive(plan, move |number| {
         let from = number as usize * batch;
         let rows = (from..options.keys.min(from + batch)).map(|n| (key(n), options.value(n))).collect();
@@ -305,12 +305,12 @@ where
 }
 
 /// The size of all files in a directory, recursively.
-pub(super) fn bytes_of(dir: &Path) -> Result<u64> {
+pub(super) fn directory_bytes(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         let about = path.symlink_metadata()?;
-        bytes += if about.is_dir() { bytes_of(&path)? } else { about.len() };
+        bytes += if about.is_dir() { directory_bytes(&path)? } else { about.len() };
     }
     Ok(bytes)
 }
@@ -331,8 +331,9 @@ mod tests {
             bin_dir: None,
             others: true,
         };
-        let column = of_sqlite(&options, dir.path(), copy.path()).unwrap();
-        let systems = Sheet { columns: vec![("sqlite", column)], ..Sheet::default() }.systems();
+        let column = measure_sqlite(&options, dir.path(), copy.path()).unwrap();
+        let systems =
+            ExperimentResults { columns: vec![("sqlite", column)], ..ExperimentResults::default() }.systems();
         let of = |name: &str| systems["sqlite"][name].clone();
         assert!(of("reads_answered_after_ms")["median"].as_f64().unwrap() > 0.0, "{systems:#}");
         assert!(of("disk_mib").as_f64().unwrap() > 25_000.0 * 30.0 / MIB, "{systems:#}");
@@ -346,6 +347,6 @@ mod tests {
         std::fs::create_dir(dir.path().join("a")).unwrap();
         std::fs::write(dir.path().join("a/b"), [0; 10]).unwrap();
         std::fs::write(dir.path().join("c"), [0; 5]).unwrap();
-        assert_eq!(bytes_of(dir.path()).unwrap(), 15);
+        assert_eq!(directory_bytes(dir.path()).unwrap(), 15);
     }
 }

@@ -2,10 +2,10 @@
 //! that both wrote.
 
 use super::CLOCK_EXCHANGE_TIME;
-use super::delta::{pair, push};
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::delta::{push_to_second_replica, synchronised_pair};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::workload::{self, Workload};
-use super::world::{Rules, World};
+use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Context as _, Result};
 use chinwag_crdt::Op;
 use chinwag_gossip::{Config, Recovered};
@@ -14,9 +14,9 @@ use serde_json::json;
 use std::time::Duration;
 
 /// A longer reconciliation isn't counted.
-const LIMIT: Duration = Duration::from_secs(300);
+const RECONCILE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Operations per write.
-const BATCH: usize = 100;
+const OPS_PER_WRITE: usize = 100;
 
 /// Parameters.
 #[derive(Debug, Clone)]
@@ -37,21 +37,21 @@ pub struct Options {
 ///
 /// # Errors
 /// If the replicas don't converge.
-pub fn run(options: &Options) -> Result<Sheet> {
-    let mut sheet = Sheet {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("cells", json!(options.cells)),
             ("value_bytes", json!(options.value_bytes)),
             ("split_nodes", json!(options.nodes)),
             ("split_writes_each_side", json!(options.writes)),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
     let mut column = Column::default();
     for (name, in_log) in [("by_log", true), ("by_cells", false)] {
-        by(options, in_log, name, &mut column)?;
+        measure_two_replicas(options, in_log, name, &mut column)?;
     }
-    heal(options, &mut column)?;
+    measure_partition_repair(options, &mut column)?;
     sheet.columns.push(("chinwag", column));
     for differ in &options.differ {
         sheet.target(
@@ -74,22 +74,22 @@ pub fn run(options: &Options) -> Result<Sheet> {
 
 /// Two replicas in contact, one of which has more writes. They reconcile with log entries, or by state transfer if there
 /// is no log.
-fn by(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Result<()> {
+fn measure_two_replicas(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Result<()> {
     let writers = 16;
     let mut workload = Workload::new(writers, options.cells, options.value_bytes);
     let log_bytes_max = if in_log { usize::MAX } else { 0 };
     let config = Config { log_bytes_max, ..Config::default() };
-    let mut world = pair(&mut workload, config, in_log)?;
+    let mut world = synchronised_pair(&mut workload, config, in_log)?;
     for &differ in &options.differ {
         let all = workload.keys();
         let step = (all / differ.max(1)).max(1);
         let entries = workload.write((0..differ).map(|n| n * step % all))?;
         let ideal: usize = entries.iter().map(|entry| workload::ideal_bytes(entry)).sum();
-        push(&mut world, &entries)?;
-        world.take_tally();
-        let took = world.try_run_until(LIMIT, |world| world.are_equal(0, 1));
+        push_to_second_replica(&mut world, &entries)?;
+        world.take_cost_counters();
+        let took = world.try_run_until(RECONCILE_TIMEOUT, |world| world.are_equal(0, 1));
         let took = took.with_context(|| format!("{name}: {differ} cells were not reconciled"))?;
-        let tally = world.take_tally();
+        let tally = world.take_cost_counters();
         let sent = tally.bytes() as f64;
         column.one(format!("{name}_differ_{differ}_sent_bytes"), sent);
         column.one(format!("{name}_differ_{differ}_times_ideal_bytes"), sent / ideal as f64);
@@ -103,8 +103,8 @@ fn by(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Resul
 }
 
 /// An overlay is split in half, both sides write, and the partition is repaired.
-fn heal(options: &Options, column: &mut Column) -> Result<()> {
-    let mut world = World::new(Config::default(), Rules::default(), 1);
+fn measure_partition_repair(options: &Options, column: &mut Column) -> Result<()> {
+    let mut world = World::new(Config::default(), NetworkAndDiskModel::default(), 1);
     for number in 0..options.nodes {
         world.add(workload::replica(number, 1), Recovered::default());
     }
@@ -114,14 +114,14 @@ fn heal(options: &Options, column: &mut Column) -> Result<()> {
     let boundary = options.nodes / 2;
     world.set_partition(Some(boundary));
     let mut ideal = 0;
-    for batch in 0..options.writes / BATCH {
+    for batch in 0..options.writes / OPS_PER_WRITE {
         for (side, from, of) in [(0, 0, boundary), (1, boundary, options.nodes - boundary)] {
             let set = |n: usize| -> Result<Op> {
-                let n = (batch * BATCH + n) * 2 + side;
+                let n = (batch * OPS_PER_WRITE + n) * 2 + side;
                 let value = workload::as_value(&workload::value(n, 1, options.value_bytes))?;
                 Ok(Op::Set { key: workload::key(1, n)?, value })
             };
-            let ops: Vec<Op> = (0..BATCH).map(set).collect::<Result<_>>()?;
+            let ops: Vec<Op> = (0..OPS_PER_WRITE).map(set).collect::<Result<_>>()?;
             ideal +=
                 ops.iter().map(|op| op.key().as_str().len() + options.value_bytes + DOT_BYTES).sum::<usize>();
             world.write(from + batch % of, ops);
@@ -129,10 +129,12 @@ fn heal(options: &Options, column: &mut Column) -> Result<()> {
         world.run(Duration::from_millis(20));
     }
     world.run(CLOCK_EXCHANGE_TIME);
-    world.take_tally();
+    world.take_cost_counters();
     world.set_partition(None);
-    let took = world.try_run_until(LIMIT, World::all_equal).context("the halves did not become equal")?;
-    let tally = world.take_tally();
+    let took = world
+        .try_run_until(RECONCILE_TIMEOUT, World::all_equal)
+        .context("the halves did not become equal")?;
+    let tally = world.take_cost_counters();
     // Every member lacks the writes of the other half.
     let ideal = (ideal / 2 * options.nodes) as f64;
     column.one("heal_took_virtual_s", took.as_secs_f64());
@@ -151,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traffic_is_proportional_to_the_difference() {
+    fn reconciling_200_cells_sends_less_than_three_times_their_size() {
         let options = Options { cells: 2_000, differ: vec![10, 200], value_bytes: 64, nodes: 6, writes: 400 };
         let sheet = run(&options).unwrap();
         let systems = sheet.systems();

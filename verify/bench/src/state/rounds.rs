@@ -4,10 +4,10 @@
 //! In a round each member starts one exchange. Members start their rounds at different times, and the interval varies
 //! by a fifth, so rounds are measured as time in units of [`Config::round`].
 
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::spread::connect;
 use super::workload;
-use super::world::{Rules, World};
+use super::world::{NetworkAndDiskModel, World};
 use crate::report::note;
 use anyhow::{Result, ensure};
 use chinwag_crdt::Op;
@@ -40,13 +40,13 @@ pub struct Options {
 ///
 /// # Errors
 /// If no write is delivered.
-pub fn run(options: &Options) -> Result<Sheet> {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
     let config = Config::default();
     let mut column = Column::default();
     let mut runs = Runs::default();
     for seed in 1..=options.seeds {
         note(&format!("overlay {seed} of {} ...", options.seeds));
-        one_overlay(options, &config, seed as u64, &mut runs)?;
+        measure_one_overlay(options, &config, seed as u64, &mut runs)?;
     }
     let all = (options.seeds * options.writes) as f64;
     ensure!(!runs.rounds.is_empty(), "no write has reached everybody within {LIMIT_ROUNDS} rounds");
@@ -54,7 +54,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
     column.spread("all_have_it_rounds", runs.rounds);
     column.spread("half_have_it_rounds", runs.half);
     column.spread("exchanges_per_node_and_round", runs.exchanges);
-    let mut sheet = Sheet {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("nodes", json!(options.nodes)),
             ("seeds", json!(options.seeds)),
@@ -64,7 +64,7 @@ pub fn run(options: &Options) -> Result<Sheet> {
             ("latency_ms", json!([10, 50])),
         ],
         columns: vec![("chinwag", column)],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
     sheet.target("all_have_it_rounds", Statistic::P99, Bound::AtMost, 13.0);
     sheet.target("delivered_ratio", Statistic::Median, Bound::AtLeast, 1.0);
@@ -78,8 +78,12 @@ struct Runs {
     exchanges: Vec<f64>,
 }
 
-fn one_overlay(options: &Options, config: &Config, seed: u64, runs: &mut Runs) -> Result<()> {
-    let rules = Rules { latency_us: 10_000..50_000, gossip_lane: false, ..Rules::default() };
+fn measure_one_overlay(options: &Options, config: &Config, seed: u64, runs: &mut Runs) -> Result<()> {
+    let rules = NetworkAndDiskModel {
+        latency_us: 10_000..50_000,
+        gossip_lane: false,
+        ..NetworkAndDiskModel::default()
+    };
     let mut world = World::new(config.clone(), rules, seed);
     for number in 0..options.nodes {
         world.add(workload::replica(number, 1), Recovered::default());
@@ -95,7 +99,7 @@ fn one_overlay(options: &Options, config: &Config, seed: u64, runs: &mut Runs) -
         let writer = rng.random_range(0..options.nodes);
         let value = workload::as_value(&workload::value(number, 1, VALUE_BYTES))?;
         world.applied.clear();
-        world.take_tally();
+        world.take_cost_counters();
         let begun = world.now();
         world.write(writer, vec![Op::Set { key: workload::key(1, number)?, value }]);
         let has_all = |world: &World| world.applied.values().any(|at| at.len() == options.nodes);
@@ -111,7 +115,7 @@ fn one_overlay(options: &Options, config: &Config, seed: u64, runs: &mut Runs) -
         times.sort_by(f64::total_cmp);
         runs.rounds.push(in_rounds(took));
         runs.half.push(times[options.nodes / 2]);
-        let exchanges = world.take_tally().exchanges.0 as f64;
+        let exchanges = world.take_cost_counters().exchanges.0 as f64;
         runs.exchanges.push(exchanges / options.nodes as f64 / in_rounds(took));
     }
     Ok(())
@@ -122,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounds_alone_spread_a_write_at_most_doubling_each_time() {
+    fn anti_entropy_alone_reaches_64_members_in_2_to_20_rounds() {
         let sheet = run(&Options { nodes: 64, seeds: 2, writes: 3 }).unwrap();
         let systems = sheet.systems();
         let chinwag = &systems["chinwag"];

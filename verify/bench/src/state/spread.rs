@@ -4,10 +4,10 @@
 //! random others, about as many as membership keeps. Each link has a constant latency. Disks take no time, so that only
 //! the network is measured. The first writes form the tree and aren't counted.
 
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use super::iroh;
 use super::workload;
-use super::world::{Rules, World};
+use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Context as _, Result};
 use chinwag_crdt::Op;
 use chinwag_gossip::{Config, Recovered};
@@ -22,9 +22,9 @@ use std::time::Duration;
 /// Members beyond which connections are bounded.
 const MESH_MAX: usize = 128;
 /// Connections that each member of a larger overlay opens.
-const LINKS: usize = 12;
+const DIALS_PER_MEMBER: usize = 12;
 /// A write that takes longer counts as not delivered.
-pub(super) const LIMIT: Duration = Duration::from_secs(60);
+pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two writes, in which announcements and summaries are exchanged.
 pub(super) const WRITE_GAP: Duration = Duration::from_secs(3);
 /// Size of the value in bytes.
@@ -47,17 +47,17 @@ pub struct Options {
 ///
 /// # Errors
 /// If the members don't converge before the first loss.
-pub fn run(options: &Options) -> Result<Sheet> {
-    let mut sheet = Sheet {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("nodes", json!(options.nodes)),
             ("writes", json!(options.writes)),
             ("loss", json!(options.loss)),
             ("latency_ms", json!([10, 50])),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
-    sheet.columns.push(("chinwag", chinwag(options)?));
+    sheet.columns.push(("chinwag", measure_chinwag(options)?));
     if options.iroh_gossip {
         sheet.columns.push(("iroh_gossip", iroh::column(options)?));
     }
@@ -112,7 +112,7 @@ pub(super) fn connect(world: &mut World, nodes: usize, seed: u64) {
     let mut links = BTreeSet::new();
     for a in 0..nodes {
         let mut others: Vec<usize> = (0..nodes).filter(|b| *b != a).collect();
-        let (chosen, _) = others.partial_shuffle(&mut rng, LINKS);
+        let (chosen, _) = others.partial_shuffle(&mut rng, DIALS_PER_MEMBER);
         // A ring guarantees that the graph is connected.
         links.extend(chosen.iter().copied().chain([(a + 1) % nodes]).map(|b| (a.min(b), a.max(b))));
     }
@@ -121,8 +121,13 @@ pub(super) fn connect(world: &mut World, nodes: usize, seed: u64) {
     }
 }
 
-fn chinwag(options: &Options) -> Result<Column> {
-    let rules = Rules { latency_us: 10_000..50_000, links: true, loss: options.loss, ..Rules::default() };
+fn measure_chinwag(options: &Options) -> Result<Column> {
+    let rules = NetworkAndDiskModel {
+        latency_us: 10_000..50_000,
+        links: true,
+        loss: options.loss,
+        ..NetworkAndDiskModel::default()
+    };
     let mut world = World::new(Config::default(), rules, 1);
     for number in 0..options.nodes {
         world.add(workload::replica(number, 1), Recovered::default());
@@ -133,26 +138,26 @@ fn chinwag(options: &Options) -> Result<Column> {
     world.run(WRITE_GAP);
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     let mut spread = Spread::default();
-    for number in 0..iroh::WARM_UP + options.writes {
+    for number in 0..iroh::WARM_UP_BROADCASTS + options.writes {
         let writer = rng.random_range(0..options.nodes);
         let value = workload::as_value(&workload::value(number, 1, VALUE_BYTES))?;
-        world.take_tally();
+        world.take_cost_counters();
         let begun = world.now();
         world.applied.clear();
         world.write(writer, vec![Op::Set { key: workload::key(1, number)?, value }]);
         let has_all = |world: &World| world.applied.values().any(|at| at.len() == options.nodes);
-        let has_come = world.try_run_until(LIMIT, has_all).is_some();
-        if number < iroh::WARM_UP {
+        let has_come = world.try_run_until(DELIVERY_TIMEOUT, has_all).is_some();
+        if number < iroh::WARM_UP_BROADCASTS {
             world.run(WRITE_GAP);
         }
-        if !has_come || number < iroh::WARM_UP {
+        if !has_come || number < iroh::WARM_UP_BROADCASTS {
             continue;
         }
         let arrivals =
             world.applied.values().find(|at| at.len() == options.nodes).context("it has arrived")?;
         let times = arrivals.iter().map(|(_, at)| at.since(begun).as_secs_f64() * 1e3).collect();
         world.run(WRITE_GAP);
-        let tally = world.take_tally();
+        let tally = world.take_cost_counters();
         spread.count(times, tally.entries, tally.bytes());
     }
     Ok(spread.column(options.writes))
@@ -163,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_reaches_all_members_without_a_full_mesh() {
+    fn a_write_reaches_all_members_in_full_partial_and_lossy_meshes() {
         for (nodes, loss) in [(8, 0.0), (200, 0.0), (8, 0.1)] {
             let sheet = run(&Options { nodes, writes: 2, loss, iroh_gossip: false }).unwrap();
             let systems = sheet.systems();

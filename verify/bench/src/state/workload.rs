@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_replace_each_other_and_a_checkpoint_has_all_of_them() {
+    fn a_rewrite_removes_the_earlier_dot_and_a_checkpoint_restores_the_replica() {
         let mut workload = Workload::new(4, 3_000, 40);
         let mut all = workload.write(0..3_000).unwrap();
         workload.next_generation();

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The properties of the network and the disks.
 #[derive(Debug, Clone)]
-pub struct Rules {
+pub struct NetworkAndDiskModel {
     /// One-way latency in microseconds, uniformly distributed, for each message.
     pub latency_us: Range<u64>,
     /// Whether each connection has a constant latency, except for a millisecond.
@@ -37,9 +37,9 @@ pub struct Rules {
     pub timed: bool,
 }
 
-impl Default for Rules {
+impl Default for NetworkAndDiskModel {
     fn default() -> Self {
-        Rules {
+        NetworkAndDiskModel {
             latency_us: 1_000..50_000,
             links: false,
             loss: 0.0,
@@ -52,7 +52,7 @@ impl Default for Rules {
 
 /// Network traffic and processing cost.
 #[derive(Debug, Clone, Default)]
-pub struct Tally {
+pub struct CostCounters {
     /// Number and size of frames, by message name.
     pub frames: BTreeMap<&'static str, (u64, u64)>,
     /// Entries received in pushes and chunks.
@@ -65,7 +65,7 @@ pub struct Tally {
     pub exchanges: (u64, u64),
 }
 
-impl Tally {
+impl CostCounters {
     /// Bytes of all frames.
     pub fn bytes(&self) -> u64 {
         self.frames.values().map(|(_, bytes)| bytes).sum()
@@ -113,9 +113,9 @@ pub enum Frames {
 /// Replicas and the network between them.
 pub struct World {
     /// May be changed during a run.
-    pub rules: Rules,
+    pub rules: NetworkAndDiskModel,
     /// Counters since they were last taken.
-    pub tally: Tally,
+    pub tally: CostCounters,
     /// When each dot became visible on each node, if `watches` is set.
     pub applied: HashMap<Dot, Vec<(usize, Moment)>>,
     /// Whether `applied` is recorded.
@@ -132,7 +132,7 @@ pub struct World {
 
 impl World {
     /// A world without replicas.
-    pub fn new(config: Config, rules: Rules, seed: u64) -> Self {
+    pub fn new(config: Config, rules: NetworkAndDiskModel, seed: u64) -> Self {
         World {
             network: if rules.links {
                 Network::of_links(rules.latency_us.clone(), seed, rules.loss)
@@ -140,7 +140,7 @@ impl World {
                 Network::between(rules.latency_us.clone(), seed, rules.loss)
             },
             rules,
-            tally: Tally::default(),
+            tally: CostCounters::default(),
             applied: HashMap::new(),
             watches: false,
             config,
@@ -243,7 +243,7 @@ impl World {
     }
 
     /// Returns the counters and resets them.
-    pub fn take_tally(&mut self) -> Tally {
+    pub fn take_cost_counters(&mut self) -> CostCounters {
         std::mem::take(&mut self.tally)
     }
 
@@ -384,7 +384,7 @@ mod tests {
     use super::super::workload::{replica, set};
     use super::*;
 
-    fn world(nodes: usize, rules: Rules) -> World {
+    fn world(nodes: usize, rules: NetworkAndDiskModel) -> World {
         let mut world = World::new(Config::default(), rules, 1);
         for number in 0..nodes {
             world.add(replica(number, 1), Recovered::default());
@@ -396,11 +396,11 @@ mod tests {
     }
 
     #[test]
-    fn a_write_spreads_and_all_costs_are_counted() {
+    fn a_write_reaches_all_replicas_and_its_entries_bytes_and_cpu_time_are_counted() {
         for timed in [false, true] {
-            let mut world = world(5, Rules { timed, ..Rules::default() });
+            let mut world = world(5, NetworkAndDiskModel { timed, ..NetworkAndDiskModel::default() });
             world.watches = true;
-            world.take_tally();
+            world.take_cost_counters();
             world.write(2, vec![set("app/a", "1").unwrap()]);
             // Until the write is durable, it is invisible and all replicas are equal.
             world.run(Duration::ZERO);
@@ -414,7 +414,8 @@ mod tests {
 
     #[test]
     fn anti_entropy_delivers_a_write_unless_partitioned() {
-        let mut world = world(4, Rules { gossip_lane: false, ..Rules::default() });
+        let mut world =
+            world(4, NetworkAndDiskModel { gossip_lane: false, ..NetworkAndDiskModel::default() });
         world.set_partition(Some(2));
         world.write(0, vec![set("app/a", "1").unwrap()]);
         world.run(Duration::ZERO);

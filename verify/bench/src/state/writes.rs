@@ -4,7 +4,7 @@
 //! use persistent connections to another process. The systems take turns, so that other disk activity affects all of
 //! them.
 
-use super::figures::{Bound, Column, Sheet, Statistic};
+use super::figures::{Bound, Column, ExperimentResults, Statistic};
 use crate::disk::{AppendFile, BareRedb};
 use crate::http::Connections;
 use crate::load::{self, Outcome, Plan};
@@ -27,7 +27,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// Turns per system.
-const ROUNDS: u32 = 3;
+const TURNS_PER_SYSTEM: u32 = 3;
 /// Number of keys, which are overwritten repeatedly.
 const KEYS: u64 = 1_000;
 /// Time limit for one write to a daemon.
@@ -121,13 +121,13 @@ struct Turn {
 ///
 /// # Errors
 /// If a system doesn't start, or refuses a request.
-pub fn run(options: &Options) -> Result<Sheet> {
+pub fn run(options: &Options) -> Result<ExperimentResults> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(measure(options))
 }
 
 /// The running systems. They are stopped when this is dropped.
-struct Started {
+struct RunningSystems {
     systems: Vec<Arc<System>>,
     chinwag: Standalone,
     _etcd: Option<etcd::Etcd>,
@@ -135,7 +135,7 @@ struct Started {
     _dirs: [TempDir; 2],
 }
 
-async fn start(options: &Options) -> Result<Started> {
+async fn start(options: &Options) -> Result<RunningSystems> {
     let dir = scratch::directory(options.store, options.dir.as_deref())?;
     let at = |name: &str| -> Result<PathBuf> {
         let path = dir.path().join(name);
@@ -147,7 +147,7 @@ async fn start(options: &Options) -> Result<Started> {
     let connections = chinwag.connections().await?;
     // A short path, because it contains a socket.
     let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp").context("no /tmp")?;
-    let embedded = embedded(&at("embedded")?, sockets.path()).await?;
+    let embedded = start_embedded_daemon(&at("embedded")?, sockets.path()).await?;
     let mut systems = vec![
         System::File(AppendFile::create(dir.path())?),
         System::Redb(BareRedb::create(dir.path())?, AtomicU64::new(0)),
@@ -165,28 +165,28 @@ async fn start(options: &Options) -> Result<Started> {
         }
     }
     let systems = systems.into_iter().map(Arc::new).collect();
-    Ok(Started { systems, chinwag, _etcd: server, _dirs: [dir, sockets] })
+    Ok(RunningSystems { systems, chinwag, _etcd: server, _dirs: [dir, sockets] })
 }
 
 /// A daemon in this process.
-async fn embedded(data: &Path, sockets: &Path) -> Result<Handle> {
+async fn start_embedded_daemon(data: &Path, sockets: &Path) -> Result<Handle> {
     let runtime = sockets.join("run");
     Runtime::at(&runtime).create()?;
     let config = Config { runtime_dir: Some(runtime), ..Config::new(data.join("daemon"), "bench".parse()?) };
     Ok(Daemon::start(config).await?)
 }
 
-async fn measure(options: &Options) -> Result<Sheet> {
+async fn measure(options: &Options) -> Result<ExperimentResults> {
     let started = start(options).await?;
     let mut turns: Vec<Turn> = Vec::new();
     for system in &started.systems {
         let turn = |clients| Turn { system: system.clone(), clients, sum: None, commits: Commits::default() };
         turns.extend(system.clients(&options.clients).into_iter().map(turn));
     }
-    for round in 1..=ROUNDS {
-        note(&format!("round {round} of {ROUNDS} ..."));
+    for round in 1..=TURNS_PER_SYSTEM {
+        note(&format!("round {round} of {TURNS_PER_SYSTEM} ..."));
         for turn in &mut turns {
-            turn.take(Duration::from_secs(options.seconds) / ROUNDS, options.value_bytes).await?;
+            turn.take(Duration::from_secs(options.seconds) / TURNS_PER_SYSTEM, options.value_bytes).await?;
         }
     }
     let counted = count_fsyncs(&started, options.value_bytes).await;
@@ -240,12 +240,12 @@ async fn drive(system: &Arc<System>, concurrent: usize, at_most: Duration, value
 
 /// Counts the fsyncs per commit of the daemon, by tracing its system calls. This slows the daemon down, so nothing else
 /// is measured meanwhile.
-async fn count_fsyncs(started: &Started, value_bytes: usize) -> Result<f64> {
+async fn count_fsyncs(started: &RunningSystems, value_bytes: usize) -> Result<f64> {
     ensure!(fsyncs::can_be_counted(), "strace is not installed");
     let system = started.systems.iter().find(|system| matches!(***system, System::Chinwag(_)));
     let system = system.context("there is no daemon")?;
     let System::Chinwag(connections) = &**system else { bail!("there is no daemon") };
-    let counting = fsyncs::Counting::of(started.chinwag.pid()).await?;
+    let counting = fsyncs::FsyncTracer::of(started.chinwag.pid()).await?;
     let before = Commits::of(connections).await?;
     drive(system, 1, FSYNC_COUNT_TIME, value_bytes).await;
     let commits = Commits::of(connections).await? - before;
@@ -255,12 +255,12 @@ async fn count_fsyncs(started: &Started, value_bytes: usize) -> Result<f64> {
     Ok(fsyncs as f64 / commits as f64)
 }
 
-fn sheet(options: &Options, turns: &[Turn], fsyncs_per_commit: Result<f64>) -> Sheet {
+fn sheet(options: &Options, turns: &[Turn], fsyncs_per_commit: Result<f64>) -> ExperimentResults {
     let how = match &fsyncs_per_commit {
         Ok(_) => "by strace of the daemon, one client, beside its own count of commits".to_owned(),
         Err(why) => format!("not counted: {why:#}"),
     };
-    let mut sheet = Sheet {
+    let mut sheet = ExperimentResults {
         details: vec![
             ("value_bytes", json!(options.value_bytes)),
             ("store", json!(options.store)),
@@ -269,7 +269,7 @@ fn sheet(options: &Options, turns: &[Turn], fsyncs_per_commit: Result<f64>) -> S
             ("etcd_version", json!(etcd::version().filter(|_| options.others))),
             ("sqlite_version", json!(Some(rusqlite::version()).filter(|_| options.others))),
         ],
-        ..Sheet::default()
+        ..ExperimentResults::default()
     };
     let figures = |turn: &Turn| turn.sum.as_ref().map(Outcome::figures);
     let bare = turns.iter().find(|turn| turn.system.name() == "file").and_then(figures);

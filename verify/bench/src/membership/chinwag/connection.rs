@@ -21,14 +21,14 @@ const HANDSHAKE_PACKETS: usize = 3;
 
 /// One end of a connection.
 #[derive(Debug)]
-pub(super) struct End {
+pub(super) struct ConnectionEnd {
     pub(super) connection: u64,
     /// When the last frame sent on each lane arrives.
     last: [Moment; 3],
 }
 
 /// Frames from one member to another that met a cut, and the time of the first.
-pub(super) struct Held {
+pub(super) struct PartitionedFrames {
     since: Moment,
     frames: Vec<(Lane, Arrival)>,
 }
@@ -66,7 +66,7 @@ impl Chinwag {
         }
         let connection = self.next_serial();
         for (end, peer) in [(dialler, listener), (listener, dialler)] {
-            let new = End { connection, last: [Moment::ZERO; 3] };
+            let new = ConnectionEnd { connection, last: [Moment::ZERO; 3] };
             if self.nodes[end].ends.insert(peer, new).is_none() {
                 let peer = self.id(peer);
                 self.input(end, Input::Connected { peer });
@@ -78,7 +78,12 @@ impl Chinwag {
     pub(super) fn close(&mut self, n: usize, peer: NodeId) {
         let Some(to) = self.hosts.host_of(&peer) else { return };
         let Some(connection) = self.nodes[n].ends.get(&to).map(|end| end.connection) else { return };
-        self.post(n, to, Lane::Bulk, Arrival::Ended { peer: n, connection, reason: DisconnectCause::Closed });
+        self.transmit_frame(
+            n,
+            to,
+            Lane::Bulk,
+            Arrival::Ended { peer: n, connection, reason: DisconnectCause::Closed },
+        );
         self.nodes[n].ends.remove(&to);
         self.input(n, Input::Disconnected { peer, reason: DisconnectCause::Local });
     }
@@ -92,12 +97,12 @@ impl Chinwag {
         }
     }
 
-    pub(super) fn expect_idle(&mut self, n: usize, peer: usize, connection: u64) {
+    pub(super) fn schedule_idle_check(&mut self, n: usize, peer: usize, connection: u64) {
         self.hosts.put(self.hosts.now() + IDLE_MAX, n, Arrival::Idle { peer, connection });
     }
 
     /// Sends a frame.
-    pub(super) fn post(&mut self, from: usize, to: usize, lane: Lane, arrival: Arrival) {
+    pub(super) fn transmit_frame(&mut self, from: usize, to: usize, lane: Lane, arrival: Arrival) {
         if self.nodes[to].has_vanished {
             return;
         }
@@ -105,8 +110,10 @@ impl Chinwag {
         if self.network.is_cut(from, to) {
             if is_stream && matches!(arrival, Arrival::Frame { .. }) {
                 let now = self.hosts.now();
-                let held =
-                    self.held.entry((from, to)).or_insert_with(|| Held { since: now, frames: Vec::new() });
+                let held = self
+                    .held
+                    .entry((from, to))
+                    .or_insert_with(|| PartitionedFrames { since: now, frames: Vec::new() });
                 held.frames.push((lane, arrival));
             }
             return;
@@ -131,7 +138,7 @@ impl Chinwag {
     }
 
     /// After the cut: retransmits the delayed frames in order, at the next attempt.
-    pub(super) fn release_held(&mut self) {
+    pub(super) fn retransmit_partitioned_frames(&mut self) {
         for ((from, to), held) in std::mem::take(&mut self.held) {
             let retry = held.since + first_retry_after(self.hosts.now().since(held.since));
             for (lane, arrival) in held.frames {

@@ -20,7 +20,7 @@ impl Chinwag {
         }
         let Frame::Membership(message) = frame else { return };
         let arrival = Arrival::Frame { from: n, connection, message: Box::new(message), bytes };
-        self.post(n, peer, lane, arrival);
+        self.transmit_frame(n, peer, lane, arrival);
     }
 
     pub(super) fn arrive(&mut self, to: usize, arrival: Arrival) {
@@ -32,7 +32,7 @@ impl Chinwag {
                 } else if self.nodes[from].ends.get(&to).is_some_and(|end| end.connection == connection) {
                     // A frame on a connection that this end doesn't have is answered with its end.
                     let ended = Arrival::Ended { peer: to, connection, reason: DisconnectCause::Closed };
-                    self.post(to, from, Lane::Bulk, ended);
+                    self.transmit_frame(to, from, Lane::Bulk, ended);
                 }
             }
             Arrival::Dial { from, dial } => self.connect(from, to, dial),

@@ -4,7 +4,7 @@
 //! thousand others. A real daemon runs alone. Time and randomness are arguments, so equal inputs give equal behaviour.
 
 use super::Chinwag;
-use crate::membership::PASSES;
+use crate::membership::REPLAY_PASSES;
 use chinwag_base::{Core, Moment};
 use chinwag_membership::{Input, Membership, StoredMembers};
 use std::time::Instant;
@@ -36,10 +36,10 @@ impl Recording {
 impl Chinwag {
     /// The duration of each message, once per message and pass.
     pub(super) fn replay(&self, recording: &Recording) -> Vec<u32> {
-        (0..PASSES).flat_map(|_| self.pass(recording)).collect()
+        (0..REPLAY_PASSES).flat_map(|_| self.replay_once(recording)).collect()
     }
 
-    fn pass(&self, recording: &Recording) -> Vec<u32> {
+    fn replay_once(&self, recording: &Recording) -> Vec<u32> {
         let me = self.identities.identity(recording.member);
         let (config, seed) = (self.config.clone(), recording.seed);
         let mut membership = Membership::new(config, me, StoredMembers::default(), seed, recording.started);

@@ -71,11 +71,11 @@ impl Transport for Wire {
         let mut state = self.state();
         let port = state.ports.get_mut(super::member(address)).context("an address of no member")?;
         *port = Some(sender);
-        Ok(Box::new(Port { address, wire: self.clone(), inbox, codec }))
+        Ok(Box::new(SimSocket { address, wire: self.clone(), inbox, codec }))
     }
 }
 
-struct Port {
+struct SimSocket {
     address: SocketAddr,
     wire: Wire,
     inbox: UnboundedReceiver<RecvOutcome>,
@@ -83,7 +83,7 @@ struct Port {
 }
 
 #[async_trait]
-impl Socket for Port {
+impl Socket for SimSocket {
     fn local_addr(&self) -> Result<SocketAddr> {
         Ok(self.address)
     }
