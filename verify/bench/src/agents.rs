@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 /// Start-up time-out of the first agent.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Polling interval.
+/// Interval at which the agents' readiness and beliefs are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A key for serf's gossip, so that both systems encrypt. It isn't secret.
 const SERF_KEY: &str = "Y2hpbndhZy1iZW5jaC1pcy1uby1zZWNyZXQtYXQtYWw=";
@@ -32,7 +32,7 @@ pub enum System {
 }
 
 impl System {
-    /// Its name in the results.
+    /// The system's name in the results.
     pub fn name(self) -> &'static str {
         match self {
             System::Chinwag => "chinwag",
@@ -66,16 +66,17 @@ impl System {
     }
 }
 
-/// An agent's belief about a member.
+/// Whether an agent considers another member alive or down, according to its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Belief {
-    /// It is alive.
+    /// The member is alive.
     Alive,
-    /// It has failed.
+    /// The member has failed.
     Down,
 }
 
-/// The beliefs of one agent about the others, since when, and all death verdicts that it has logged.
+/// The state that one agent currently assigns to each other member, with the time of the change, and all death verdicts
+/// that the agent has logged.
 #[derive(Debug, Default)]
 struct Beliefs {
     now: BTreeMap<String, (Belief, Instant)>,
@@ -85,7 +86,7 @@ struct Beliefs {
 /// An agent process.
 #[derive(Debug)]
 pub struct Agent {
-    /// Its name.
+    /// The agent's member name.
     pub name: String,
     child: Child,
     beliefs: Arc<Mutex<Beliefs>>,
@@ -105,12 +106,12 @@ impl Agent {
         Ok(Agent { name, child, beliefs, reader: Some(reader) })
     }
 
-    /// Its process id.
+    /// The agent's process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// When it adopted this belief about the last of these members; `None` unless it has adopted it for all.
+    /// When this agent adopted this belief about the last of these members; `None` unless it has adopted it for all.
     fn believed_since(&self, of: &BTreeSet<String>, belief: Belief) -> Option<Instant> {
         let beliefs = self.beliefs.lock().expect("unpoisoned, because the reader does not panic");
         let since = of.iter().filter(|name| **name != self.name).map(|name| match beliefs.now.get(name) {
@@ -120,7 +121,7 @@ impl Agent {
         since.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
-    /// Number of false deaths that it has logged: verdicts about running members.
+    /// Number of false deaths that this agent has logged: verdicts about running members.
     fn false_deaths(&self, killed: &BTreeMap<String, Instant>) -> usize {
         let beliefs = self.beliefs.lock().expect("unpoisoned, because the reader does not panic");
         let is_false = |(name, at): &&(String, Instant)| killed.get(name).is_none_or(|killed| at < killed);
@@ -128,7 +129,7 @@ impl Agent {
     }
 
     fn kill(&mut self) {
-        // Both fail only if the process has already ended.
+        // `kill` and `wait` fail only if the process has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if let Some(reader) = self.reader.take() {
@@ -170,7 +171,7 @@ impl Agents {
     /// Starts one agent, waits until it is ready, then starts the others at once and waits until all know each other.
     ///
     /// # Errors
-    /// If one doesn't start, or they don't converge within `limit`.
+    /// If an agent doesn't start, or the agents don't converge within `limit`.
     pub async fn start(system: System, binaries: &Binaries, count: usize, limit: Duration) -> Result<Self> {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
@@ -239,7 +240,7 @@ impl Agents {
         let first = Agent::start(self.system, agent_name(0), command(0));
         self.agents.push(first.context("try: apt-get install serf, or --only chinwag")?);
         let begun = Instant::now();
-        // It accepts connections once others can join it.
+        // The first agent accepts connections once others can join it.
         while std::net::TcpStream::connect(bind(0)).is_err() {
             ensure!(begun.elapsed() < STARTUP_TIMEOUT, "the first serf agent does not listen");
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -315,7 +316,7 @@ impl Agents {
 impl Drop for Agents {
     fn drop(&mut self) {
         for agent in &mut self.agents {
-            // Kill all first, so that none spends time on the death of the others.
+            // Kill all agents before waiting for any, so that none spends time on the death of the others.
             let _ = agent.child.kill();
         }
         for agent in &mut self.agents {

@@ -17,7 +17,7 @@ impl AppendFile {
     /// An empty file in `dir`.
     ///
     /// # Errors
-    /// If it can't be created.
+    /// If the file can't be created.
     pub fn create(dir: &Path) -> Result<Self> {
         let path = dir.join("appended");
         let file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
@@ -27,7 +27,7 @@ impl AppendFile {
     /// Appends a row, durably: `write`, then `fdatasync`.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// If writing or syncing the file fails.
     pub fn append(&self, row: &[u8]) -> Result<()> {
         let mut file = self.0.lock().expect("nothing panics while it holds the file");
         file.write_all(row).and_then(|()| file.sync_data()).context("cannot append")
@@ -42,7 +42,7 @@ impl BareRedb {
     /// An empty database in `dir`.
     ///
     /// # Errors
-    /// If it cannot be made.
+    /// If the database can't be created.
     pub fn create(dir: &Path) -> Result<Self> {
         Ok(BareRedb(Database::create(dir.join("stored.redb")).context("cannot create a database")?))
     }
@@ -50,7 +50,7 @@ impl BareRedb {
     /// Inserts a row and commits, with the settings of the daemon's own log: durable at once, quick repair.
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// If the redb transaction fails.
     pub fn insert(&self, number: u64, row: &[u8]) -> Result<()> {
         let mut transaction = self.0.begin_write()?;
         transaction.set_quick_repair(true);

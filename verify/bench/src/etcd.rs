@@ -10,20 +10,20 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// From Debian's package `etcd-server`.
+/// The etcd executable, from Debian's package `etcd-server`.
 const PROGRAM: &str = "etcd";
 /// The reason shown instead of figures if etcd isn't installed.
 pub const NOT_INSTALLED: &str = "it is not installed; try: apt-get install etcd-server";
 /// Start-up time limit.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Polling interval.
+/// Interval at which a starting etcd is asked whether it is ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// Enough for all writes including history; the default of 2 GiB isn't.
+/// etcd's storage quota: enough for all writes including history; the default of 2 GiB isn't.
 const QUOTA_BYTES: u64 = 8 * 1024 * 1024 * 1024;
 /// Operations per request: etcd's default limit.
 pub const OPS_MAX: usize = 128;
 
-/// The server. It is killed when this is dropped.
+/// An etcd process, which is killed when this is dropped.
 #[derive(Debug)]
 pub struct Etcd {
     data: PathBuf,
@@ -38,7 +38,7 @@ pub fn is_installed() -> bool {
     version.is_ok_and(|status| status.success())
 }
 
-/// The version that it reports.
+/// The version that the installed etcd reports.
 pub fn version() -> Option<String> {
     let output = Command::new(PROGRAM).arg("--version").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
@@ -49,7 +49,7 @@ impl Etcd {
     /// Starts a server with its data in `data`, without waiting for it.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// If the etcd process can't be started.
     pub fn start(data: &Path) -> Result<Self> {
         let held = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
         let [clients, peers] = [held[0].local_addr()?, held[1].local_addr()?];
@@ -58,20 +58,20 @@ impl Etcd {
         Ok(Etcd { data: data.to_owned(), clients, peers, child })
     }
 
-    /// Its process id.
+    /// etcd's process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Connections to it.
+    /// A pool of HTTP connections to this etcd.
     pub fn connections(&self) -> Connections {
         Connections::to(Endpoint::Tcp(self.clients))
     }
 
-    /// Waits until it accepts writes.
+    /// Waits until etcd accepts writes.
     ///
     /// # Errors
-    /// If that takes too long.
+    /// If etcd isn't ready within the start-up time limit.
     pub async fn ready(&mut self) -> Result<()> {
         let (begun, connections) = (Instant::now(), self.connections());
         while put(&connections, "bench-ready", b"").await.is_err() {
@@ -84,17 +84,17 @@ impl Etcd {
         Ok(())
     }
 
-    /// Kills it with `SIGKILL`, and waits for its end.
+    /// Kills etcd with `SIGKILL`, and waits for the process to end.
     pub fn kill_9(&mut self) {
-        // Both fail only if the process has already ended.
+        // `kill` and `wait` fail only if the process has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Restarts it, without waiting for it.
+    /// Restarts etcd, without waiting until it is ready.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// If the etcd process can't be started.
     pub fn restart(&mut self) -> Result<()> {
         self.kill_9();
         self.child = spawn(&self.data, self.clients, self.peers)?;
@@ -127,7 +127,7 @@ fn put_request(key: &str, value: &[u8]) -> Value {
 /// Writes one key, durably.
 ///
 /// # Errors
-/// If it refuses.
+/// If the request fails, or etcd refuses the write.
 pub async fn put(connections: &Connections, key: &str, value: &[u8]) -> Result<()> {
     let request = put_request(key, value).to_string();
     connections.post("/v3/kv/put", request.into_bytes()).await.map(drop)
@@ -136,7 +136,7 @@ pub async fn put(connections: &Connections, key: &str, value: &[u8]) -> Result<(
 /// Writes at most [`OPS_MAX`] keys in one transaction.
 ///
 /// # Errors
-/// If it refuses.
+/// If the request fails, or etcd refuses the transaction.
 pub async fn put_all(connections: &Connections, rows: &[(String, Vec<u8>)]) -> Result<()> {
     let puts = rows.iter().map(|(key, value)| json!({ "requestPut": put_request(key, value) }));
     let request = json!({ "success": puts.collect::<Vec<_>>() }).to_string();
@@ -146,7 +146,7 @@ pub async fn put_all(connections: &Connections, rows: &[(String, Vec<u8>)]) -> R
 /// The value of a key.
 ///
 /// # Errors
-/// If it doesn't answer, or has no such key.
+/// If etcd doesn't answer, or has no such key.
 pub async fn get(connections: &Connections, key: &str) -> Result<Vec<u8>> {
     let request = json!({ "key": STANDARD.encode(key) }).to_string();
     let answer = connections.post("/v3/kv/range", request.into_bytes()).await?;
@@ -158,7 +158,7 @@ pub async fn get(connections: &Connections, key: &str) -> Result<Vec<u8>> {
 /// Checks that the server has no other members.
 ///
 /// # Errors
-/// If it does not answer.
+/// If etcd doesn't answer, or doesn't list exactly one member.
 pub async fn members(connections: &Connections) -> Result<()> {
     let answer = connections.post("/v3/cluster/member/list", b"{}".to_vec()).await?;
     let answer: Value = serde_json::from_slice(&answer)?;

@@ -15,7 +15,7 @@ pub fn can_be_counted() -> bool {
     version.is_ok_and(|status| status.success())
 }
 
-/// A traced process. It continues when this is dropped.
+/// An `strace` attached to a process. The traced process continues when this is dropped.
 #[derive(Debug)]
 pub struct FsyncTracer {
     strace: Child,
@@ -63,7 +63,7 @@ impl FsyncTracer {
 
 impl Drop for FsyncTracer {
     fn drop(&mut self) {
-        // Both fail only if strace has already ended.
+        // `kill` and `wait` fail only if strace has already ended.
         let _ = self.strace.kill();
         let _ = self.strace.wait();
     }

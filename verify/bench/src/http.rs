@@ -32,7 +32,7 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Without connections yet.
+    /// An empty connection pool for `endpoint`.
     pub fn to(endpoint: Endpoint) -> Self {
         Connections { endpoint, idle: Mutex::new(Vec::new()) }
     }

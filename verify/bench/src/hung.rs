@@ -24,20 +24,20 @@ use tokio::time::timeout;
 pub const MEMBER: &str = "__member";
 /// Printed by a member that has joined.
 const READY_LINE: &str = "ready";
-/// Time limit for each of its answers.
+/// Time limit for each line that a member process prints in answer.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The number of hung members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hung {
-    /// A number.
+    /// An absolute number of members.
     Count(usize),
-    /// A percentage, rounded up.
+    /// A percentage of all members, rounded up.
     Percent(usize),
 }
 
 impl Hung {
-    /// The number among `nodes` members.
+    /// How many of `nodes` members hang.
     pub fn of(self, nodes: usize) -> usize {
         match self {
             Hung::Count(count) => count,
@@ -70,10 +70,10 @@ pub struct Member {
 }
 
 impl Member {
-    /// A Kademlia node and its address.
+    /// Starts a Kademlia node in a child process, and returns it with its id and address.
     ///
     /// # Errors
-    /// If it does not start.
+    /// If the node doesn't start.
     pub async fn kad(ip: IpAddr, replication: NonZeroUsize) -> Result<(Self, kad::Contact)> {
         let mut member =
             Member::spawn(&["kad".into(), ip.to_string().into(), replication.to_string().into()])?;
@@ -84,7 +84,7 @@ impl Member {
     /// Sends a Kademlia node the contacts of all others, and waits until it has bootstrapped.
     ///
     /// # Errors
-    /// If it doesn't bootstrap.
+    /// If the node doesn't bootstrap.
     pub async fn bootstrap(&mut self, contacts: &[kad::Contact]) -> Result<()> {
         let contacts: Vec<_> = contacts.iter().map(|(id, at)| (id.to_string(), at.to_string())).collect();
         let line = serde_json::to_string(&contacts)? + "\n";
@@ -92,10 +92,10 @@ impl Member {
         self.ready().await
     }
 
-    /// A chinwag daemon that has joined.
+    /// Starts a chinwag daemon in a child process, and waits until it has joined.
     ///
     /// # Errors
-    /// If it does not join.
+    /// If the daemon doesn't join.
     pub async fn ours(ip: IpAddr, data: &Path, name: &str, invite: &str) -> Result<Self> {
         let ip = ip.to_string();
         let mut member =
@@ -129,7 +129,7 @@ impl Member {
     /// Stops the process; its peers aren't notified.
     ///
     /// # Errors
-    /// If it has ended.
+    /// If the process has already ended.
     pub fn hang(&self) -> Result<()> {
         let pid = self.child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         kill_process(pid.context("the member has ended")?, Signal::STOP).context("cannot stop a member")
@@ -139,7 +139,7 @@ impl Member {
 /// The main function of a member process, whose first argument is [`MEMBER`]. It ends when its standard input closes.
 ///
 /// # Errors
-/// If it can't join.
+/// If the member can't join.
 pub async fn member(args: &[String]) -> Result<()> {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kad", ip, replication] => {

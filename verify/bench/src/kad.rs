@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// Longer than any measurement.
+/// Idle time after which a connection is closed: longer than any measurement.
 const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// Time limit for listening and for bootstrapping.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ pub type Contact = (PeerId, Multiaddr);
 /// A running node. Dropping it stops it.
 #[derive(Debug)]
 pub struct Node {
-    /// Its id and address.
+    /// The node's id and address.
     pub contact: Contact,
     commands: mpsc::Sender<Command>,
     task: JoinHandle<()>,
@@ -64,7 +64,7 @@ impl Node {
     /// Starts a node that stores each record on `replication` nodes and listens on a free port of `ip`.
     ///
     /// # Errors
-    /// If it cannot listen.
+    /// If the node can't listen on `ip`.
     pub async fn start(ip: IpAddr, replication: NonZeroUsize) -> Result<Self> {
         let mut swarm = build_swarm(replication)?;
         let wish = Multiaddr::from(ip).with(libp2p::multiaddr::Protocol::Tcp(0));
@@ -133,7 +133,7 @@ fn build_swarm(replication: NonZeroUsize) -> Result<Swarm<kad::Behaviour<MemoryS
     Ok(swarm.with_swarm_config(|config| config.with_idle_connection_timeout(IDLE_CONNECTION_TIMEOUT)).build())
 }
 
-/// The caller of a query.
+/// A running Kademlia query, with the channel to its caller.
 struct PendingQuery {
     reply: Reply,
     /// Copies that a get still waits for, and whether one has arrived.

@@ -59,15 +59,15 @@ impl Latencies {
 /// The printed percentiles. With fewer than 100 (1,000) operations, `p99` (`p99.9`) is the slowest.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Summary {
-    /// 50 % were at most this.
+    /// 50 % of the latencies were at most this.
     pub p50_us: f64,
-    /// 90 % were at most this.
+    /// 90 % of the latencies were at most this.
     pub p90_us: f64,
-    /// 99 % were at most this.
+    /// 99 % of the latencies were at most this.
     pub p99_us: f64,
-    /// 99.9 % were at most this.
+    /// 99.9 % of the latencies were at most this.
     pub p999_us: f64,
-    /// The slowest.
+    /// The highest latency.
     pub max_us: f64,
 }
 

@@ -28,14 +28,14 @@ pub struct Plan {
     pub at_most: Duration,
 }
 
-/// The result.
+/// The latencies, failures and processor time measured during one load.
 #[derive(Debug, Clone)]
 pub struct Outcome {
     /// Latencies of all operations, including failed ones.
     pub latencies: Latencies,
     /// Operations that ended in an error.
     pub failed: u64,
-    /// The reasons, with their numbers.
+    /// The number of failures per error text.
     pub reasons: BTreeMap<String, u64>,
     /// Time from the first start to the last end.
     pub elapsed: Duration,
@@ -52,10 +52,10 @@ pub struct Figures {
     pub operations: u64,
     /// Operations that failed.
     pub failed: u64,
-    /// The reasons, with their numbers.
+    /// The number of failures per error text.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub reasons: BTreeMap<String, u64>,
-    /// Percentiles.
+    /// Percentiles of the operations' latencies.
     #[serde(flatten)]
     pub latency: Summary,
     /// Successful operations per second.
@@ -80,7 +80,7 @@ impl Outcome {
         self.cpu_elsewhere += other.cpu_elsewhere;
     }
 
-    /// Computes the figures.
+    /// Computes the printed percentiles, rates and costs.
     pub fn figures(&self) -> Figures {
         let operations = self.latencies.count();
         let each = operations.max(1) as f64;

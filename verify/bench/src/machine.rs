@@ -9,7 +9,7 @@ use std::fs;
 pub struct Machine {
     /// Processors available to this process.
     pub cores: usize,
-    /// Their model.
+    /// The processors' model name.
     pub cpu: String,
     /// The kernel's release.
     pub kernel: String,

@@ -9,7 +9,7 @@ use std::ops::{AddAssign, Sub};
 pub struct Commits {
     /// Commits of log rows.
     pub commits: u64,
-    /// Rows that they made durable.
+    /// Log rows that these commits made durable.
     pub rows: u64,
     /// Commits of checkpoints.
     pub checkpoints: u64,
@@ -19,7 +19,7 @@ impl Commits {
     /// The totals since the start.
     ///
     /// # Errors
-    /// If the daemon doesn't answer, or doesn't report them.
+    /// If the daemon doesn't answer, or doesn't report the commit counters.
     pub async fn of(connections: &Connections) -> Result<Self> {
         let text = connections.get("/metrics").await?;
         let text = String::from_utf8_lossy(&text);

@@ -65,7 +65,7 @@ impl Overlay {
     /// Starts `nodes` daemons on `ip`, `hung` of which can hang later, and waits until all see each other.
     ///
     /// # Errors
-    /// If one doesn't start, or they don't converge.
+    /// If a daemon doesn't start, or the daemons don't converge.
     pub async fn start(
         ip: IpAddr,
         nodes: usize,
@@ -124,10 +124,10 @@ impl Overlay {
         &self.daemons
     }
 
-    /// Suspends the processes that were started for this.
+    /// Suspends the members that were started in child processes in order to hang.
     ///
     /// # Errors
-    /// If one of them has already ended.
+    /// If one of these processes has already ended.
     pub fn hang(&self) -> Result<()> {
         self.hung.iter().try_for_each(Member::hang)
     }
@@ -144,7 +144,7 @@ impl Overlay {
 /// Starts a daemon that joins with an invite.
 ///
 /// # Errors
-/// If it can't start or join.
+/// If the daemon can't start or join.
 pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: Invite) -> Result<Handle> {
     let config = Config { join: Some(InviteSource::Invite(invite)), ..config(ip, data, name)? };
     Ok(Daemon::start(config).await?)

@@ -14,12 +14,12 @@ const RELEASE_DIR: &str = "../../target/release";
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for leaving, after which the process is killed.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Polling interval.
+/// Interval at which starting and stopping daemons are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Names of the daemons.
 const DAEMON_NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 
-/// The two programs.
+/// The paths of `chinwag` and `chinwagd`.
 #[derive(Debug, Clone)]
 pub struct Binaries {
     chinwag: PathBuf,
@@ -27,10 +27,10 @@ pub struct Binaries {
 }
 
 impl Binaries {
-    /// Finds them in `dir`, or in the repository's release build.
+    /// Finds both programs in `dir`, or in the repository's release build.
     ///
     /// # Errors
-    /// If they don't exist.
+    /// If a program doesn't exist.
     pub fn find(dir: Option<&Path>) -> Result<Self> {
         let built = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASE_DIR);
         let dir = dir.unwrap_or(&built);
@@ -63,18 +63,18 @@ pub struct ProcessOverlay {
     dir: TempDir,
 }
 
-/// A daemon.
+/// A running daemon process.
 #[derive(Debug)]
 pub struct DaemonProcess {
-    /// Its name.
+    /// The daemon's member name.
     pub name: &'static str,
-    /// Its API.
+    /// A client of the daemon's API.
     pub client: Client,
     child: Child,
 }
 
 impl DaemonProcess {
-    /// Its process id.
+    /// The daemon's process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -166,7 +166,7 @@ impl ProcessOverlay {
         &self.daemons
     }
 
-    /// The CLI, configured for this lab.
+    /// A command for the CLI, configured to find these daemons.
     pub fn chinwag(&self) -> Command {
         self.command(&self.binaries.chinwag)
     }
@@ -183,7 +183,7 @@ impl Drop for ProcessOverlay {
             while matches!(daemon.child.try_wait(), Ok(None)) && begun.elapsed() < LEAVE_TIMEOUT {
                 std::thread::sleep(POLL_INTERVAL);
             }
-            // Both fail only if the process has already ended.
+            // `kill` and `wait` fail only if the process has already ended.
             let _ = daemon.child.kill();
             let _ = daemon.child.wait();
         }

@@ -27,7 +27,7 @@ pub enum Store {
 /// be too long for sockets.
 ///
 /// # Errors
-/// If it can't be created.
+/// If the directory can't be created.
 pub fn directory(store: Store, dir: Option<&Path>) -> Result<TempDir> {
     let parent = match (dir, store) {
         (Some(dir), _) => dir.to_owned(),

@@ -33,7 +33,7 @@ pub struct Sqlite {
 /// Opens or creates the database in `dir`, with `journal_mode=WAL` and `synchronous=FULL`.
 ///
 /// # Errors
-/// If it can't be opened.
+/// If SQLite can't open the database.
 pub fn open(dir: &Path) -> Result<Connection> {
     let db = Connection::open(dir.join(DATABASE_FILE)).context("cannot open a database of SQLite's")?;
     let mode: String = db.query_row("PRAGMA journal_mode = WAL", [], |row| row.get(0))?;
@@ -49,7 +49,7 @@ impl Sqlite {
     /// Opens the database in `dir`, and starts its thread.
     ///
     /// # Errors
-    /// If it can't be opened.
+    /// If SQLite can't open the database.
     pub fn start(dir: &Path) -> Result<Self> {
         let db = open(dir)?;
         let (jobs, queue) = channel();
@@ -60,7 +60,7 @@ impl Sqlite {
     /// Writes one key, durably, in a transaction of its own.
     ///
     /// # Errors
-    /// If it refuses.
+    /// If SQLite fails to write the key.
     pub async fn put(&self, key: String, value: Vec<u8>) -> Result<()> {
         let (done, answer) = oneshot::channel();
         let sent = self.jobs.as_ref().map(|jobs| jobs.send(PutRequest { key, value, done }));
@@ -89,7 +89,7 @@ fn serve(db: &Connection, queue: &Receiver<PutRequest>) {
 /// Writes many rows, thousands per transaction.
 ///
 /// # Errors
-/// If it refuses.
+/// If SQLite fails to write a row or to commit.
 pub fn fill(db: &mut Connection, rows: impl Iterator<Item = (String, Vec<u8>)>) -> Result<()> {
     let mut rows = rows.peekable();
     while rows.peek().is_some() {
@@ -108,7 +108,7 @@ pub fn fill(db: &mut Connection, rows: impl Iterator<Item = (String, Vec<u8>)>) 
 /// The value of a key.
 ///
 /// # Errors
-/// If it can't be read.
+/// If the query fails.
 pub fn get(db: &Connection, key: &str) -> Result<Option<Vec<u8>>> {
     let value = db.query_row("SELECT value FROM kv WHERE key = ?1", [key], |row| row.get(0));
     Ok(value.optional()?)
@@ -118,7 +118,7 @@ pub fn get(db: &Connection, key: &str) -> Result<Option<Vec<u8>>> {
 /// that isn't in the database file yet is in its log.
 ///
 /// # Errors
-/// If they can't be copied.
+/// If a file can't be copied.
 ///
 pub fn copy_of_files(from: &Path, to: &Path) -> Result<Vec<PathBuf>> {
     let mut copied = Vec::new();

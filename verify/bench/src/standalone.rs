@@ -11,10 +11,10 @@ use tempfile::TempDir;
 
 /// Start-up time limit.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// Polling interval.
+/// Interval at which the daemon's socket is looked for.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The daemon. It is killed when this is dropped.
+/// A daemon process without peers, which is killed when this is dropped.
 #[derive(Debug)]
 pub struct Standalone {
     binaries: Binaries,
@@ -30,7 +30,7 @@ impl Standalone {
     /// Starts a daemon with its data in `data` and these additional flags, without waiting for it.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// If the daemon's process can't be started.
     pub fn start(binaries: &Binaries, data: &Path, flags: &[String]) -> Result<Self> {
         // A short path, because it contains a socket.
         let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
@@ -42,20 +42,20 @@ impl Standalone {
         Ok(Standalone { binaries, data, flags, child, runtime, sockets })
     }
 
-    /// Its process id.
+    /// The daemon's process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Its data directory.
+    /// The daemon's data directory.
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Waits until its socket exists, and returns connections to it.
+    /// Waits until the daemon's API socket exists, and returns a pool of connections to it.
     ///
     /// # Errors
-    /// If it ends, or takes too long.
+    /// If the daemon exits, or exceeds the start-up time limit.
     pub async fn connections(&mut self) -> Result<Connections> {
         let begun = Instant::now();
         loop {
@@ -70,17 +70,17 @@ impl Standalone {
         }
     }
 
-    /// Kills it with `SIGKILL`, and waits for its end.
+    /// Kills the daemon with `SIGKILL`, and waits for the process to end.
     pub fn kill_9(&mut self) {
-        // Both fail only if the process has already ended.
+        // `kill` and `wait` fail only if the process has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Restarts it, without waiting for it.
+    /// Restarts the daemon, without waiting until it is ready.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// If the daemon's process can't be started.
     pub fn restart(&mut self) -> Result<()> {
         self.kill_9();
         self.child = spawn(&self.binaries, &self.data, &self.flags, &self.sockets)?;

@@ -21,9 +21,9 @@ use tun_rs::{DeviceBuilder, SyncDevice};
 
 /// Set for the program in its own namespace.
 const IN_NAMESPACE_ENV: &str = "CHINWAG_BENCH_ENCLOSED";
-/// The argument that starts the program as the carrier.
+/// The argument that starts the program as the carrier, the process that delays packets.
 pub const CARRY: &str = "__carry";
-/// Printed by the carrier when the device exists.
+/// Printed by the packet-delaying process when the device exists.
 const READY_LINE: &str = "ready";
 /// The device, which exists in our namespace only.
 const DEVICE: &str = "cw0";
@@ -33,9 +33,9 @@ const NETWORK: &str = "10.77.0.0/16";
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 /// The largest packet, as on Ethernet.
 const MTU: u16 = 1_500;
-/// Packets queued between the kernel and the carrier: enough for 64 members that all send at once.
+/// Packets queued between the kernel and the delaying process: enough for 64 members that all send at once.
 const QUEUE_PACKETS: u32 = 10_000;
-/// Packets in flight. Beyond this the carrier stops reading, and the kernel drops packets.
+/// Packets in flight. Beyond this the delaying process stops reading, and the kernel drops packets.
 const IN_FLIGHT_MAX: usize = 100_000;
 
 /// Restarts this program in its own network namespace, unless it is in one already. `Some` is the exit code of that
@@ -60,7 +60,7 @@ pub fn enter_namespace() -> Result<Option<ExitCode>> {
     Ok(Some(ExitCode::from(code)))
 }
 
-/// The delaying network. Dropping it ends the carrier; the namespace ends with this process.
+/// The delaying network. Dropping it ends the delaying process; the namespace ends with this process.
 #[derive(Debug)]
 pub struct Wire(Child);
 
@@ -68,7 +68,7 @@ impl Wire {
     /// Sets up the network in a namespace that no other program uses.
     ///
     /// # Errors
-    /// If this isn't [such a namespace](enclose), or the system refuses.
+    /// If this isn't [such a namespace](enter_namespace), or the system refuses.
     pub fn start(round_trip: Duration) -> Result<Self> {
         ensure!(std::env::var_os(IN_NAMESPACE_ENV).is_some(), "a wire needs a network namespace of its own");
         let program = std::env::current_exe().context("cannot tell which program this is")?;
@@ -95,7 +95,7 @@ impl Wire {
 
 impl Drop for Wire {
     fn drop(&mut self) {
-        // Both fail only if the process has already ended.
+        // `kill` and `wait` fail only if the process has already ended.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -143,8 +143,7 @@ struct InFlight {
 
 const UNPOISONED: &str = "nothing panics while it holds the packets";
 
-/// The carrier: the main function of the process whose first argument is [`CARRY`]. It ends when its standard input
-/// closes.
+/// The main function of the packet-delaying process, whose first argument is [`CARRY`]. It ends when its standard input closes.
 ///
 /// # Errors
 /// If there is no device.

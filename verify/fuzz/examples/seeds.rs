@@ -283,7 +283,7 @@ impl Scenario {
     }
 }
 
-/// `gossip-push` and the like.
+/// The name of a frame's kind, such as `gossip-push`.
 fn frame_kind_name(lane: Lane, bytes: &[u8]) -> String {
     let frame = wire::decode(lane, bytes).expect("a node's own frame decodes");
     let shown = match &frame {
@@ -308,7 +308,7 @@ fn write_frame_seeds(scenarios: &[(&'static str, (Vec<u8>, FramesByKind))]) {
     }
 }
 
-/// Values that mutations wouldn't find: ids, and their first bytes.
+/// Writes the fuzzer's dictionary of values that mutations wouldn't find: ids, and their first bytes.
 fn write_dictionary() {
     let mut lines = String::from(
         "# The ids of the nodes in the scripts, and the overlay's. Made by examples/seeds.rs.\n",

@@ -13,7 +13,7 @@ fuzz_target!(|bytes: &[u8]| {
     assert!(!matches || key.starts_with(parsed.prefix()), "a scan begins at the prefix");
 });
 
-/// The definition, by dynamic programming: which prefixes of the key each prefix of the pattern matches.
+/// Reference matcher, by dynamic programming: which prefixes of the key each prefix of the pattern matches.
 fn matches_by_definition(pattern: &str, key: &str) -> bool {
     let key: Vec<char> = key.chars().collect();
     let mut matched = vec![false; key.len() + 1];

@@ -12,9 +12,9 @@ use std::sync::LazyLock;
 
 /// The wall clock of all samples.
 pub const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
-/// The node that reads.
+/// The number of the node that receives the fuzzed input.
 pub const ME: u8 = 1;
-/// Its peers: two members admitted by an admin, a reader, and one without a grant of this overlay.
+/// The peers of that node: two members admitted by an admin, a reader, and one without a grant of this overlay.
 pub const PEERS: [u8; 4] = [2, 3, 4, 5];
 /// The peer whose role is reader.
 pub const READER: u8 = 4;
@@ -34,7 +34,7 @@ pub fn id(n: u8) -> NodeId {
     IDS[usize::from(n % 10)]
 }
 
-/// The overlay.
+/// The id of the samples' overlay.
 pub fn overlay() -> OverlayId {
     OverlayId::of_root(&id(9))
 }
@@ -86,7 +86,7 @@ pub fn replica(n: u8) -> ReplicaId {
     ReplicaId { node: id(n), generation: Generation::new(u64::from(n) + 1) }
 }
 
-/// A value.
+/// `text` as a stored value.
 pub fn value(text: &str) -> Value {
     Value::new(text.as_bytes()).expect("a short value")
 }
@@ -142,12 +142,12 @@ pub fn clock() -> Clock {
     clock
 }
 
-/// A digest.
+/// A sample digest, determined by `n`.
 pub fn digest(n: u8) -> Digest {
     Digest::of("sample", &[n])
 }
 
-/// An invite.
+/// A sample invite.
 pub fn invite() -> Invite {
     Invite {
         overlay_name: "home".parse().expect("a name"),

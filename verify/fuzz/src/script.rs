@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// When each script begins.
 pub const START: Moment = Moment::from_millis(1_000);
-/// Frames of the node that can come back.
+/// Number of the node's sent frames that are kept, so that a peer can echo them.
 const ECHOES_MAX: usize = 64;
 /// Maximum number of steps, so that every script ends soon.
 const STEPS_MAX: usize = 256;
@@ -184,7 +184,7 @@ fn step(bytes: &mut &[u8]) -> Option<Step> {
 enum Disk {
     Fast,
     Broken,
-    /// It answers when it becomes fast or broken.
+    /// The disk holds its answers until it becomes fast or broken.
     Slow,
 }
 

@@ -38,7 +38,7 @@ const WARM_UP_OPERATIONS: u64 = 64;
 const RECORDS: u64 = 500;
 /// Concurrency of the unmeasured operations.
 const PREPARE_CONCURRENCY: usize = 32;
-/// Time limit for them.
+/// Time limit for the unmeasured operations.
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Duration of the idle measurement.
 const IDLE_MEASUREMENT_TIME: Duration = Duration::from_secs(2);

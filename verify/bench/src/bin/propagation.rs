@@ -57,7 +57,7 @@ struct Args {
     json: bool,
 }
 
-/// The measured times.
+/// The measured delays until a write is visible at the other daemons.
 #[derive(Debug, Default)]
 struct PropagationTimes {
     acknowledged: Latencies,

@@ -230,7 +230,7 @@ struct CommonArgs {
     json: bool,
 }
 
-/// A number within bounds.
+/// A parser for a numeric argument from `least` to `most`.
 fn bounded_number_parser(
     least: u64,
     most: u64,

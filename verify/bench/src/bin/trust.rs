@@ -31,7 +31,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 /// Time limit for each step.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// Duration of one turn of a measurement.
+/// Duration of one turn: the compared cases are measured alternately.
 const TURN_DURATION: Duration = Duration::from_secs(1);
 const MS: Duration = Duration::from_millis(1);
 
@@ -226,7 +226,7 @@ async fn measure_flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures>
     Ok(figures.collect())
 }
 
-/// A full bundle with a valid signature.
+/// A message with a full bundle (a signed run of log entries) whose signature is valid.
 async fn signed_bundle_message(member: &Handle) -> Result<Message> {
     let overlay = member.overlay().await?.context("the daemon has no overlay")?.overlay();
     let author = Keypair::from_secret([7; 32]);

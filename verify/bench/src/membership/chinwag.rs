@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The start of [`Hosts`]' clock.
+/// The reading of [`Hosts`]' virtual clock when a simulation starts.
 const EPOCH: Moment = Moment::from_millis(1_000);
 /// Delay of the timers of a real process, in microseconds.
 const TIMER_LATE_US: std::ops::Range<u64> = 50..1_000;
@@ -40,7 +40,7 @@ pub struct Chinwag {
     nodes: Vec<Node>,
     /// Serial number of connections and dials.
     serial: u64,
-    /// Frames that met a cut and will be retransmitted.
+    /// Frames that a partition has blocked, and that will be retransmitted.
     held: BTreeMap<(usize, usize), PartitionedFrames>,
     ledger: Ledger,
     traffic: Traffic,
@@ -55,7 +55,7 @@ pub struct Chinwag {
 struct Node {
     ends: BTreeMap<usize, ConnectionEnd>,
     dials: BTreeMap<usize, u64>,
-    /// Its host is gone: nothing answers.
+    /// The member's host is gone: nothing answers.
     has_vanished: bool,
     paused_at: Moment,
 }

@@ -184,7 +184,7 @@ impl Overlay for ChitchatOverlay {
         self.ledger.mark_dead(member);
     }
 
-    /// For datagrams this equals a vanished host.
+    /// With a datagram transport, a killed process looks like a vanished host.
     fn kill(&mut self, member: usize) {
         self.vanish(member);
     }

@@ -30,7 +30,7 @@ const STALL_GAP_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
 /// Number of members that are also timed alone.
 const REPLAYED_MEMBERS: usize = 8;
 
-/// An experiment.
+/// A fault scenario that is applied to an overlay, with its parameters.
 #[derive(Debug, Clone, Copy)]
 pub enum Experiment {
     /// Members crash.
@@ -41,17 +41,17 @@ pub enum Experiment {
         gone: Part,
         /// Whether only the processes die, and their hosts survive.
         kill: bool,
-        /// A longer run counts as incomplete.
+        /// Time limit for detection; a longer run counts as incomplete.
         limit: Duration,
     },
     /// All other members join through the first one, at once.
     Join {
-        /// A longer run counts as incomplete.
+        /// Time limit for the join; a longer run counts as incomplete.
         limit: Duration,
     },
     /// An idle overlay.
     Steady {
-        /// Duration.
+        /// Duration of the idle measurement.
         lasts: Duration,
     },
     /// Some members stall repeatedly.
@@ -65,7 +65,7 @@ pub enum Experiment {
     Partition {
         /// Number of members cut off, including the first one.
         split: Part,
-        /// Duration.
+        /// Duration of the partition.
         lasts: Duration,
     },
 }
@@ -121,7 +121,7 @@ fn measure_crashes(
     runs
 }
 
-/// Runs until the condition holds. Returns whether it does.
+/// Runs until the condition holds. Returns whether the condition held within `limit`.
 fn run_until(overlay: &mut dyn Overlay, limit: Duration, holds: impl Fn(&Ledger) -> bool) -> bool {
     let end = overlay.now() + limit;
     while !holds(overlay.ledger()) {
@@ -274,7 +274,7 @@ fn measure_idle_overlay(nodes: usize, lasts: Duration, overlay: &mut dyn Overlay
     run
 }
 
-/// The mean without the slowest thousandth, in which the kernel scheduled other processes.
+/// The mean of `times` without the slowest thousandth, in which the kernel scheduled other processes.
 fn mean_without_interruptions(times: &[u32]) -> Option<f64> {
     let mut times = times.to_vec();
     times.sort_unstable();
@@ -295,7 +295,7 @@ fn measure_stalls(
 ) -> Run {
     let begun = overlay.now();
     let stalling_count = Part::Share(STALLING_SHARE).of(nodes);
-    // The next change of each member, and its time. The first stall interrupts a normal period.
+    // When each member next stalls or resumes. The first stall interrupts a normal period.
     let mut next: Vec<(Duration, bool)> = (0..stalling_count)
         .map(|_| (begun + Duration::from_millis(rng.random_range(0..=*STALL_GAP_MS.end())), true))
         .collect();

@@ -3,8 +3,8 @@
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-/// The distribution of one figure over the runs. Percentiles are measured values: the smallest that is not exceeded by
-/// this share of runs. With fewer than 100 runs, `p99` is the maximum.
+/// The distribution of one figure (a named measurement) over the runs. Percentiles are measured values: the smallest
+/// that is not exceeded by this share of runs. With fewer than 100 runs, `p99` is the maximum.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Spread {
     /// 50 % of the runs are at most this.
@@ -25,7 +25,7 @@ impl Spread {
     }
 }
 
-/// The figures of one run.
+/// The figures (named measurements) of one run.
 #[derive(Debug, Clone, Default)]
 pub struct Run {
     /// Figures with a distribution. `None` if the run didn't reach the event.
@@ -64,7 +64,7 @@ impl Figures {
         figures
     }
 
-    /// All names, first those with a distribution.
+    /// The names of all figures, first those with a distribution.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.spreads.iter().map(|(name, _)| *name).chain(self.sums.iter().map(|(name, _)| *name))
     }
@@ -79,7 +79,7 @@ impl Figures {
         self.sums.iter().find(|(n, _)| *n == name).map(|(_, sum)| *sum)
     }
 
-    /// As JSON; `null` for a figure that no run reached.
+    /// The figures as a JSON object; `null` for a figure that no run has a value for.
     pub fn json(&self) -> Map<String, Value> {
         let rounded = |spread: &Spread| Spread {
             median: round(spread.median),
@@ -111,7 +111,7 @@ fn round(value: f64) -> f64 {
     (value * 1e6).round() / 1e6
 }
 
-/// Integers without a decimal point.
+/// A JSON number; integers have no decimal point.
 fn number(value: f64) -> Value {
     if value.fract() == 0.0 && value.abs() < 1e15 { json!(value as i64) } else { json!(value) }
 }

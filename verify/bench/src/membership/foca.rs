@@ -104,7 +104,7 @@ struct Node {
     foca: Member,
     machine: Machine,
     inbox: Vec<Vec<u8>>,
-    /// Timers that expired while it was stopped.
+    /// Timers that expired while the member was paused.
     late: Vec<(Moment, SimEvent)>,
 }
 
@@ -296,7 +296,7 @@ impl Overlay for FocaOverlay {
         self.ledger.mark_dead(member);
     }
 
-    /// For datagrams this equals a vanished host.
+    /// With a datagram transport, a killed process looks like a vanished host.
     fn kill(&mut self, member: usize) {
         self.vanish(member);
     }

@@ -1,18 +1,19 @@
-//! The beliefs of all members about each other, updated with each change, so that the members needn't be polled.
+//! The state (alive, suspect or down) that each member assigns to each other member, called its belief. Updated with
+//! each change, so that the members needn't be polled.
 
 use std::time::Duration;
 
-/// A member's belief about another.
+/// The state that one member assigns to another in its view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Belief {
-    /// Never heard of it.
+    /// The member has never heard of the other.
     #[default]
     Unknown,
-    /// Alive.
+    /// The other member is considered alive.
     Alive,
-    /// Suspected.
+    /// The other member is suspected.
     Suspect,
-    /// Dead.
+    /// The other member is considered dead.
     Down,
 }
 
@@ -29,7 +30,7 @@ impl Belief {
 /// A suspicion or a death verdict.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Accusation {
-    /// The time.
+    /// When the accusation was made.
     pub at: Duration,
     /// The accuser.
     pub by: usize,
@@ -42,13 +43,13 @@ pub struct Accusation {
 /// A false death: a running member was declared dead. Counted once until all members consider it alive again.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct FalseDeath {
-    /// The time.
+    /// When the member was declared dead.
     pub at: Duration,
     /// The running member.
     pub of: usize,
 }
 
-/// All beliefs of one overlay.
+/// The state that each member of one overlay assigns to each other member.
 #[derive(Debug)]
 pub struct Ledger {
     members: usize,
@@ -86,12 +87,12 @@ impl Ledger {
         }
     }
 
-    /// The current belief.
+    /// The state that member `by` currently assigns to member `of`.
     pub fn belief(&self, by: usize, of: usize) -> Belief {
         self.beliefs[by * self.members + of]
     }
 
-    /// Records a changed belief.
+    /// Records that member `by` has assigned a new state to member `of`.
     pub fn note(&mut self, at: Duration, by: usize, of: usize, belief: Belief) {
         let before = self.belief(by, of);
         if by == of || before == belief || self.dead[by] {
@@ -175,7 +176,7 @@ impl Ledger {
         self.alive_pairs == survivors * (survivors - 1) && self.wrong_belief_count() == 0
     }
 
-    /// Number of wrong beliefs of survivors about each other.
+    /// Number of pairs of survivors in which one doesn't consider the other alive.
     pub fn wrong_belief_count(&self) -> usize {
         let alive = |member: &usize| !self.dead[*member];
         let others = |by: usize| (0..self.members).filter(move |of| *of != by);
@@ -199,7 +200,7 @@ impl Ledger {
         self.ninety_nine_percent
     }
 
-    /// When all of them existed.
+    /// When all entries of all views first existed.
     pub fn views_complete_at(&self) -> Option<Duration> {
         self.complete
     }

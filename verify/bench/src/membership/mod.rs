@@ -2,8 +2,9 @@
 //!
 //! Each system is driven through its public interface, without changes: chinwag's state machine by its inputs and
 //! outputs, foca by its `Runtime`, chitchat by its `Transport` under tokio's paused clock. All use the same
-//! [`network`]: one-way latencies from one range, and the same loss, cuts, stalls and deaths. The members' beliefs are
-//! recorded in a [`ledger`], which the [`experiment`]s read; [`targets`] has the limits that chinwag should meet.
+//! [`network`]: one-way latencies from one range, and the same loss, partitions, stalls and deaths. The states that
+//! members assign to each other are recorded in a [`ledger`], which the [`experiment`]s read; [`targets`] has the
+//! limits that chinwag should meet.
 
 pub mod chinwag;
 pub mod chitchat;
@@ -30,7 +31,7 @@ pub trait Overlay {
     /// The time since the overlay began.
     fn now(&self) -> Duration;
 
-    /// Lets so much time pass.
+    /// Advances virtual time by `time`.
     fn run(&mut self, time: Duration);
 
     /// The host of a member vanishes: nothing answers, and no peer is notified.
@@ -42,19 +43,19 @@ pub trait Overlay {
     /// Suspends the process of a member. Arriving packets are queued.
     fn pause(&mut self, member: usize);
 
-    /// Resumes it with the queued packets.
+    /// Resumes a paused member, which receives its queued packets.
     fn resume(&mut self, member: usize);
 
     /// Cuts all links between the members before `boundary` and the others.
     fn partition(&mut self, boundary: usize);
 
-    /// Repairs these links.
+    /// Ends the partition.
     fn heal(&mut self);
 
     /// Which suspicions this system reports.
     fn suspicions(&self) -> Suspicions;
 
-    /// The current beliefs.
+    /// The states that the members currently assign to each other.
     fn ledger(&self) -> &Ledger;
 
     /// Records all inputs of these members. Must be called before any member starts.
@@ -76,11 +77,11 @@ pub trait Overlay {
 /// The suspicions that a system reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suspicions {
-    /// All, however a member learned of them.
+    /// All suspicions, however a member learned of them.
     All,
-    /// Only those of members that missed an answer themselves.
+    /// Only the suspicions of members that missed an answer themselves.
     Found,
-    /// It has none.
+    /// The system has no suspect state.
     None,
 }
 
@@ -110,8 +111,8 @@ impl Traffic {
         self.encoding += took;
     }
 
-    /// Records a decoded message. It was handled if `handle_ns` is longer than `timed`, and the resulting messages were
-    /// encoded.
+    /// Adds `decoding` and the encoding time of the resulting messages to the handling time at index `timed` of
+    /// `handle_ns`. Does nothing if the message wasn't handled, so that this index doesn't exist.
     fn add_codec(&mut self, timed: usize, decoding: Duration) {
         if let Some(handling) = self.handle_ns.get(timed) {
             let codec = u32::try_from((decoding + self.encoding).as_nanos()).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! The network that all systems share: latency, loss, and a cut through it.
+//! The simulated network that all systems share: latency, packet loss and partitions.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -107,7 +107,7 @@ impl Network {
     }
 }
 
-/// The time between the repair of a cut that lasted `cut_for`, and the next retransmission of a stream.
+/// The time from the start of a partition that lasts `cut_for` until a stream's first retransmission after it.
 pub fn first_retry_after(cut_for: Duration) -> Duration {
     let (mut waited, mut wait) = (FIRST_RETRANSMISSION_DELAY, FIRST_RETRANSMISSION_DELAY);
     while waited < cut_for {

@@ -32,11 +32,11 @@ impl fmt::Display for System {
 /// The speed of the failure detectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Speed {
-    /// Five times a second.
+    /// Five probes a second.
     Fast,
-    /// Once a second.
+    /// One probe a second.
     Lan,
-    /// Every two seconds (foca: every five, as its own configuration for this has it).
+    /// One probe every two seconds (foca: every five, as in its WAN configuration).
     Wan,
 }
 
@@ -73,7 +73,7 @@ pub struct Setting {
     pub delivery: Delivery,
 }
 
-/// A share, written `20%`.
+/// A fraction, written as a percentage: `20%`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Share(pub f64);
 
@@ -94,9 +94,9 @@ impl FromStr for Share {
 /// Some of the members: a number or a share.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Part {
-    /// A number.
+    /// An absolute number of members.
     Count(usize),
-    /// A share of all.
+    /// A fraction of all members.
     Share(f64),
 }
 
@@ -124,7 +124,7 @@ impl FromStr for Part {
     }
 }
 
-/// A time, written `500ms`, `60s` or `10m`.
+/// A duration, written `500ms`, `60s` or `10m`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
 
@@ -149,12 +149,12 @@ impl FromStr for Span {
     }
 }
 
-/// A range of times, written `1-5s`.
+/// The range of a stall's duration, written `1-5s`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stall {
-    /// The shortest.
+    /// The shortest stall.
     pub shortest: Duration,
-    /// The longest.
+    /// The longest stall.
     pub longest: Duration,
 }
 

@@ -63,7 +63,7 @@ fn format_target_results(name: &str, targets: &[Target]) -> String {
     words.join(", ")
 }
 
-/// Integers in full, other numbers with about three digits.
+/// Formats integers in full, other numbers with about three digits.
 fn format_number(value: f64) -> String {
     if value.fract() == 0.0 { format!("{value:.0}") } else { report::number(value) }
 }

@@ -10,17 +10,17 @@ use std::time::Duration;
 /// Below this number of members a crash can't be confirmed quickly, and the target is only that it is detected.
 const CONFIRMING_NODES_MIN: usize = 6;
 
-/// The value that a target refers to.
+/// The statistic of a figure that a target limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Statistic {
     /// The median of all runs.
     Median,
-    /// The 99th percentile.
+    /// The 99th percentile of all runs.
     P99,
-    /// The largest.
+    /// The maximum of all runs.
     Max,
-    /// The sum.
+    /// The sum over all runs.
     Sum,
 }
 
@@ -29,7 +29,7 @@ pub enum Statistic {
 pub struct Target {
     /// The figure's name.
     pub figure: &'static str,
-    /// The value that the target refers to.
+    /// The statistic that the target limits.
     pub of: Statistic,
     /// The maximum, or the minimum for the number of complete runs.
     pub limit: f64,

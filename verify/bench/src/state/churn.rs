@@ -21,7 +21,7 @@ use std::time::Instant;
 const KEYS_PER_REQUEST: usize = 250;
 /// Number of samples.
 const SAMPLES: usize = 80;
-/// Maximum ratio of the end to the second quarter, in which the log has reached its final size.
+/// Maximum ratio of the peak use in a run's last quarter to that in its second, when the log has reached its final size.
 const GROWTH_MAX: f64 = 1.05;
 const MIB: f64 = 1_048_576.0;
 
@@ -36,7 +36,7 @@ pub struct Options {
     pub value_bytes: usize,
     /// Type of file system.
     pub store: Store,
-    /// The directory.
+    /// Directory for the daemon's data.
     pub dir: Option<PathBuf>,
     /// Directory of chinwag's binaries.
     pub bin_dir: Option<PathBuf>,

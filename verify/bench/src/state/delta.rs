@@ -74,7 +74,8 @@ fn run_count(options: &Options, differ: usize) -> usize {
     options.runs.min(WRITES_MAX / differ.max(1)).max(1)
 }
 
-/// Two replicas that have all keys and have exchanged their clocks. Only the second receives the phantoms' writes.
+/// Two replicas that have all keys and have exchanged their clocks. Only the second receives the writes of phantoms
+/// (members that aren't simulated).
 pub(super) fn synchronised_pair(workload: &mut Workload, config: Config, in_log: bool) -> Result<World> {
     let base = workload.write(0..workload.keys())?;
     workload.next_generation();
@@ -100,7 +101,7 @@ pub(super) fn synchronised_pair(workload: &mut Workload, config: Config, in_log:
     Ok(world)
 }
 
-/// Pushes the phantoms' writes to the second replica only.
+/// Pushes the writes of phantoms (members that aren't simulated) to the second replica only.
 pub(super) fn push_to_second_replica(world: &mut World, entries: &[Arc<chinwag_crdt::Entry>]) -> Result<()> {
     world.rules.gossip_lane = false;
     let mut by_writer: std::collections::BTreeMap<_, Vec<_>> = std::collections::BTreeMap::new();
@@ -172,7 +173,7 @@ fn measure_chitchat(options: &Options) -> Result<Column> {
         }
         let tally = pair.take_cost_counters();
         compute.extend(tally.answering.get("syn_ack").into_iter().flatten().map(|time| us(*time)));
-        // It sends one datagram per exchange; the rest takes further exchanges.
+        // chitchat sends one datagram per exchange; the rest takes further exchanges.
         let mut exchanges = 0;
         while !pair.are_equal(options.writers) {
             pair.exchange(true)?;

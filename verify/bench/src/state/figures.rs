@@ -6,16 +6,16 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// A figure, named with its unit: a single value, or a distribution.
+/// A measured quantity, named with its unit: a single value, or a distribution.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Figure {
-    /// Measured once, or a sum.
+    /// A value measured once, or a sum.
     One(f64),
-    /// From several runs.
+    /// A distribution over several runs.
     Spread(Spread),
 }
 
-/// The figures of one system.
+/// The figures (named measurements) of one system: a column of the printed table.
 #[derive(Debug, Clone, Default)]
 pub struct Column {
     figures: Vec<(String, Figure)>,
@@ -68,7 +68,7 @@ fn number(value: f64) -> Value {
     if rounded.fract() == 0.0 && rounded.abs() < 1e15 { json!(rounded as i64) } else { json!(rounded) }
 }
 
-/// The direction of a target.
+/// Whether a target's limit is a maximum or a minimum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Bound {
@@ -78,7 +78,7 @@ pub enum Bound {
     AtLeast,
 }
 
-/// The value that a target refers to.
+/// The statistic of a figure that a target limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Statistic {
@@ -93,9 +93,9 @@ pub enum Statistic {
 pub struct Target {
     /// The figure's name.
     pub figure: String,
-    /// The value that the target refers to.
+    /// The statistic that the target limits.
     pub of: Statistic,
-    /// The direction.
+    /// Whether the limit is a maximum or a minimum.
     pub bound: Bound,
     /// The limit.
     pub limit: f64,
@@ -110,7 +110,7 @@ pub struct Target {
 pub struct ExperimentResults {
     /// Parameters of the run, for people and for repeating it.
     pub details: Vec<(&'static str, Value)>,
-    /// chinwag first.
+    /// Each system's name and figures, chinwag first.
     pub columns: Vec<(&'static str, Column)>,
     /// The targets for chinwag.
     pub targets: Vec<Target>,
@@ -132,7 +132,7 @@ impl ExperimentResults {
         self.targets.push(Target { figure, of, bound, limit, measured, met });
     }
 
-    /// The systems as one object.
+    /// The figures of all systems as one JSON object.
     pub fn systems(&self) -> Value {
         let columns = self.columns.iter().map(|(name, column)| ((*name).to_owned(), column.json()));
         Value::Object(columns.collect())
@@ -191,7 +191,7 @@ impl ExperimentResults {
     }
 }
 
-/// Integers in full, other numbers with about three digits.
+/// Formats integers in full, other numbers with about three digits.
 fn format_number(value: f64) -> String {
     if value.fract() == 0.0 { format!("{value:.0}") } else { report::number(value) }
 }

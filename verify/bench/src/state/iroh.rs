@@ -20,7 +20,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// As long as iroh's ids, which are public keys.
+/// A peer id, as long as iroh's ids, which are public keys.
 type Peer = [u8; 32];
 /// Time between the starts of two members.
 const START_EVERY: Duration = Duration::from_millis(50);
@@ -39,7 +39,7 @@ enum SimEvent {
 
 struct World {
     now: Moment,
-    /// Its clock at the start.
+    /// The reading of iroh-gossip's clock at the start.
     origin: Instant,
     nodes: Vec<State<Peer, ChaCha8Rng>>,
     network: Network,
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    /// Adds a member that joins through these.
+    /// Adds a member that joins through the members in `joins`.
     fn add(&mut self, joins: Vec<usize>) -> Result<()> {
         let number = self.nodes.len();
         let rng = ChaCha8Rng::seed_from_u64(number as u64);

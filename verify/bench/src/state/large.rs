@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Full maps that are read in pages: more than fit one.
+/// Number of full maps that are read in pages: more than fit in one page.
 const MAPS: usize = 64;
-/// The length of `idle`, about that of a large request.
+/// Duration of the baseline without a request (the figure `idle`), about that of a large request.
 const IDLE_BASELINE_TIME: Duration = Duration::from_millis(5);
 
 /// Parameters.

@@ -119,7 +119,7 @@ async fn measure(options: &Options) -> Result<ExperimentResults> {
 struct OpenTimes {
     members: Vec<f64>,
     reads: Vec<f64>,
-    /// Processor time of the process until then, which excludes other activity of the machine.
+    /// Processor time of the process until it answers, which excludes other activity of the machine.
     processor: Vec<f64>,
 }
 
@@ -276,7 +276,7 @@ fn measure_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<Column> 
         ensure!(value == Some(options.value(options.middle_key_number())), "SQLite has lost a value");
         drop(db);
         for file in files {
-            // Its log is deleted when it is closed.
+            // SQLite deletes its write-ahead log when the database is closed.
             let _ = std::fs::remove_file(file);
         }
     }

@@ -111,7 +111,7 @@ impl Workload {
 /// The `n`-th key.
 ///
 /// # Errors
-/// If it is too long.
+/// If the key is too long.
 pub fn key(writers: usize, n: usize) -> Result<Key> {
     key_name(writers, n).parse().with_context(|| format!("key {n}"))
 }
@@ -119,7 +119,7 @@ pub fn key(writers: usize, n: usize) -> Result<Key> {
 /// A text as a value.
 ///
 /// # Errors
-/// If it is too long.
+/// If the text is too long for a value.
 pub fn as_value(text: &str) -> Result<Value> {
     Value::new(text.as_bytes()).context("a value that is too long")
 }
@@ -161,7 +161,7 @@ pub fn checkpoint(replica: &Replica) -> Checkpoint<CellStoreBuilder> {
     }
 }
 
-/// Signs for every writer. Signatures are checked before messages reach a `Gossip`.
+/// One signer for all writers. Signatures are checked before messages reach a `Gossip`.
 pub fn signer() -> Signer {
     Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]))
 }

@@ -164,7 +164,7 @@ impl World {
         number
     }
 
-    /// The time.
+    /// The current virtual time.
     pub fn now(&self) -> Moment {
         self.hosts.now()
     }
@@ -179,7 +179,7 @@ impl World {
         self.hosts.is_empty()
     }
 
-    /// A replica.
+    /// The gossip state machine of the replica with this index.
     pub fn gossip(&self, number: usize) -> &Gossip {
         self.hosts.core(number).expect("every replica runs")
     }
@@ -189,7 +189,7 @@ impl World {
         self.hosts.id(number)
     }
 
-    /// Passes the membership to all replicas: all of them, and these phantoms.
+    /// Sets each replica's member list: all replicas, and `phantoms`, which are members that aren't simulated.
     pub fn set_members(&mut self, phantoms: &[NodeId]) {
         let generations = (0..self.len()).map(|number| self.gossip(number).replica().me());
         let generations = generations.map(|me| (me.node, me.generation));

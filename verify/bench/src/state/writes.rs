@@ -193,7 +193,7 @@ async fn measure(options: &Options) -> Result<ExperimentResults> {
     drop(started.systems);
     let mut sheet = sheet(options, &turns, counted);
     for turn in turns {
-        // The list held all other references.
+        // The list of turns held all other references to the system.
         if let Some(System::Embedded(daemon)) = Arc::into_inner(turn.system) {
             daemon.stop().await;
         }

@@ -1,9 +1,9 @@
 //! Opening and closing of chinwag's simulated connections.
 //!
 //! A connection has three lanes in each direction. As *streams*, a lost frame arrives late, and delays the frames
-//! behind it on its lane. A frame that meets a cut is retransmitted with growing delays, and arrives after the cut is
-//! repaired, unless the connection has been closed by then. As *datagrams*, the probe and gossip lanes lose the frames
-//! that the network loses, and keep their order.
+//! behind it on its lane. A frame that meets a partition is retransmitted with growing delays, and arrives after the
+//! partition ends, unless the connection has been closed by then. As *datagrams*, the probe and gossip lanes lose the
+//! frames that the network loses, and keep their order.
 
 use super::{Arrival, Chinwag};
 use crate::membership::network::first_retry_after;
@@ -27,7 +27,7 @@ pub(super) struct ConnectionEnd {
     last: [Moment; 3],
 }
 
-/// Frames from one member to another that met a cut, and the time of the first.
+/// Frames from one member to another that a partition has blocked, and the time of the first.
 pub(super) struct PartitionedFrames {
     since: Moment,
     frames: Vec<(Lane, Arrival)>,
@@ -137,7 +137,7 @@ impl Chinwag {
         self.hosts.put(at, to, arrival);
     }
 
-    /// After the cut: retransmits the delayed frames in order, at the next attempt.
+    /// After a partition: retransmits the blocked frames in order, at the next attempt.
     pub(super) fn retransmit_partitioned_frames(&mut self) {
         for ((from, to), held) in std::mem::take(&mut self.held) {
             let retry = held.since + first_retry_after(self.hosts.now().since(held.since));

@@ -30,7 +30,7 @@ impl Chinwag {
                     self.traffic.handled += 1;
                     self.receive(from, to, *message, bytes);
                 } else if self.nodes[from].ends.get(&to).is_some_and(|end| end.connection == connection) {
-                    // A frame on a connection that this end doesn't have is answered with its end.
+                    // If the receiver doesn't know the frame's connection, the sender is told that the connection has ended.
                     let ended = Arrival::Ended { peer: to, connection, reason: DisconnectCause::Closed };
                     self.transmit_frame(to, from, Lane::Bulk, ended);
                 }
@@ -56,7 +56,7 @@ impl Chinwag {
     fn receive(&mut self, from: usize, to: usize, message: Message, bytes: Option<Vec<u8>>) {
         let from = self.id(from);
         let Some(bytes) = bytes else { return self.input(to, Input::Message { from, message }) };
-        // Frames of a view exchange are of the bulk lane; its limit covers the others.
+        // View exchanges use the bulk lane, whose frame size limit also covers the other lanes.
         let begun = Instant::now();
         let decoded = wire::decode(Lane::Bulk, &bytes);
         let decoding = begun.elapsed();

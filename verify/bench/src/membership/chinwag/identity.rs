@@ -13,7 +13,7 @@ pub struct Identities {
 }
 
 impl Identities {
-    /// So many of them.
+    /// Creates the identities of `count` members.
     pub fn new(count: usize) -> Self {
         let root = Keypair::from_secret([255; 32]);
         let identity = |n: usize| {
@@ -33,17 +33,17 @@ impl Identities {
         Identities { overlay: OverlayId::of_root(&root.id()), all: (0..count).map(identity).collect() }
     }
 
-    /// The overlay that they are of.
+    /// The id of the overlay that the members belong to.
     pub fn overlay(&self) -> OverlayId {
         self.overlay
     }
 
-    /// One of them.
+    /// The identity of the member with this index.
     pub fn identity(&self, member: usize) -> Identity {
         self.all[member].clone()
     }
 
-    /// Its id.
+    /// The node id of the member with this index.
     pub fn id(&self, member: usize) -> NodeId {
         self.all[member].keypair.id()
     }
