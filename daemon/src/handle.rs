@@ -222,8 +222,8 @@ impl Handle {
     /// Records the result of reloading the settings. A refusal is a health problem until a reload succeeds.
     pub(crate) fn record_reload_result(&self, refused: Option<&Failure>) {
         match refused {
-            None => self.state.reported().clear(ProblemKind::Config),
-            Some(why) => self.state.reported().report(Problem::new(
+            None => self.state.reported_problems().clear(ProblemKind::Config),
+            Some(why) => self.state.reported_problems().report(Problem::new(
                 ProblemKind::Config,
                 format!("the reloaded settings were refused, and the previous ones still apply: {why}"),
                 "correct the settings, then send the daemon SIGHUP",
@@ -288,7 +288,7 @@ impl Handle {
     /// Stops the daemon: notifies the other members, and closes the store. The node stays a member.
     pub async fn stop(self) {
         // If archiving fails after a client's leave request, the next start reports that the node has left.
-        let _ = self.end(StopMode::Stop).await;
+        let _ = self.shut_down(StopMode::Stop).await;
     }
 
     /// Hands over the data that only this node has, leaves the overlay permanently, erases the key, and stops.
@@ -297,7 +297,7 @@ impl Handle {
     /// If the hand-over fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<(), Failure> {
         let left = ops::leave::leave(&self.state, false, Some(timeout)).await.map(drop);
-        let ended = self.end(StopMode::Stop).await;
+        let ended = self.shut_down(StopMode::Stop).await;
         left.and(ended)
     }
 
@@ -314,7 +314,7 @@ impl Handle {
     }
 
     /// Stops the tasks and the engine. It fails only if the daemon has left its overlay and its data can't be archived.
-    pub(crate) async fn end(self, ending: StopMode) -> Result<(), Failure> {
+    pub(crate) async fn shut_down(self, ending: StopMode) -> Result<(), Failure> {
         self.tasks.shutdown().await;
         // Unlist the daemon first: its API has already stopped, and closing the engine takes a moment.
         self.state.registration().withdraw();

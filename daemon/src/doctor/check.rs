@@ -9,7 +9,7 @@ use chinwag_api::{Check, CheckQuery, CheckStatus, CheckedRecords, CheckedStore, 
 use std::path::Path;
 
 /// The most damaged rows or faults that one finding lists.
-const NAMED_MAX: usize = 4;
+const LISTED_ITEMS_MAX: usize = 4;
 
 const RESTART_HINT: &str =
     "chinwag restart: a start sets damaged rows aside, and other members send their content again";
@@ -38,7 +38,7 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
             let records = dht.and_then(Result::ok).map(|examined| examined.counts);
             Check::new(None, dir.to_owned(), None, records, findings)
         }
-        Some(examined) => report(None, dir, examined, dht, live),
+        Some(examined) => build_report(None, dir, examined, dht, live),
     })
 }
 
@@ -69,22 +69,22 @@ fn report_running(
     dht: RecordsResult,
     live: ReplicaSummary,
 ) -> Check {
-    let finding = compare(&examined, live);
-    report(Some(name), dir, examined, Some(dht), finding)
+    let finding = compare_with_replica(&examined, live);
+    build_report(Some(name), dir, examined, Some(dht), finding)
 }
 
 /// The examined DHT records, or the error of reading them.
 type RecordsResult = Result<ExaminedRecords, String>;
 
-fn report(
+fn build_report(
     name: Option<String>,
     dir: &Path,
     examined: ExaminedStore,
     dht: Option<RecordsResult>,
     live: Finding,
 ) -> Check {
-    let mut findings = vec![rows(&examined), log(&examined), cells(&examined)];
-    findings.extend(unrepaired(&examined));
+    let mut findings = vec![rows_finding(&examined), log_finding(&examined), cells_finding(&examined)];
+    findings.extend(unrepaired_finding(&examined));
     findings.push(live);
     findings.extend(dht.as_ref().map(records_finding));
     findings.extend(damaged_snapshots(dir));
@@ -146,14 +146,14 @@ fn damaged_snapshots(dir: &Path) -> Option<Finding> {
 
 /// Joins the first few items, and appends the number of remaining items plus `more`.
 fn list_first(items: &[String], more: usize) -> String {
-    let shown = items.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join("; ");
-    match items.len().saturating_sub(NAMED_MAX) + more {
+    let shown = items.iter().take(LISTED_ITEMS_MAX).cloned().collect::<Vec<_>>().join("; ");
+    match items.len().saturating_sub(LISTED_ITEMS_MAX) + more {
         0 => shown,
         more => format!("{shown}; and {more} more"),
     }
 }
 
-fn rows(examined: &ExaminedStore) -> Finding {
+fn rows_finding(examined: &ExaminedStore) -> Finding {
     let rows = &examined.counts;
     let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.invite_rows;
     if examined.bad.is_empty() {
@@ -164,7 +164,7 @@ fn rows(examined: &ExaminedStore) -> Finding {
     Finding::bad("rows", message, RESTART_HINT)
 }
 
-fn log(examined: &ExaminedStore) -> Finding {
+fn log_finding(examined: &ExaminedStore) -> Finding {
     let gaps: Vec<String> = examined
         .gaps
         .iter()
@@ -180,7 +180,7 @@ fn log(examined: &ExaminedStore) -> Finding {
     Finding::bad("log", format!("rows are missing at position {}", list_first(&gaps, 0)), RESYNC_HINT)
 }
 
-fn cells(examined: &ExaminedStore) -> Finding {
+fn cells_finding(examined: &ExaminedStore) -> Finding {
     let audit = &examined.audit;
     let faults: Vec<String> = audit.faults.iter().map(ToString::to_string).collect();
     if !faults.is_empty() {
@@ -200,7 +200,7 @@ fn plural(n: u64, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
-fn unrepaired(examined: &ExaminedStore) -> Option<Finding> {
+fn unrepaired_finding(examined: &ExaminedStore) -> Option<Finding> {
     let unrepaired = examined.counts.unrepaired;
     (unrepaired > 0).then(|| {
         let message =
@@ -214,7 +214,7 @@ fn unrepaired(examined: &ExaminedStore) -> Option<Finding> {
 }
 
 /// Compares the store with the replica in memory, at the same commit.
-fn compare(examined: &ExaminedStore, live: ReplicaSummary) -> Finding {
+fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Finding {
     let CheckedStore { position, keys, digest, clock_digest, .. } = examined.counts;
     let (live_digest, live_clock) = (live.state, live.clock);
     let live_keys = live.keys as u64;
@@ -251,7 +251,7 @@ mod tests {
         }
     }
 
-    fn live() -> ReplicaSummary {
+    fn live_summary() -> ReplicaSummary {
         ReplicaSummary { position: 3, clock: Digest::EMPTY, state: Digest::EMPTY, keys: 1 }
     }
 
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn a_store_that_matches_the_replica_in_memory_is_healthy() {
         let good = ["rows", "log", "cells", "live", "records"].map(|check| finding(check, CheckStatus::Good));
-        assert_eq!(check(healthy_store(), live()), (true, good.to_vec()));
+        assert_eq!(check(healthy_store(), live_summary()), (true, good.to_vec()));
     }
 
     #[test]
@@ -280,35 +280,47 @@ mod tests {
         };
         bad(
             ExaminedStore { bad: vec!["k: wrong".into()], ..healthy_store() },
-            live(),
+            live_summary(),
             finding("rows", CheckStatus::Bad),
         );
-        bad(ExaminedStore { gaps: vec![2..=2], ..healthy_store() }, live(), finding("log", CheckStatus::Bad));
+        bad(
+            ExaminedStore { gaps: vec![2..=2], ..healthy_store() },
+            live_summary(),
+            finding("log", CheckStatus::Bad),
+        );
         let counts = CheckedStore { unrepaired: 1, ..healthy_store().counts };
-        bad(ExaminedStore { counts, ..healthy_store() }, live(), finding("repair", CheckStatus::Warning));
+        bad(
+            ExaminedStore { counts, ..healthy_store() },
+            live_summary(),
+            finding("repair", CheckStatus::Warning),
+        );
         bad(
             ExaminedStore { checkpoint_agrees: Some(false), ..healthy_store() },
-            live(),
+            live_summary(),
             finding("cells", CheckStatus::Bad),
         );
         let audit = Audit { faults: vec![Fault::Clock], ..healthy_store().audit };
-        bad(ExaminedStore { audit, ..healthy_store() }, live(), finding("cells", CheckStatus::Bad));
-        bad(healthy_store(), ReplicaSummary { position: 4, ..live() }, finding("live", CheckStatus::Bad));
-        bad(healthy_store(), ReplicaSummary { keys: 2, ..live() }, finding("live", CheckStatus::Bad));
+        bad(ExaminedStore { audit, ..healthy_store() }, live_summary(), finding("cells", CheckStatus::Bad));
         bad(
             healthy_store(),
-            ReplicaSummary { state: Digest::of("test", b""), ..live() },
+            ReplicaSummary { position: 4, ..live_summary() },
+            finding("live", CheckStatus::Bad),
+        );
+        bad(healthy_store(), ReplicaSummary { keys: 2, ..live_summary() }, finding("live", CheckStatus::Bad));
+        bad(
+            healthy_store(),
+            ReplicaSummary { state: Digest::of("test", b""), ..live_summary() },
             finding("live", CheckStatus::Bad),
         );
         bad(
             healthy_store(),
-            ReplicaSummary { clock: Digest::of("test", b""), ..live() },
+            ReplicaSummary { clock: Digest::of("test", b""), ..live_summary() },
             finding("live", CheckStatus::Bad),
         );
     }
 
     #[test]
-    fn damaged_records_are_reported() {
+    fn damaged_dht_records_are_reported() {
         let status_of = |dht: RecordsResult| records_finding(&dht).status;
         let bad = ExaminedRecords { bad: vec!["a blob".into()], ..ExaminedRecords::default() };
         assert_eq!((status_of(Ok(bad)), status_of(Err("no".into()))), (CheckStatus::Bad, CheckStatus::Bad));

@@ -11,14 +11,14 @@ use std::time::Duration;
 /// A clock offset above this is an error instead of a warning, because leases and invites expire at noticeably wrong times.
 const SEVERE_OFFSET_MS: u64 = 5 * 60 * 1_000;
 /// The most members that one finding names.
-const NAMED_MAX: usize = 4;
+const LISTED_MEMBERS_MAX: usize = 4;
 
 /// Compares the local clock with the clocks of connected members. `readings` has each member's name and offset.
 pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     if readings.is_empty() {
         return Finding::unknown("clock", "not compared: no other member has connected yet");
     }
-    let mut off: Vec<&(String, ClockOffset)> = readings.iter().filter(|(_, d)| is_off(d)).collect();
+    let mut off: Vec<&(String, ClockOffset)> = readings.iter().filter(|(_, d)| is_clock_off(d)).collect();
     off.sort_by_key(|(_, d)| std::cmp::Reverse(min_offset_ms(d)));
     let agreeing = readings.len() - off.len();
     let Some((first, worst)) = off.first() else {
@@ -43,11 +43,11 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     } else {
         let mut clocks: Vec<String> = off
             .iter()
-            .take(NAMED_MAX)
+            .take(LISTED_MEMBERS_MAX)
             .map(|(name, d)| format!("{name}'s clock is {}", describe_offset(d)))
             .collect();
-        if off.len() > NAMED_MAX {
-            clocks.push(format!("{} more differ", off.len() - NAMED_MAX));
+        if off.len() > LISTED_MEMBERS_MAX {
+            clocks.push(format!("{} more differ", off.len() - LISTED_MEMBERS_MAX));
         }
         let clocks = clocks.join(", ");
         match agreeing {
@@ -67,7 +67,7 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
 /// Whether the local clock is wrong: there are at least two other clocks, and all differ from it in the same direction.
 pub(crate) fn is_local_clock_off(offsets: &[ClockOffset]) -> bool {
     let ahead = offsets.iter().filter(|offset| offset.ahead_ms > 0).count();
-    offsets.len() > 1 && (ahead == 0 || ahead == offsets.len()) && offsets.iter().all(is_off)
+    offsets.len() > 1 && (ahead == 0 || ahead == offsets.len()) && offsets.iter().all(is_clock_off)
 }
 
 /// The offset minus the measurement's error.
@@ -75,7 +75,7 @@ fn min_offset_ms(offset: &ClockOffset) -> u64 {
     offset.ahead_ms.unsigned_abs().saturating_sub(offset.error_ms.unwrap_or(0))
 }
 
-fn is_off(offset: &ClockOffset) -> bool {
+fn is_clock_off(offset: &ClockOffset) -> bool {
     min_offset_ms(offset) > CLOCK_AHEAD_MS_MAX
 }
 
@@ -88,7 +88,7 @@ fn describe_offset(offset: &ClockOffset) -> String {
 mod tests {
     use super::*;
 
-    fn summarize(readings: &[(&str, i64, Option<u64>)]) -> (CheckStatus, String) {
+    fn status_and_message(readings: &[(&str, i64, Option<u64>)]) -> (CheckStatus, String) {
         let age = Duration::from_secs(60);
         let reading = |&(name, ahead_ms, error_ms): &(&str, _, _)| {
             (name.to_owned(), ClockOffset { ahead_ms, error_ms, age })
@@ -101,9 +101,9 @@ mod tests {
 
     #[test]
     fn a_clock_offset_within_the_measurement_error_is_not_a_problem() {
-        assert_eq!(summarize(&[]).0, CheckStatus::Unknown);
-        assert_eq!(summarize(&[("beta", -120, Some(3))]).0, CheckStatus::Good);
-        assert_eq!(summarize(&[("beta", 900, Some(600))]).0, CheckStatus::Good);
+        assert_eq!(status_and_message(&[]).0, CheckStatus::Unknown);
+        assert_eq!(status_and_message(&[("beta", -120, Some(3))]).0, CheckStatus::Good);
+        assert_eq!(status_and_message(&[("beta", 900, Some(600))]).0, CheckStatus::Good);
     }
 
     #[test]
@@ -144,8 +144,11 @@ mod tests {
                 ),
             ),
         ] {
-            assert_eq!(summarize(readings), (status, expected));
+            assert_eq!(status_and_message(readings), (status, expected));
         }
-        assert_eq!(summarize(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0, CheckStatus::Bad);
+        assert_eq!(
+            status_and_message(&[("beta", i64::MIN, Some(0)), ("gamma", i64::MAX, None)]).0,
+            CheckStatus::Bad
+        );
     }
 }

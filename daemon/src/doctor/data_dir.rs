@@ -41,10 +41,10 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         }
     };
     let data_dir = DataDir::read_only(dir);
-    let mut findings = vec![directory(dir, &meta)];
-    findings.extend(disk(dir));
+    let mut findings = vec![directory_finding(dir, &meta)];
+    findings.extend(disk_findings(dir));
     findings.extend(databases::examine(dir));
-    findings.extend(settings(dir));
+    findings.extend(settings_finding(dir));
     let id = match data_dir.identity() {
         Ok(Some(key)) => {
             findings.push(Finding::good(
@@ -75,7 +75,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             let excluded = crate::engine::authorizer::stored_exclusion(&data_dir)
                 .map(|why| failure_finding("grant", &why));
             findings.extend(excluded.or_else(|| id.map(|id| examine_grant(&credentials, id))));
-            findings.push(root(&data_dir, credentials.overlay()));
+            findings.push(root_key_finding(&data_dir, credentials.overlay()));
             let members = crate::store::members::read(&data_dir.members_path(), credentials.overlay());
             findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
@@ -115,7 +115,7 @@ fn failure_finding(check: &str, failure: &Failure) -> Finding {
     finding
 }
 
-fn directory(dir: &Path, meta: &fs::Metadata) -> Finding {
+fn directory_finding(dir: &Path, meta: &fs::Metadata) -> Finding {
     let (access, me) = (Access::of(meta), User::current());
     let path = dir.display();
     if access.owner() != me && !me.is_superuser() {
@@ -133,7 +133,7 @@ fn directory(dir: &Path, meta: &fs::Metadata) -> Finding {
     Finding::good("data", format!("{path} is yours ({access})"))
 }
 
-fn disk(dir: &Path) -> Vec<Finding> {
+fn disk_findings(dir: &Path) -> Vec<Finding> {
     let mut findings = Vec::new();
     let free_space_hint = "free space on the disk, or move the data directory to another one";
     match free_bytes(dir) {
@@ -200,7 +200,7 @@ fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
     measured
 }
 
-fn settings(dir: &Path) -> Option<Finding> {
+fn settings_finding(dir: &Path) -> Option<Finding> {
     let path = dir.join("config.toml");
     if !path.exists() {
         return None;
@@ -216,7 +216,7 @@ fn settings(dir: &Path) -> Option<Finding> {
 }
 
 /// Reports whether the overlay's root key is on this disk.
-fn root(data_dir: &DataDir, overlay: OverlayId) -> Finding {
+fn root_key_finding(data_dir: &DataDir, overlay: OverlayId) -> Finding {
     match data_dir.root() {
         Ok(Some(root)) if OverlayId::of_root(&root.id()) == overlay => Finding::good(
             "root",

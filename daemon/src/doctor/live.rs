@@ -7,7 +7,7 @@ mod ports;
 use super::clocks;
 use crate::engine::{State, health};
 use crate::net::nat::Report;
-use crate::ops::members::{OFFLINE, isolation_problem};
+use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem};
 use crate::ops::status::NodeStats;
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{Address, NodeId, tag};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Age at which an mDNS announcement is stale. Members repeat it every five minutes, and one may be lost.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(660);
 /// The most peers that one finding names.
-const NAMED_MAX: usize = 3;
+const LISTED_PEERS_MAX: usize = 3;
 
 /// Another member, copied from the node's view.
 struct Peer {
@@ -69,32 +69,37 @@ pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
     let (peers, isolation, nat) = query.await?;
     let addresses = state.addresses();
     let names: BTreeMap<NodeId, String> = peers.iter().map(|peer| (peer.id, peer.name.clone())).collect();
-    findings.extend(members::forks(&gauges, &names));
+    findings.extend(members::fork_findings(&gauges, &names));
     let stats = NodeStats::query(&engine).await?;
-    findings.extend(members::online(stats.members.online(), stats.in_sync.of, stats.unreplicated_writes));
+    findings.extend(members::online_count_finding(
+        stats.members.online(),
+        stats.in_sync.of,
+        stats.unreplicated_writes,
+    ));
     if let Some(isolation) = isolation {
-        let is_offline = isolation.kind == OFFLINE;
-        findings.push(members::isolated(isolation));
-        findings.extend(ports::listeners(&addresses).await);
+        let is_offline = isolation.kind == OFFLINE_PROBLEM;
+        findings.push(members::isolation_finding(isolation));
+        findings.extend(ports::listener_findings(&addresses).await);
         if gauges.connections.is_empty() {
-            findings.push(members::connections(&peers, &gauges));
+            findings.push(members::connections_finding(&peers, &gauges));
         }
         if is_offline {
             // Further network findings would only be symptoms of being offline, and their hints would mislead.
             return Ok(findings);
         }
     } else {
-        findings.extend(peers.iter().filter_map(members::unhealthy));
-        findings.extend(members::down(&peers));
-        let (listen, udp) = tokio::join!(ports::listeners(&addresses), ports::udp(&peers, &gauges));
+        findings.extend(peers.iter().filter_map(members::health_tag_finding));
+        findings.extend(members::down_members_finding(&peers));
+        let (listen, udp) =
+            tokio::join!(ports::listener_findings(&addresses), ports::udp_findings(&peers, &gauges));
         findings.extend(listen);
-        findings.push(ports::inbound(&addresses, &gauges, &names));
-        findings.push(members::connections(&peers, &gauges));
+        findings.push(ports::inbound_connection_finding(&addresses, &gauges, &names));
+        findings.push(members::connections_finding(&peers, &gauges));
         findings.extend(members::stuck_exchanges(&gauges, &names));
         findings.extend(udp);
     }
     findings.extend(nat.finding());
-    let mut lan = lock(state.lan()).clone();
+    let mut lan = lock(state.mdns_status()).clone();
     let now = clock::now();
     lan.retain_unreachable(|(peer, heard)| {
         !gauges.connections.contains_key(peer) && now.since(*heard) < ANNOUNCEMENT_TTL

@@ -12,12 +12,12 @@ use tokio::time::timeout;
 /// The size of a probe. A QUIC server ignores shorter datagrams, to prevent amplification (RFC 9000, section 14.1).
 const DATAGRAM_BYTES: usize = 1_200;
 /// The payload of a full Ethernet packet of 1,500 bytes, less the headers of IP and UDP.
-const FULL_V4_BYTES: usize = 1_472;
-const FULL_V6_BYTES: usize = 1_452;
+const FULL_DATAGRAM_V4_BYTES: usize = 1_472;
+const FULL_DATAGRAM_V6_BYTES: usize = 1_452;
 const RESERVED_VERSION: [u8; 4] = [0x0a, 0x1a, 0x2a, 0x3a];
-const ID_BYTES: usize = 8;
+const CONNECTION_ID_BYTES: usize = 8;
 /// How often a probe is sent, because a single datagram may be lost.
-const ATTEMPTS: u32 = 2;
+const PROBE_ATTEMPTS: u32 = 2;
 /// The timeout for a probe's reply. It exceeds any round-trip time at which the overlay is usable.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 
@@ -29,16 +29,16 @@ pub(super) async fn probe(to: SocketAddr) -> io::Result<Option<Duration>> {
 /// Probes with a packet of 1,500 bytes. If an interface or a router reports a smaller MTU, the kernel fragments it. So a missing
 /// reply means that the path silently drops large packets.
 pub(super) async fn probe_full_size(to: SocketAddr) -> io::Result<Option<Duration>> {
-    probe_with_size(if to.is_ipv4() { FULL_V4_BYTES } else { FULL_V6_BYTES }, to).await
+    probe_with_size(if to.is_ipv4() { FULL_DATAGRAM_V4_BYTES } else { FULL_DATAGRAM_V6_BYTES }, to).await
 }
 
 async fn probe_with_size(datagram_bytes: usize, to: SocketAddr) -> io::Result<Option<Duration>> {
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(to).await?;
-    let source_id: [u8; ID_BYTES] = rand::random();
+    let source_id: [u8; CONNECTION_ID_BYTES] = rand::random();
     let datagram = probe_datagram(&source_id, &rand::random(), datagram_bytes);
-    for _ in 0..ATTEMPTS {
+    for _ in 0..PROBE_ATTEMPTS {
         let started = Instant::now();
         // A closed port makes either `send` or `recv` fail.
         let answered = async {
@@ -62,27 +62,27 @@ async fn probe_with_size(datagram_bytes: usize, to: SocketAddr) -> io::Result<Op
 }
 
 fn probe_datagram(
-    source_id: &[u8; ID_BYTES],
-    destination_id: &[u8; ID_BYTES],
+    source_id: &[u8; CONNECTION_ID_BYTES],
+    destination_id: &[u8; CONNECTION_ID_BYTES],
     datagram_bytes: usize,
 ) -> Vec<u8> {
     // A long header with the fixed bit. In an unknown version, the bytes after the connection ids have no meaning.
     let mut bytes = vec![0xc0];
     bytes.extend_from_slice(&RESERVED_VERSION);
-    bytes.push(ID_BYTES as u8);
+    bytes.push(CONNECTION_ID_BYTES as u8);
     bytes.extend_from_slice(destination_id);
-    bytes.push(ID_BYTES as u8);
+    bytes.push(CONNECTION_ID_BYTES as u8);
     bytes.extend_from_slice(source_id);
     bytes.resize(datagram_bytes, 0);
     bytes
 }
 
 /// Whether `bytes` is the reply to our probe: a long header with version zero, addressed to `source_id`.
-pub fn is_version_negotiation(bytes: &[u8], source_id: &[u8; ID_BYTES]) -> bool {
+pub fn is_version_negotiation(bytes: &[u8], source_id: &[u8; CONNECTION_ID_BYTES]) -> bool {
     bytes.first().is_some_and(|first| first & 0x80 != 0)
         && bytes.get(1..5) == Some(&[0; 4])
-        && bytes.get(5) == Some(&(ID_BYTES as u8))
-        && bytes.get(6..6 + ID_BYTES) == Some(source_id)
+        && bytes.get(5) == Some(&(CONNECTION_ID_BYTES as u8))
+        && bytes.get(6..6 + CONNECTION_ID_BYTES) == Some(source_id)
 }
 
 #[cfg(test)]

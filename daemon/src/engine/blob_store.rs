@@ -85,7 +85,8 @@ impl OverlayBlobStore {
         let (reader, cache) = (self.reader.clone(), self.cache.clone());
         runtime.spawn_blocking(move || {
             let key = RecordKey::Blob(hash);
-            let record = reader.get(&key.id()).ok().flatten().and_then(|stored| verified(stored, &key));
+            let record =
+                reader.get(&key.id()).ok().flatten().and_then(|stored| to_verified_record(stored, &key));
             let mut cache = lock(&cache);
             cache.in_flight.remove(&hash);
             if let Some(record) = record {
@@ -96,7 +97,7 @@ impl OverlayBlobStore {
 }
 
 /// Converts a stored entry to a record. Returns `None` if the record is corrupt or has expired.
-fn verified((entry, blob): crate::store::dht::StoredRecord, key: &RecordKey) -> Option<Record> {
+fn to_verified_record((entry, blob): crate::store::dht::StoredRecord, key: &RecordKey) -> Option<Record> {
     let record = entry.to_record(blob).filter(|record| record.key == *key)?;
     record.validate(clock::wall()).ok().map(ValidRecord::into_record)
 }
@@ -114,7 +115,7 @@ impl BlobStore for OverlayBlobStore {
         };
         match allow_read.then(|| self.reader.try_get(&key.id())).flatten() {
             Some(Ok(found)) => {
-                let record = verified(found?, key)?;
+                let record = to_verified_record(found?, key)?;
                 lock(&self.cache).insert(*hash, record.clone());
                 Some(record)
             }

@@ -35,13 +35,13 @@ pub(crate) struct Gauges {
 }
 
 /// The number of samples over which rates are computed.
-const SAMPLES: usize = 6;
+const RATE_SAMPLES: usize = 6;
 
 impl Gauges {
     /// Takes a sample for the rates; call it about once a second.
     pub(crate) fn sample(&mut self, now: Moment) {
         self.samples.push((now, [self.rounds, self.in_bytes, self.out_bytes]));
-        if self.samples.len() > SAMPLES {
+        if self.samples.len() > RATE_SAMPLES {
             self.samples.remove(0);
         }
         if let [(then, old), .., (_, new)] = self.samples.as_slice() {

@@ -172,7 +172,7 @@ impl Problems {
     pub(super) fn report_panic(&self, task: &'static str, message: &str, events: &EventSink) {
         let problem =
             Problem::new(ProblemKind::Task, format!("the task `{task}` panicked: {message}"), RESTART_HINT);
-        let (event, mut inner) = (unhealthy(std::slice::from_ref(&problem)), lock(&self.inner));
+        let (event, mut inner) = (unhealthy_event(std::slice::from_ref(&problem)), lock(&self.inner));
         inner.panics.insert(task, problem);
         inner.is_logged_unhealthy = true;
         events.emit(event);
@@ -185,7 +185,7 @@ impl Problems {
         let is_unhealthy = !all.is_empty() || !inner.panics.is_empty();
         if std::mem::replace(&mut inner.is_logged_unhealthy, is_unhealthy) != is_unhealthy {
             events.emit(if is_unhealthy {
-                unhealthy(all)
+                unhealthy_event(all)
             } else {
                 LogEvent::new(Level::Info, "daemon.healthy")
             });
@@ -205,7 +205,7 @@ impl Problems {
     }
 }
 
-fn unhealthy(problems: &[Problem]) -> LogEvent {
+fn unhealthy_event(problems: &[Problem]) -> LogEvent {
     let messages: Vec<&str> = problems.iter().map(Problem::message).collect();
     LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; "))
 }
@@ -226,7 +226,7 @@ pub(crate) fn health_tag(problems: &[Problem]) -> Option<&'static str> {
 }
 
 /// Converts the faults that the driver has recorded in `gauges` to problems.
-pub(super) fn faults(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
+pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Problem> + use<> {
     let refused = |kind, subject: &str, fault: &Option<String>| {
         fault.as_ref().map(|why| Problem::new(kind, format!("{subject} are refused: {why}"), FREE_SPACE_HINT))
     };
@@ -244,13 +244,13 @@ pub(super) fn faults(gauges: &Gauges, now: Moment) -> impl Iterator<Item = Probl
             let message = "the list of members is incomplete: counts are too low, and no wait is met";
             Problem::new(ProblemKind::Members, message, "start another member, which sends the list")
         }),
-        sync_stuck(&gauges.stuck_peers),
+        sync_stuck_problem(&gauges.stuck_peers),
     ];
     problems.into_iter().flatten()
 }
 
 /// The problem of stalled anti-entropy, given each peer's name and the time since its last progress.
-fn sync_stuck(peers: &[(String, Duration)]) -> Option<Problem> {
+fn sync_stuck_problem(peers: &[(String, Duration)]) -> Option<Problem> {
     let (name, lasted) = peers.iter().max_by_key(|(_, lasted)| *lasted)?;
     let others = if peers.len() > 1 { format!(" and {} more", peers.len() - 1) } else { String::new() };
     let message =
@@ -291,9 +291,9 @@ mod tests {
 
     #[test]
     fn a_stuck_sync_names_the_peer_that_is_stuck_longest() {
-        assert_eq!(sync_stuck(&[]), None);
+        assert_eq!(sync_stuck_problem(&[]), None);
         let peers = [("bob", 61), ("cleo", 90)].map(|(name, s)| (name.to_owned(), Duration::from_secs(s)));
-        let problem = sync_stuck(&peers).unwrap();
+        let problem = sync_stuck_problem(&peers).unwrap();
         assert!(problem.message.starts_with("the sync with cleo and 1 more has made no progress for "));
         assert_eq!(health_tag(&[problem]), Some("sync_stuck"));
     }

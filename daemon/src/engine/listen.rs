@@ -28,7 +28,7 @@ pub(super) async fn start_gateway(
         return Ok(None);
     }
     let keypair = data_dir.gateway_keypair(clock::entropy)?;
-    let listen: Vec<Address> = config.open.iter().flat_map(|listen| transports(*listen)).collect();
+    let listen: Vec<Address> = config.open.iter().flat_map(|listen| addresses_to_bind(*listen)).collect();
     let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, events).await?;
     tasks.spawn("kad-gateway", task);
     Ok(Some(gateway))
@@ -47,9 +47,9 @@ pub(super) async fn start_transport(
         // port, and then to any free port.
         let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
-        ports.into_iter().map(all_interfaces).collect()
+        ports.into_iter().map(wildcard_addresses).collect()
     } else {
-        vec![config.listen.iter().flat_map(|listen| transports(*listen)).collect()]
+        vec![config.listen.iter().flat_map(|listen| addresses_to_bind(*listen)).collect()]
     };
     let mut failure = None;
     for listen in candidates {
@@ -76,7 +76,7 @@ pub(super) async fn start_transport(
 }
 
 /// Returns the addresses to bind for one `--listen`: TCP and QUIC on the same port, unless a multiaddr names one transport.
-pub(super) fn transports(listen: Listen) -> Vec<Address> {
+pub(super) fn addresses_to_bind(listen: Listen) -> Vec<Address> {
     match listen {
         Listen::Socket(mut socket) => {
             if socket.port() == 0 {
@@ -85,14 +85,14 @@ pub(super) fn transports(listen: Listen) -> Vec<Address> {
             vec![Address::new(Transport::Tcp, socket), Address::new(Transport::Quic, socket)]
         }
         Listen::Multiaddr(address) => vec![address],
-        Listen::Port(port) => all_interfaces(port),
+        Listen::Port(port) => wildcard_addresses(port),
     }
 }
 
 /// TCP and QUIC on all interfaces, on one port. Port 0 selects a free one.
-fn all_interfaces(port: u16) -> Vec<Address> {
+fn wildcard_addresses(port: u16) -> Vec<Address> {
     let port = if port == 0 { transport::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
-    let both = |ip: IpAddr| transports(Listen::Socket(SocketAddr::new(ip, port)));
+    let both = |ip: IpAddr| addresses_to_bind(Listen::Socket(SocketAddr::new(ip, port)));
     let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());
     if std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
         addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));

@@ -47,7 +47,7 @@ use chinwag_os::{Progress, clock, lock};
 use driver::{Connections, Disks, Parts};
 use gauges::Gauges;
 use health::{CHECK_DISK_HINT, Problem, ProblemKind, RESTART_HINT};
-use recovery::{quarantined, thread_start_failure};
+use recovery::{quarantine_events, thread_start_failure};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -55,7 +55,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// The interval at which the node is asked whether its access list is durable.
-const STORED_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const ACCESS_LIST_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A member to dial first, and its addresses.
 pub(crate) type Seed = (NodeId, Vec<Address>);
@@ -114,7 +114,7 @@ impl Engine {
             let event = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
             reporter.emit(event.with("why", why));
         }
-        for event in quarantined(&record_store.bad_rows) {
+        for event in quarantine_events(&record_store.bad_rows) {
             reporter.emit(event);
         }
 
@@ -162,7 +162,7 @@ impl Engine {
         };
         reporter.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
-        let announced = config.announce.iter().flat_map(|at| listen::transports(*at)).collect();
+        let announced = config.announce.iter().flat_map(|at| listen::addresses_to_bind(*at)).collect();
         let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced)));
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
         let mapper = maps_ports.then(|| {
@@ -243,7 +243,7 @@ impl Engine {
             Failure::new(Kind::Internal, "the recovery of the state panicked").because(e.to_string())
         })??;
         lock(&self.threads).push(jobs.start(store).map_err(thread_start_failure)?);
-        let damage = quarantined(&bad_rows).collect();
+        let damage = quarantine_events(&bad_rows).collect();
         // If the driver has stopped meanwhile, `stopped` reports the reason, so the send error is ignored.
         let _ = self.commands.send(Command::Recover(gossip, damage)).await;
         Ok(())
@@ -346,7 +346,7 @@ impl Engine {
             if let Some(why) = lock(&self.gauges).members_fault.clone() {
                 return Err(why);
             }
-            tokio::time::sleep(STORED_POLL_INTERVAL).await;
+            tokio::time::sleep(ACCESS_LIST_POLL_INTERVAL).await;
         }
         self.storage.flush_invites().await
     }
@@ -405,27 +405,27 @@ impl Engine {
             let message = "the task that owns the connections has not run";
             Problem::if_stuck(Network, network.progress(), message, RESTART_HINT)
         });
-        let faults = health::faults(&lock(&self.gauges), clock::now());
+        let faults = health::fault_problems(&lock(&self.gauges), clock::now());
         problems
             .into_iter()
             .flatten()
             .chain(faults)
-            .chain(self.driver_stuck())
+            .chain(self.driver_stuck_problem())
             .chain(network)
-            .chain(self.dead_thread())
+            .chain(self.dead_thread_problem())
             .collect()
     }
 
     /// Returns a problem if a storage thread has panicked. The driver can miss that, because it only notices when all threads of
     /// a store have ended, and the DHT's store has two.
-    fn dead_thread(&self) -> Option<Problem> {
+    fn dead_thread_problem(&self) -> Option<Problem> {
         let threads = lock(&self.threads);
         let dead = threads.iter().find(|thread| thread.is_finished() && !self.has_stopped())?;
         let message = format!("the thread `{}` panicked", dead.thread().name().unwrap_or_default());
         Some(Problem::new(ProblemKind::Task, message, RESTART_HINT))
     }
 
-    fn driver_stuck(&self) -> Option<Problem> {
+    fn driver_stuck_problem(&self) -> Option<Problem> {
         Problem::if_stuck(
             ProblemKind::Node,
             &self.driver_progress,
@@ -439,7 +439,7 @@ impl Engine {
     /// # Errors
     /// `timeout` if the driver is stuck. The message says for how long.
     pub(crate) fn check_responsive(&self) -> Result<(), Failure> {
-        self.driver_stuck()
+        self.driver_stuck_problem()
             .map_or(Ok(()), |stuck| Err(Failure::new(Kind::Timeout, stuck.message()).hint(RESTART_HINT)))
     }
 

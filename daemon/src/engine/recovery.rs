@@ -42,7 +42,7 @@ pub(super) fn thread_start_failure(error: std::io::Error) -> Failure {
 }
 
 /// Returns one log event for each run of rows with the same damage, because a lost journal has thousands of bad rows.
-pub(super) fn quarantined(bad_rows: &[QuarantinedRow]) -> impl Iterator<Item = LogEvent> {
+pub(super) fn quarantine_events(bad_rows: &[QuarantinedRow]) -> impl Iterator<Item = LogEvent> {
     bad_rows.chunk_by(QuarantinedRow::eq).map(|same| {
         let event = LogEvent::new(Level::Error, "store.row_quarantined").with("table", same[0].table);
         event.with("rows", same.len()).with("why", same[0].why.as_str())

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 
 /// The daemon's claim on its name. It is empty for a daemon without an API, and after [`Registration::release`].
-pub(crate) struct Registration(Mutex<Option<Claimed>>);
+pub(crate) struct Registration(Mutex<Option<ClaimedName>>);
 
-struct Claimed {
+struct ClaimedName {
     claim: Claim,
     /// The entry that was written last.
     published: Option<Entry>,
@@ -16,7 +16,7 @@ struct Claimed {
 
 impl Registration {
     pub(super) fn new(claim: Option<Claim>) -> Self {
-        Registration(Mutex::new(claim.map(|claim| Claimed { claim, published: None })))
+        Registration(Mutex::new(claim.map(|claim| ClaimedName { claim, published: None })))
     }
 
     /// The path of the API's socket; empty without a claim.
@@ -26,7 +26,7 @@ impl Registration {
 
     /// Replaces the claim. The new claim has no runtime entry until the next `publish`.
     pub(crate) fn replace(&self, claim: Claim) {
-        *lock(&self.0) = Some(Claimed { claim, published: None });
+        *lock(&self.0) = Some(ClaimedName { claim, published: None });
     }
 
     /// Removes the runtime entry, but keeps the claim on the name.
@@ -43,7 +43,7 @@ impl Registration {
     /// was written.
     pub(super) fn publish(&self, entry: impl FnOnce(PathBuf) -> Entry) -> Result<bool, String> {
         let mut claimed = lock(&self.0);
-        let Some(Claimed { claim, published }) = claimed.as_mut() else { return Ok(false) };
+        let Some(ClaimedName { claim, published }) = claimed.as_mut() else { return Ok(false) };
         let entry = entry(claim.socket().to_owned());
         if published.as_ref() == Some(&entry) && !is_entry_deleted(claim) {
             return Ok(false);

@@ -142,12 +142,12 @@ impl State {
     }
 
     /// The status of discovery on the local network.
-    pub(crate) fn lan(&self) -> &Mutex<MdnsStatus> {
+    pub(crate) fn mdns_status(&self) -> &Mutex<MdnsStatus> {
         &self.lan
     }
 
     /// The problems that background tasks report.
-    pub(crate) fn reported(&self) -> &Problems {
+    pub(crate) fn reported_problems(&self) -> &Problems {
         &self.reported
     }
 

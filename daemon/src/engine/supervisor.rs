@@ -24,12 +24,12 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A set of long-lived tasks. Dropping it detaches them, so that a driver can finish its shutdown.
 pub(crate) struct Supervisor {
     tasks: Mutex<JoinSet<()>>,
-    monitor: Monitor,
+    monitor: PanicMonitor,
 }
 
 /// Catches and reports panics.
 #[derive(Clone)]
-struct Monitor {
+struct PanicMonitor {
     problems: Arc<Problems>,
     events: EventSink,
     /// The name of the task into which a test injects a panic.
@@ -39,7 +39,7 @@ struct Monitor {
 
 impl Supervisor {
     pub(super) fn new(problems: Arc<Problems>, events: EventSink) -> Self {
-        let monitor = Monitor {
+        let monitor = PanicMonitor {
             problems,
             events,
             #[cfg(test)]
@@ -97,7 +97,7 @@ enum Outcome {
     Panicked,
 }
 
-impl Monitor {
+impl PanicMonitor {
     async fn run(self, name: &'static str, task: BoxFuture<'static, ()>) -> Outcome {
         #[cfg(test)]
         let task = async {
@@ -112,12 +112,12 @@ impl Monitor {
         };
         // Unwinding is safe: the state that tasks share is behind locks, and is valid between any two statements.
         let Err(panic) = AssertUnwindSafe(task).catch_unwind().await else { return Outcome::Returned };
-        self.problems.report_panic(name, message(&*panic), &self.events);
+        self.problems.report_panic(name, panic_message(&*panic), &self.events);
         Outcome::Panicked
     }
 }
 
-fn message(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let formatted = panic.downcast_ref::<String>().map(String::as_str);
     formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }

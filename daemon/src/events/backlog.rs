@@ -74,7 +74,7 @@ impl Backlog {
     }
 
     /// The events that belong in the file (`info` and higher) whose serial number is at least `first`.
-    pub(super) fn persistent_from(&self, first: u64) -> Vec<Entry> {
+    pub(super) fn events_to_save_from(&self, first: u64) -> Vec<Entry> {
         let events = &self.persistent.events;
         events.range(events.partition_point(|entry| entry.serial < first)..).cloned().collect()
     }
@@ -107,14 +107,14 @@ impl BacklogFile {
         if new.is_empty() {
             return;
         }
-        let text = lines(&new);
+        let text = to_json_lines(&new);
         let grown = self.bytes.map(|bytes| bytes + text.len()).filter(|bytes| *bytes <= FILE_BYTES_MAX);
         let append = || OpenOptions::new().append(true).open(&self.path)?.write_all(text.as_bytes());
         let (written, bytes) = match grown {
             Some(bytes) if append().is_ok() => (new, Some(bytes)),
             _ => {
                 let all = events_from(0);
-                let text = lines(&all);
+                let text = to_json_lines(&all);
                 (all, self.replace(&text).ok().map(|()| text.len()))
             }
         };
@@ -131,7 +131,7 @@ impl BacklogFile {
     }
 }
 
-fn lines(events: &[Entry]) -> String {
+fn to_json_lines(events: &[Entry]) -> String {
     events.iter().flat_map(|entry| [entry.encoded.json(), "\n"]).collect()
 }
 

@@ -170,7 +170,7 @@ impl Ring {
 
 impl Buffer {
     /// The offset of the oldest item.
-    fn oldest(&self) -> u64 {
+    fn oldest_offset(&self) -> u64 {
         self.count - self.items.len() as u64
     }
 }
@@ -192,7 +192,7 @@ impl Subscription {
     /// Returns the next item without waiting.
     pub fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         let buffer = lock(&self.buffer);
-        let oldest = buffer.oldest();
+        let oldest = buffer.oldest_offset();
         if self.next < oldest {
             let missed = Missed(oldest - self.next);
             self.next = oldest;
@@ -286,7 +286,7 @@ impl EventBus {
         let count = Some(count).filter(|count| is_plain(count)).and_then(|count| count.parse::<u64>().ok());
         let (run_id, count) = run_id.zip(count).ok_or_else(bad)?;
         let buffer = lock(&self.changes.buffer);
-        let (now, oldest) = (buffer.count, buffer.oldest());
+        let (now, oldest) = (buffer.count, buffer.oldest_offset());
         drop(buffer);
         Ok(if run_id != self.run_id || count > now {
             Err("the position is from another run of this daemon, or from another daemon".into())
@@ -345,7 +345,7 @@ mod tests {
         item.map(text).collect()
     }
 
-    fn after(bus: &EventBus, position: &Position) -> Result<Vec<String>, String> {
+    fn values_after(bus: &EventBus, position: &Position) -> Result<Vec<String>, String> {
         bus.changes_after(position).unwrap().map(|mut subscription| read(&mut subscription))
     }
 
@@ -356,10 +356,10 @@ mod tests {
         let position = bus.position(start.offset());
         assert_eq!(position.0, "0000000000000abc.0");
         ["a", "b", "c"].iter().for_each(|value| publish_set(&bus, value));
-        assert_eq!(after(&bus, &position), Ok(vec!["a".into(), "b".into(), "c".into()]));
+        assert_eq!(values_after(&bus, &position), Ok(vec!["a".into(), "b".into(), "c".into()]));
         let first = start.try_next().unwrap().unwrap();
         let change: Change = serde_json::from_str(first.json()).unwrap();
-        assert_eq!(after(&bus, &change.position.unwrap()), Ok(vec!["b".into(), "c".into()]));
+        assert_eq!(values_after(&bus, &change.position.unwrap()), Ok(vec!["b".into(), "c".into()]));
         assert!(first.frame().ends_with(b"\nid: 0000000000000abc.1\n\n"));
         let bare = String::from_utf8(first.frame_without_position().to_vec()).unwrap();
         assert!(bare.contains(r#""value":"a""#) && !bare.contains("abc.1"), "{bare}");
@@ -378,9 +378,9 @@ mod tests {
         for n in 0..WATCH_KEPT_MAX {
             publish_set(&bus, &n.to_string());
         }
-        assert_eq!(after(&bus, &start).unwrap().len(), WATCH_KEPT_MAX);
+        assert_eq!(values_after(&bus, &start).unwrap().len(), WATCH_KEPT_MAX);
         publish_set(&bus, "one more");
-        let why = after(&bus, &start).unwrap_err();
+        let why = values_after(&bus, &start).unwrap_err();
         assert_eq!(why, format!("{} changes came since, and {WATCH_KEPT_MAX} are kept", WATCH_KEPT_MAX + 1));
         assert_eq!(read(&mut slow)[..2], ["missed 1", "1"]);
     }
@@ -432,7 +432,10 @@ mod tests {
         let bus = EventBus::new(7);
         publish_set(&bus, "a");
         for foreign in ["0000000000000008.1", "0000000000000007.2", "0000000000000007.18446744073709551615"] {
-            assert!(after(&bus, &Position(foreign.into())).unwrap_err().contains("another run"), "{foreign}");
+            assert!(
+                values_after(&bus, &Position(foreign.into())).unwrap_err().contains("another run"),
+                "{foreign}"
+            );
         }
         for bad in [
             "",

@@ -7,7 +7,7 @@ use chinwag_base::{NodeId, WallTime};
 use serde_json::{Map, Value};
 
 /// Maximum number of members that one field names. The field `others` has the number of the rest.
-const NAMED_MAX: usize = 8;
+const LISTED_MEMBERS_MAX: usize = 8;
 
 /// An event with a level, a stable name and fields. Durations are milliseconds, in fields whose names end in `_ms`: see
 /// [`line`](super::log::line).
@@ -73,8 +73,8 @@ impl LogEvent {
         let mut labels: Vec<String> = ids.into_iter().map(|id| names.label(id)).collect();
         labels.sort();
         labels.dedup();
-        let others = labels.len().checked_sub(NAMED_MAX).filter(|others| *others > 0);
-        labels.truncate(NAMED_MAX);
+        let others = labels.len().checked_sub(LISTED_MEMBERS_MAX).filter(|others| *others > 0);
+        labels.truncate(LISTED_MEMBERS_MAX);
         self.with_some(name, Some(labels).filter(|labels| !labels.is_empty())).with_some("others", others)
     }
 

@@ -13,7 +13,7 @@ const ID_PART_CHARS_MIN: usize = ID_SUFFIX_CHARS;
 /// The common prefix of all ids.
 const ID_PREFIX: &str = "12D3KooW";
 /// Maximum number of candidates that the error for an ambiguous name lists.
-const NAMED_MAX: usize = 8;
+const LISTED_CANDIDATES_MAX: usize = 8;
 
 /// The names of all known nodes. A removed node keeps its name, because its writes remain.
 #[derive(Debug, Default)]
@@ -93,8 +93,8 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
     if let [(id, _)] = matches.as_slice() {
         return Ok(**id);
     }
-    let mut labels: Vec<&str> = matches.iter().map(|(_, label)| *label).take(NAMED_MAX).collect();
-    if matches.len() > NAMED_MAX {
+    let mut labels: Vec<&str> = matches.iter().map(|(_, label)| *label).take(LISTED_CANDIDATES_MAX).collect();
+    if matches.len() > LISTED_CANDIDATES_MAX {
         labels.push("…");
     }
     let message = format!("{} means {} members", query.escape_debug(), matches.len());
@@ -102,7 +102,7 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
 }
 
 /// A key as the arguments of a command: its root, and `--field NAME` for each field.
-pub(crate) fn in_command(key: &Key) -> String {
+pub(crate) fn key_as_arguments(key: &Key) -> String {
     let fields: String = key.fields().map(|name| format!(" --field {name}")).collect();
     format!("{}{fields}", key.root_str())
 }

@@ -71,7 +71,7 @@ impl EventSink {
     /// Publishes an event without counting it.
     pub(crate) fn publish(&self, at: WallTime, event: LogEvent) {
         let mut inner = lock(&self.inner);
-        let Some(event) = inner.limit(at, event) else { return };
+        let Some(event) = inner.apply_rate_limit(at, event) else { return };
         let event = event.into_event(at);
         // Published under the lock, so that a new subscriber gets each event once: from the backlog or from the bus.
         if event.level > Level::Trace || self.bus.has_event_subscribers(event.level) {
@@ -107,7 +107,7 @@ impl EventSink {
     /// Appends new events to the backlog's file. Blocks.
     pub(crate) fn save(&self) {
         if let Some(file) = &self.file {
-            lock(file).save(|first| lock(&self.inner).backlog.persistent_from(first));
+            lock(file).save(|first| lock(&self.inner).backlog.events_to_save_from(first));
         }
     }
 
@@ -125,7 +125,7 @@ impl EventSink {
 
 impl Inner {
     /// Drops warnings beyond [`WARNINGS_PER_SECOND`].
-    fn limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
+    fn apply_rate_limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
         let is_limited = match event.name() {
             // Limited although it is no warning, because a peer decides how often it changes its tags.
             "member.tagged" => true,
@@ -204,7 +204,7 @@ mod tests {
     use crate::events::backlog;
     use chinwag_base::limits::BACKLOG_BYTES_MAX;
 
-    const AT: WallTime = WallTime::from_unix_ms(1_000_000);
+    const EVENT_TIME: WallTime = WallTime::from_unix_ms(1_000_000);
 
     fn names(events: Vec<NodeEvent>) -> Vec<String> {
         events.into_iter().map(|event| event.event).collect()
@@ -214,9 +214,9 @@ mod tests {
     fn warnings_above_the_rate_limit_are_counted_but_not_logged() {
         let sink = EventSink::in_memory();
         let warn = || LogEvent::new(Level::Warn, "grant.refused");
-        (0..100).for_each(|_| sink.emit_at(AT, warn()));
-        (0..20).for_each(|_| sink.emit_at(AT, LogEvent::new(Level::Warn, "member.down")));
-        sink.emit_at(AT.plus_ms(1_000), warn());
+        (0..100).for_each(|_| sink.emit_at(EVENT_TIME, warn()));
+        (0..20).for_each(|_| sink.emit_at(EVENT_TIME, LogEvent::new(Level::Warn, "member.down")));
+        sink.emit_at(EVENT_TIME.plus_ms(1_000), warn());
         let events = sink.backlog(Level::Info);
         assert_eq!(events.len() as u64, WARNINGS_PER_SECOND + 20 + 1);
         assert_eq!(events.last().unwrap().fields["suppressed"], 95);
@@ -226,14 +226,14 @@ mod tests {
     #[test]
     fn a_subscriber_gets_each_event_of_its_level_once_and_in_order() {
         let sink = EventSink::in_memory();
-        sink.emit_at(AT, LogEvent::new(Level::Info, "old"));
+        sink.emit_at(EVENT_TIME, LogEvent::new(Level::Info, "old"));
         for (level, name) in
             [(Level::Debug, "a"), (Level::Warn, "b"), (Level::Trace, "c"), (Level::Debug, "d")]
         {
-            sink.emit_at(AT.plus_ms(10), LogEvent::new(level, name));
+            sink.emit_at(EVENT_TIME.plus_ms(10), LogEvent::new(level, name));
         }
         assert_eq!(names(sink.backlog(Level::Trace)), ["old", "a", "b", "d"]);
-        let (past, mut later) = sink.subscribe(Level::Info, Some(AT.plus_ms(10)));
+        let (past, mut later) = sink.subscribe(Level::Info, Some(EVENT_TIME.plus_ms(10)));
         assert_eq!(past.iter().map(EncodedEvent::subject).collect::<Vec<_>>(), ["b"]);
         sink.emit(LogEvent::new(Level::Debug, "e"));
         sink.emit(LogEvent::new(Level::Info, "f"));

@@ -14,8 +14,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{sleep, timeout};
 
 const MINUTE: Duration = Duration::from_secs(60);
-const SET: &str = r#"{"ops":[{"op":"set","key":"k","value":"v"}]}"#;
-const DHT_SET: &str = r#"{"op":"set","key":"k","value":"v"}"#;
+const SET_BODY: &str = r#"{"ops":[{"op":"set","key":"k","value":"v"}]}"#;
+const DHT_SET_BODY: &str = r#"{"op":"set","key":"k","value":"v"}"#;
 
 async fn start(dir: &TempDir, name: &str, invite: Option<Invite>) -> Handle {
     let config = Config {
@@ -60,7 +60,13 @@ async fn http_error(daemon: &Handle, method: &str, path: &str, body: &str) -> Op
 }
 
 /// Asserts that the library has returned an error of `kind`, and that posting `body` to `path` returns the same error.
-async fn assert_same<T>(daemon: &Handle, library: Result<T, Failure>, kind: Kind, path: &str, body: &str) {
+async fn assert_same_error<T>(
+    daemon: &Handle,
+    library: Result<T, Failure>,
+    kind: Kind,
+    path: &str,
+    body: &str,
+) {
     let library = library.map(drop).expect_err(path);
     let http = http_error(daemon, "POST", path, body).await.expect(path);
     assert_eq!(library.kind, kind, "{library}");
@@ -82,29 +88,36 @@ async fn the_library_and_http_enforce_the_same_limits() {
     let ada = start(&dir, "ada", None).await;
 
     let refused = ada.write(Vec::new(), Wait::Local, None).await;
-    assert_same(&ada, refused, Kind::BadRequest, paths::WRITE, r#"{"ops":[]}"#).await;
+    assert_same_error(&ada, refused, Kind::BadRequest, paths::WRITE, r#"{"ops":[]}"#).await;
 
     let refused = ada.write(vec![set()], Wait::Count(2), None).await;
-    assert_same(&ada, refused, Kind::BadRequest, paths::WRITE, &SET.replace("]}", r#"],"wait":2}"#)).await;
+    assert_same_error(
+        &ada,
+        refused,
+        Kind::BadRequest,
+        paths::WRITE,
+        &SET_BODY.replace("]}", r#"],"wait":2}"#),
+    )
+    .await;
 
     for ttl_ms in [0, TTL_MS_MAX + 1] {
         let leased = Op::Leased { term: Term::Ms(ttl_ms), op: Box::new(set()) };
         let refused = ada.write(vec![leased], Wait::Local, None).await;
-        let body = SET.replace("}]", &format!(r#","ttl_ms":{ttl_ms}}}]"#));
-        assert_same(&ada, refused, Kind::BadRequest, paths::WRITE, &body).await;
+        let body = SET_BODY.replace("}]", &format!(r#","ttl_ms":{ttl_ms}}}]"#));
+        assert_same_error(&ada, refused, Kind::BadRequest, paths::WRITE, &body).await;
     }
     assert_eq!(ada.get(set().key()).await, Ok(None), "nothing is written");
 
     let refused = ada.dht_write(dht_set(Some(0))).await;
-    let body = DHT_SET.replace('}', r#","expires_ms":0}"#);
-    assert_same(&ada, refused, Kind::BadRequest, paths::DHT_WRITE, &body).await;
+    let body = DHT_SET_BODY.replace('}', r#","expires_ms":0}"#);
+    assert_same_error(&ada, refused, Kind::BadRequest, paths::DHT_WRITE, &body).await;
 
     let blob = "x".repeat(RECORD_BYTES_MAX + 1);
     let refused = ada.put_blob(blob.as_bytes(), DhtBlobQuery::default()).await;
-    assert_same(&ada, refused, Kind::TooLarge, paths::DHT_BLOBS, &blob).await;
+    assert_same_error(&ada, refused, Kind::TooLarge, paths::DHT_BLOBS, &blob).await;
 
     let refused = ada.invite(1, Duration::from_millis(999)).await;
-    assert_same(&ada, refused, Kind::BadRequest, paths::INVITE, r#"{"expires_s":0}"#).await;
+    assert_same_error(&ada, refused, Kind::BadRequest, paths::INVITE, r#"{"expires_s":0}"#).await;
     ada.stop().await;
 }
 
@@ -112,12 +125,25 @@ async fn the_library_and_http_enforce_the_same_limits() {
 async fn the_library_and_http_refuse_the_writes_and_invites_of_a_reader() {
     let dir = tempfile::tempdir().unwrap();
     let (ada, bob) = start_pair(&dir, Role::Reader).await;
-    assert_same(&bob, bob.write(vec![set()], Wait::Local, None).await, Kind::ReadOnly, paths::WRITE, SET)
-        .await;
-    assert_same(&bob, bob.dht_write(dht_set(None)).await, Kind::ReadOnly, paths::DHT_WRITE, DHT_SET).await;
+    assert_same_error(
+        &bob,
+        bob.write(vec![set()], Wait::Local, None).await,
+        Kind::ReadOnly,
+        paths::WRITE,
+        SET_BODY,
+    )
+    .await;
+    assert_same_error(
+        &bob,
+        bob.dht_write(dht_set(None)).await,
+        Kind::ReadOnly,
+        paths::DHT_WRITE,
+        DHT_SET_BODY,
+    )
+    .await;
     let refused = bob.put_blob(b"blob", DhtBlobQuery::default()).await;
-    assert_same(&bob, refused, Kind::ReadOnly, paths::DHT_BLOBS, "blob").await;
-    assert_same(&bob, bob.invite(1, MINUTE).await, Kind::NotAdmin, paths::INVITE, "{}").await;
+    assert_same_error(&bob, refused, Kind::ReadOnly, paths::DHT_BLOBS, "blob").await;
+    assert_same_error(&bob, bob.invite(1, MINUTE).await, Kind::NotAdmin, paths::INVITE, "{}").await;
     tokio::join!(ada.stop(), bob.stop());
 }
 
@@ -183,8 +209,8 @@ async fn the_library_and_http_refuse_an_evicted_node() {
             continue;
         }
         let body = match path {
-            paths::WRITE => SET,
-            paths::DHT_WRITE => DHT_SET,
+            paths::WRITE => SET_BODY,
+            paths::DHT_WRITE => DHT_SET_BODY,
             paths::GRANTS | paths::EVICT => r#"{"member":"ada"}"#,
             paths::LAB_CUT => r#"{"ids":[]}"#,
             _ => "{}",

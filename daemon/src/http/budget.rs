@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_responses_byte_budget_is_released_when_its_last_clone_is_dropped() {
+    fn the_reserved_bytes_of_a_response_are_released_when_its_last_clone_is_dropped() {
         let budget = ByteBudget::new(API_ANSWERS_BYTES_MAX);
         let all = budget.try_reserve(usize::MAX).expect("the largest answer fits");
         assert!(budget.try_reserve(1).is_none());

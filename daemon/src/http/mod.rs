@@ -55,7 +55,7 @@ pub(crate) async fn serve(state: Arc<State>, listener: Option<LocalListener>) {
     loop {
         tokio::select! {
             () = connections::serve(listener, router.clone(), state.events().clone()) => return,
-            () = socket::deleted(&state) => {}
+            () = socket::wait_until_deleted(&state) => {}
         }
         listener = socket::claim_again(&state).await;
     }

@@ -22,7 +22,7 @@ pub(crate) fn bind(path: &Path) -> Result<LocalListener, Failure> {
 }
 
 /// Waits until the socket's file is deleted.
-pub(super) async fn deleted(state: &State) {
+pub(super) async fn wait_until_deleted(state: &State) {
     while state.registration().socket().exists() {
         sleep(POLL_INTERVAL).await;
     }

@@ -62,7 +62,7 @@ pub(super) async fn events(daemon: Daemon, Query(query): Query<EventsQuery>) -> 
     let events = stream::unfold(events, |mut events| async {
         let frame = match timeout_at(Instant::now() + KEEP_ALIVE_INTERVAL, events.next()).await {
             Err(_) => KEEP_ALIVE_FRAME,
-            Ok(event) => event?.map_or_else(|missed| reset(missed_text(missed)), |event| event.frame()),
+            Ok(event) => event?.map_or_else(|missed| reset_frame(missed_text(missed)), |event| event.frame()),
         };
         Some((frame, events))
     });
@@ -75,7 +75,7 @@ fn sse_response(frames: impl Stream<Item = Bytes> + Send + 'static) -> Response 
     (head, Body::from_stream(frames.map(Ok::<_, Infallible>))).into_response()
 }
 
-fn reset(message: String) -> Bytes {
+fn reset_frame(message: String) -> Bytes {
     encode(RESET, &Reset { message }, None).into()
 }
 
@@ -110,7 +110,7 @@ impl Watcher {
             match &mut self.phase {
                 Phase::Changes { ready_at: Some(offset) } if self.changes.offset() >= *offset => {
                     self.phase = Phase::Changes { ready_at: None };
-                    return Some(self.ready());
+                    return Some(self.ready_frame());
                 }
                 Phase::Changes { .. } => match timeout_at(keep_alive_at, self.changes.next()).await {
                     // End the stream if this node is no longer a member. The client then reconnects, and gets
@@ -123,7 +123,7 @@ impl Watcher {
                     },
                 },
                 Phase::Reset(why) => {
-                    let frame = reset(std::mem::take(why));
+                    let frame = reset_frame(std::mem::take(why));
                     self.changes = self.api.state.bus().changes();
                     let changes_to = self.changes.offset();
                     self.phase =
@@ -170,7 +170,7 @@ impl Watcher {
         }
     }
 
-    fn ready(&self) -> Bytes {
+    fn ready_frame(&self) -> Bytes {
         let position = self.api.state.bus().position(self.changes.offset());
         let ready = Ready { name: self.api.state.name().to_string(), position: Some(position.clone()) };
         encode(READY, &ready, Some(&position)).into()

@@ -18,7 +18,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
             return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name))
                 .hint("chinwag diff NAME    compares it with another member"));
         }
-        let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected(&member)) };
+        let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected_failure(&member)) };
         let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
         let keys = diff.keys.iter().take(KEYS_MAX);
         let writers = diff.we_lack.iter().map(|(id, writes)| DiffWriter {
@@ -46,7 +46,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
 }
 
 /// The error for a member that is not connected. A node knows a peer's clock only while that peer is connected.
-fn not_connected(member: &ReachMember) -> Failure {
+fn not_connected_failure(member: &ReachMember) -> Failure {
     Failure::new(
         Kind::Refused,
         format!("{} is {} and not connected to this daemon", member.name, member.state),

@@ -3,7 +3,7 @@
 //! Evicting an admin also voids the grants and evictions that this admin has signed. The evicting node signs them again, unless
 //! the request excludes them.
 
-use super::grants::{announced_grants, not_admin};
+use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
 use super::overlay::require_overlay;
 use crate::engine::{Command, Engine, State};
@@ -120,7 +120,7 @@ fn sign_changes(
     };
     let grant = |node, role, until| {
         let grant = Grant::by_admin(me, &own, node, role, until);
-        grant.map(AccessChange::Grant).map_err(|why| not_admin(engine, overlay, why))
+        grant.map(AccessChange::Grant).map_err(|why| not_admin_failure(engine, overlay, why))
     };
     let mut renewed = Vec::new();
     for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
@@ -153,7 +153,7 @@ fn sign_changes(
         let (id, name) = (evicted.node(), evicted.name().clone());
         renewed.push(Renewed { name: name.to_string(), id, evicted: true });
         let eviction = Removal::by_admin(me, own.clone(), id, name, evicted.at());
-        changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin(engine, overlay, why))?));
+        changes.push(AccessChange::Removal(eviction.map_err(|why| not_admin_failure(engine, overlay, why))?));
     }
     let mut changes: Vec<Arc<AccessChange>> = changes.into_iter().map(Arc::new).collect();
     changes.push(eviction);
@@ -180,7 +180,7 @@ fn sign_eviction(
         Some(RootCode(root)) => Removal::by_root(root, id, label, now),
         None => Removal::by_admin(me, own.clone(), id, label, now).map_err(|why| {
             let with_code = format!("with the root code, on any machine: chinwag evict {name} --root");
-            not_admin(engine, overlay, why).hint(with_code)
+            not_admin_failure(engine, overlay, why).hint(with_code)
         })?,
     };
     let eviction = Arc::new(AccessChange::Removal(eviction));

@@ -102,7 +102,8 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             .hint("invite it again: chinwag invite"));
     };
     let (role, until) = new_terms(&name, &before, &request, now)?;
-    let grant = engine.authorizer().issue(id, role, until).map_err(|why| not_admin(&engine, overlay, why))?;
+    let grant =
+        engine.authorizer().issue(id, role, until).map_err(|why| not_admin_failure(&engine, overlay, why))?;
     let mut access_changes = vec![Arc::new(AccessChange::Grant(grant.clone()))];
     // The member will announce the new grant. Its peers still need the old grant if it lasts longer or has a higher role.
     if !covers(&grant, announced) {
@@ -160,7 +161,7 @@ pub(super) fn check_expiry(role: Role, for_s: Option<u64>) -> Result<(), Failure
     }
 }
 
-pub(super) fn not_admin(engine: &Engine, overlay: &Credentials, why: GrantError) -> Failure {
+pub(super) fn not_admin_failure(engine: &Engine, overlay: &Credentials, why: GrantError) -> Failure {
     let role = engine.authorizer().grant().role();
     let failure = Failure::new(Kind::NotAdmin, format!("this node's role in {} is {role}", overlay.name));
     match why {

@@ -62,7 +62,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
         return Err(Failure::new(Kind::Busy, "this daemon does not listen on any address yet")
             .hint("try again in a moment"));
     }
-    addresses.extend(engine.external_addresses().forwarded());
+    addresses.extend(engine.external_addresses().forwarded_addresses());
     let secret = Secret::from_bytes(rand::random());
     let not_after = clock::wall().plus_ms(ttl.as_millis() as u64);
     match engine.add_invite(secret, offer, uses, not_after).await {

@@ -42,7 +42,7 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
     let engine = state.engine().await?;
     let Some(credentials) = engine.credentials() else { return join.first_join(request.leave_keys).await };
     if !join.invite.is_to(credentials.overlay()) {
-        return Err(wrong_overlay(state.data_dir(), credentials, &join.invite));
+        return Err(wrong_overlay_failure(state.data_dir(), credentials, &join.invite));
     }
     if engine.check_member().is_ok() {
         let reconnected = join.reconnect().await;
@@ -114,7 +114,7 @@ impl Join<'_> {
     async fn check_no_keys(&self) -> Result<(), Failure> {
         match NodeStats::query(&*self.state.engine().await?).await?.keys {
             0 => Ok(()),
-            keys => Err(has_keys(self.state.data_dir(), keys as usize)),
+            keys => Err(has_keys_failure(self.state.data_dir(), keys as usize)),
         }
     }
 
@@ -158,7 +158,7 @@ pub(crate) async fn join_at_startup(
     if let Some(credentials) = data_dir.credentials()? {
         return match join {
             InviteSource::Invite(invite) if !invite.is_to(credentials.overlay()) => {
-                Err(wrong_overlay(data_dir, &credentials, invite))
+                Err(wrong_overlay_failure(data_dir, &credentials, invite))
             }
             _ => Ok(None),
         };
@@ -169,7 +169,7 @@ pub(crate) async fn join_at_startup(
     };
     let keys = crate::store::state::live_keys(&data_dir.store_path())?;
     if keys > 0 {
-        return Err(has_keys(data_dir, keys));
+        return Err(has_keys_failure(data_dir, keys));
     }
     let Redeemed { grant, inviter, .. } =
         redeem(&data_dir.keypair(clock::entropy)?, &invite, REDEEM_TIMEOUT).await?;
@@ -197,13 +197,17 @@ async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Fail
 }
 
 /// The error for creating an overlay on a daemon that already belongs to an overlay.
-pub(crate) fn has_overlay(credentials: &Credentials) -> Failure {
+pub(crate) fn has_overlay_failure(credentials: &Credentials) -> Failure {
     Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
         .hint("start a second daemon with its own data directory: --data DIR")
 }
 
 /// The error for an invite to another overlay than the daemon's.
-pub(crate) fn wrong_overlay(data_dir: &DataDir, credentials: &Credentials, invite: &Invite) -> Failure {
+pub(crate) fn wrong_overlay_failure(
+    data_dir: &DataDir,
+    credentials: &Credentials,
+    invite: &Invite,
+) -> Failure {
     let (own, other) = (&credentials.name, &invite.overlay_name);
     let other = if own == other { "another one of that name".to_owned() } else { format!("overlay {other}") };
     let dir = data_dir.path().display();
@@ -216,7 +220,7 @@ pub(crate) fn wrong_overlay(data_dir: &DataDir, credentials: &Credentials, invit
 }
 
 /// The error for a joining daemon that has keys: they could overwrite the overlay's values on all members.
-fn has_keys(data_dir: &DataDir, keys: usize) -> Failure {
+fn has_keys_failure(data_dir: &DataDir, keys: usize) -> Failure {
     Failure::new(
         Kind::HasKeys,
         format!("this daemon holds {keys} {} of its own", if keys == 1 { "key" } else { "keys" }),

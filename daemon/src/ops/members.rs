@@ -16,9 +16,9 @@ use chinwag_node::Node;
 use std::collections::BTreeMap;
 
 /// Problem kind: this machine seems to have no network.
-pub(crate) const OFFLINE: &str = "offline";
+pub(crate) const OFFLINE_PROBLEM: &str = "offline";
 /// Problem kind: a member doesn't respond, and the fault may be on either side.
-pub(super) const SILENT: &str = "silent";
+pub(super) const SILENT_PROBLEM: &str = "silent";
 
 /// Lists the members: this node first, then the others by name.
 pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, Failure> {
@@ -81,16 +81,20 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
     let Isolation { silent, is_offline, missed, first } = node.membership().isolation(now)?;
     let silent = human::duration(silent);
     let (kind, message) = match (is_offline, missed) {
-        (true, _) => {
-            (OFFLINE, format!("this machine seems to be offline: no member has answered for {silent}"))
-        }
+        (true, _) => (
+            OFFLINE_PROBLEM,
+            format!("this machine seems to be offline: no member has answered for {silent}"),
+        ),
         (false, 1) => {
             let name = reporter.name(&first);
-            (SILENT, format!("{name} has not answered for {silent}: it is down, or this machine is offline"))
+            (
+                SILENT_PROBLEM,
+                format!("{name} has not answered for {silent}: it is down, or this machine is offline"),
+            )
         }
         (false, n) => {
             let they = "they are down, or this machine is offline";
-            (SILENT, format!("{n} members have not answered for {silent}: {they}"))
+            (SILENT_PROBLEM, format!("{n} members have not answered for {silent}: {they}"))
         }
     };
     Some(Problem { kind: kind.into(), message })

@@ -36,14 +36,14 @@ const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// Delay between two pages, in which the node serves other requests.
 const PAGE_DELAY: Duration = Duration::from_millis(2);
 /// Maximum number of snapshots kept from the last 24 hours.
-const RECENT_MAX: usize = 24;
+const RECENT_SNAPSHOTS_MAX: usize = 24;
 /// Number of daily snapshots kept.
-const DAYS: usize = 7;
+const DAILY_SNAPSHOTS: usize = 7;
 /// Number of weekly snapshots kept, in addition to the newer daily snapshots.
-const WEEKS: usize = 4;
+const WEEKLY_SNAPSHOTS: usize = 4;
 
 /// Tolerance for snapshots dated in the future. Names run slightly ahead if several snapshots are taken in one second.
-const AHEAD_MS_MAX: u64 = 3_600_000;
+const FUTURE_DATE_TOLERANCE_MS: u64 = 3_600_000;
 
 const DIR: &str = "snapshots";
 const SUFFIX: &str = ".jsonl";
@@ -110,8 +110,9 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
 }
 
 fn sort(snapshots: &mut [Snapshot], now: WallTime) {
-    snapshots
-        .sort_by_key(|snapshot| (snapshot.at > now.plus_ms(AHEAD_MS_MAX), std::cmp::Reverse(snapshot.at)));
+    snapshots.sort_by_key(|snapshot| {
+        (snapshot.at > now.plus_ms(FUTURE_DATE_TOLERANCE_MS), std::cmp::Reverse(snapshot.at))
+    });
 }
 
 fn taken_at(name: &str) -> Option<WallTime> {
@@ -215,7 +216,10 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
 
 /// Returns the time for a new snapshot: `now`, but later than every snapshot that isn't dated in the future.
 fn next_time(snapshots: &[Snapshot], now: WallTime) -> WallTime {
-    let present = snapshots.iter().map(|snapshot| snapshot.at).filter(|at| *at <= now.plus_ms(AHEAD_MS_MAX));
+    let present = snapshots
+        .iter()
+        .map(|snapshot| snapshot.at)
+        .filter(|at| *at <= now.plus_ms(FUTURE_DATE_TOLERANCE_MS));
     present.map(|at| at.plus_ms(1_000)).fold(now, WallTime::max)
 }
 
@@ -237,11 +241,14 @@ fn select_for_deletion(snapshots: &[Snapshot]) -> Vec<&Snapshot> {
         let date = timestamp(snapshot.at).to_zoned(TimeZone::UTC).date();
         let week = date.iso_week_date();
         let age_ms = end.unix_ms().saturating_sub(snapshot.at.unix_ms());
-        if days.len() < DAYS && days.insert(date) {
+        if days.len() < DAILY_SNAPSHOTS && days.insert(date) {
             kept.push((0, index));
-        } else if !days.contains(&date) && weeks.len() < WEEKS && weeks.insert((week.year(), week.week())) {
+        } else if !days.contains(&date)
+            && weeks.len() < WEEKLY_SNAPSHOTS
+            && weeks.insert((week.year(), week.week()))
+        {
             kept.push((1, index));
-        } else if index < RECENT_MAX && age_ms < DAY.as_millis() as u64 {
+        } else if index < RECENT_SNAPSHOTS_MAX && age_ms < DAY.as_millis() as u64 {
             kept.push((2, index));
         }
     }
@@ -270,7 +277,7 @@ mod tests {
         Snapshot { path: format!("{name}{SUFFIX}").into(), at, name, bytes }
     }
 
-    fn kept(snapshots: &[Snapshot]) -> Vec<u64> {
+    fn kept_ages_in_hours(snapshots: &[Snapshot]) -> Vec<u64> {
         let removed = select_for_deletion(snapshots);
         let kept = snapshots.iter().filter(|snapshot| !removed.contains(snapshot));
         kept.map(|snapshot| (NOON - snapshot.at.unix_ms()) / HOUR_MS).collect()
@@ -294,15 +301,15 @@ mod tests {
         }
         let days: Vec<u64> =
             all.iter().map(|snapshot| (NOON - snapshot.at.unix_ms()) / HOUR_MS / 24).collect();
-        assert_eq!(days[..DAYS], [0, 1, 2, 3, 4, 5, 6]);
-        assert_eq!(days.len(), DAYS + WEEKS, "{days:?}");
-        assert!(days[DAYS + 1..].windows(2).all(|pair| pair[1] - pair[0] == 7), "{days:?}");
+        assert_eq!(days[..DAILY_SNAPSHOTS], [0, 1, 2, 3, 4, 5, 6]);
+        assert_eq!(days.len(), DAILY_SNAPSHOTS + WEEKLY_SNAPSHOTS, "{days:?}");
+        assert!(days[DAILY_SNAPSHOTS + 1..].windows(2).all(|pair| pair[1] - pair[0] == 7), "{days:?}");
     }
 
     #[test]
     fn retention_keeps_all_snapshots_of_the_last_24_hours() {
         let hourly: Vec<Snapshot> = (0..40).map(|hour| snapshot(hour, 1)).collect();
-        let kept = kept(&hourly);
+        let kept = kept_ages_in_hours(&hourly);
         assert_eq!(kept[..24], (0..24).collect::<Vec<_>>());
         assert_eq!(kept.len(), 25, "{kept:?}");
     }
@@ -319,13 +326,13 @@ mod tests {
     }
 
     #[test]
-    fn the_size_limit_prefers_daily_snapshots_to_recent_ones() {
+    fn the_size_limit_prefers_daily_snapshots_to_those_of_the_last_24_hours() {
         let today = (0..12).map(|hour| snapshot(hour, SNAPSHOTS_BYTES_MAX / 8));
         let all: Vec<Snapshot> =
             today.chain((1..5).map(|day| snapshot(24 * day, SNAPSHOTS_BYTES_MAX / 8))).collect();
-        assert_eq!(kept(&all), [0, 1, 2, 3, 24, 48, 72, 96]);
+        assert_eq!(kept_ages_in_hours(&all), [0, 1, 2, 3, 24, 48, 72, 96]);
         let large: Vec<Snapshot> = (0..4).map(|day| snapshot(24 * day, SNAPSHOTS_BYTES_MAX / 2)).collect();
-        assert_eq!(kept(&large), [0, 24]);
-        assert_eq!(kept(&[snapshot(0, 2 * SNAPSHOTS_BYTES_MAX), snapshot(24, 1)]), [0]);
+        assert_eq!(kept_ages_in_hours(&large), [0, 24]);
+        assert_eq!(kept_ages_in_hours(&[snapshot(0, 2 * SNAPSHOTS_BYTES_MAX), snapshot(24, 1)]), [0]);
     }
 }

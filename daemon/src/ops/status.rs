@@ -1,6 +1,6 @@
 //! The daemon's version, status and health.
 
-use super::members::{OFFLINE, SILENT, isolation_problem, peer_views};
+use super::members::{OFFLINE_PROBLEM, SILENT_PROBLEM, isolation_problem, peer_views};
 use super::overlay;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -130,7 +130,7 @@ impl NodeStats {
                     reporter.name(&member.id),
                     human::duration(member.heard.unwrap_or_default()),
                 );
-                unresponsive.push(Problem { kind: SILENT.into(), message });
+                unresponsive.push(Problem { kind: SILENT_PROBLEM.into(), message });
             }
             in_sync.members += u64::from(peers.get(&member.id).is_some_and(|peer| peer.in_sync));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
@@ -143,7 +143,9 @@ impl NodeStats {
         }
         // Isolation explains all unresponsive members at once. Members that are already declared down need no attention.
         let isolation = isolation_problem(node, reporter, now);
-        if let Some(cause) = isolation.filter(|cause| cause.kind == OFFLINE || !unresponsive.is_empty()) {
+        if let Some(cause) =
+            isolation.filter(|cause| cause.kind == OFFLINE_PROBLEM || !unresponsive.is_empty())
+        {
             unresponsive = vec![cause];
         }
         let replica = node.gossip().replica();

@@ -17,7 +17,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size limit of a decoded token, which holds one [`DotRange`].
 const TOKEN_BYTES_MAX: usize = 64;
 /// The most missing writes that a timeout error lists.
-const LISTED_MAX: usize = 4;
+const LISTED_WRITES_MAX: usize = 4;
 
 /// The dots of one write: its replica, and the first and last counter.
 type DotRange = (ReplicaId, u64, u64);
@@ -108,7 +108,7 @@ async fn describe_missing(engine: &Engine, writes: Vec<DotRange>) -> Result<Vec<
                 _ => format!("part of it has arrived; it is write {last} of {writer} since it last started"),
             }
         };
-        missing.take(LISTED_MAX).map(describe).collect()
+        missing.take(LISTED_WRITES_MAX).map(describe).collect()
     });
     Ok(lines.await?)
 }
@@ -119,7 +119,7 @@ mod tests {
     use chinwag_base::NodeId;
 
     #[test]
-    fn a_token_round_trips_and_accepts_only_hex_digits() {
+    fn a_write_token_round_trips_and_accepts_only_hex_digits() {
         let replica = ReplicaId { node: NodeId::from_bytes([1; 32]), generation: Default::default() };
         let dots = [1, 2, 3].map(|counter| Dot { replica, counter });
         let Token(text) = encode(&dots);

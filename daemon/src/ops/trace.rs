@@ -3,8 +3,8 @@
 use super::key::parse_field;
 use crate::engine::State;
 use crate::events::Reporter;
-use crate::events::names::in_command;
-use crate::events::reporter::arrival;
+use crate::events::names::key_as_arguments;
+use crate::events::reporter::arrival_path;
 use crate::store::convert::dot_text;
 use chinwag_api::{Failure, Kind, Trace, TraceMember, TracePath};
 use chinwag_base::NodeId;
@@ -26,7 +26,7 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
             .because(why.to_string())
             .hint(format!(
                 "chinwag -n NAME trace {}    on a daemon that has run for longer",
-                in_command(&key)
+                key_as_arguments(&key)
             )),
     })?;
     let with_names = move |_: &Node, reporter: &Reporter, _| {
@@ -49,7 +49,7 @@ pub(crate) async fn trace(state: &State, key: &str, field: &[String]) -> Result<
 fn trace_member(reporter: &Reporter, id: NodeId, report: TraceStatus) -> TraceMember {
     let (path, from, arrived) = match report {
         TraceStatus::Arrived(arrived) => {
-            let (path, from) = arrival(arrived.path);
+            let (path, from) = arrival_path(arrived.path);
             (path, from, Some(arrived))
         }
         TraceStatus::Forgotten => (TracePath::Forgotten, None, None),

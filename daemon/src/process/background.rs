@@ -4,7 +4,7 @@ use super::launch::Launch;
 use super::os_failure;
 use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::engine::authorizer::stored_exclusion;
-use crate::ops::join::has_overlay;
+use crate::ops::join::has_overlay_failure;
 use crate::store::data_dir::DataDir;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time that a daemon may lock its data directory without a runtime entry. That happens during its start, and for up to
 /// five seconds after its runtime directory was deleted.
-const UNPUBLISHED_TIMEOUT: Duration = Duration::from_secs(7);
+const MISSING_ENTRY_TIMEOUT: Duration = Duration::from_secs(7);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Bytes of the log that are searched for the error of a failed start.
 const ERROR_BYTES_MAX: u64 = 16 * 1024;
@@ -71,7 +71,7 @@ pub(super) fn start(args: &DaemonArgs, config: &Config) -> Result<(), Failure> {
 
 /// Returns the entry of the daemon that runs on the data directory. After `None`, the directory exists and is unlocked.
 fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
-    let deadline = Instant::now() + UNPUBLISHED_TIMEOUT;
+    let deadline = Instant::now() + MISSING_ENTRY_TIMEOUT;
     loop {
         if let Ok(data) = data.canonicalize()
             && let Some(entry) = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data)
@@ -120,12 +120,12 @@ fn check_compatible(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result
                 .hint(format!("chinwag init {overlay}")))
         }
         (Some(overlay), _, Some(credentials)) if credentials.name != *overlay => {
-            Err(has_overlay(credentials))
+            Err(has_overlay_failure(credentials))
         }
         (_, Some(InviteSource::Invite(invite)), Some(credentials))
             if !invite.is_to(credentials.overlay()) =>
         {
-            Err(has_overlay(credentials))
+            Err(has_overlay_failure(credentials))
         }
         (_, Some(_), None) => {
             Err(conflict("it has not joined an overlay yet".into()).hint("chinwag join TOKEN"))

@@ -40,7 +40,7 @@ impl Launch {
     fn resolve(flags: &DaemonArgs, data: &Path) -> io::Result<Self> {
         // A symbolic link may be retargeted later, and the daemon must restart as the same member.
         let data = data.canonicalize().or_else(|_| absolute(data))?;
-        let mut args = without_replaced(env::args_os().skip(1));
+        let mut args = without_replaced_flags(env::args_os().skip(1));
         args.extend(["--data".into(), data.clone().into()]);
         for (flag, path) in [("--config", flags.config.as_ref()), ("--invite-to", flags.settings.invite_to())]
         {
@@ -97,7 +97,7 @@ fn flag_name(arg: &OsStr) -> &[u8] {
 
 /// Removes the [`REPLACED_FLAGS`] flags with their values, and `--`, after which no flag could be appended. Another flag's value is
 /// never mistaken for a flag, because clap accepts values that start with `--` only after `=`.
-fn without_replaced(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
+fn without_replaced_flags(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     while let Some(arg) = args.next() {
         if REPLACED_FLAGS.iter().any(|flag| arg == *flag) {
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn replaced_flags_are_removed_with_and_without_an_equals_sign() {
         let line = "up --data d --join=cw2-x --tags a=b --on-member=--data --config=a=b -d --";
-        let kept = without_replaced(line.split(' ').map(OsString::from));
+        let kept = without_replaced_flags(line.split(' ').map(OsString::from));
         assert_eq!(kept, ["up", "--tags", "a=b", "--on-member=--data", "-d"]);
     }
 

@@ -25,7 +25,7 @@ pub(super) async fn serve(
 ) -> Result<StopMode, Failure> {
     let log = log::install(&config.log, config.log_format, log_file)?;
     let mut stop = stop_requests(args.stop_on_stdin_close)?;
-    let mut hangup = listen(&[Incoming::Hangup])?;
+    let mut hangup = listen_for_signals(&[Incoming::Hangup])?;
     let is_on_terminal = io::stdin().is_terminal();
     let mut reloader = Reloader::new(args, &log, config.clone());
     notify(Notification::Starting(&startup_status(&config)));
@@ -72,7 +72,7 @@ pub(super) async fn serve(
         StopMode::Stop | StopMode::Leave => Notification::Stopping("leaving the overlay"),
     });
     tokio::select! {
-        ended = daemon.end(mode) => ended.and(stopped),
+        ended = daemon.shut_down(mode) => ended.and(stopped),
         _ = stop.recv() => stopped.map(|_| StopMode::Stop),
     }
 }
@@ -107,7 +107,7 @@ async fn log_started(daemon: &Handle) {
 /// A channel with one message for each TERM or INT, and optionally one when standard input closes.
 fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
     let (sender, requests) = mpsc::channel(2);
-    let mut signals = listen(&[Incoming::Terminate, Incoming::Interrupt])?;
+    let mut signals = listen_for_signals(&[Incoming::Terminate, Incoming::Interrupt])?;
     if on_stdin_close {
         let sender = sender.clone();
         // A thread, because a read of standard input can't be cancelled.
@@ -125,7 +125,7 @@ fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
     Ok(requests)
 }
 
-fn listen(signals: &[Incoming]) -> Result<Signals, Failure> {
+fn listen_for_signals(signals: &[Incoming]) -> Result<Signals, Failure> {
     Signals::listen(signals)
         .map_err(|e| Failure::new(Kind::Internal, "cannot listen for signals").because(e.to_string()))
 }

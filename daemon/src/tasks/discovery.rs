@@ -20,7 +20,7 @@ pub(crate) async fn run(state: Arc<State>) {
         if let Some((engine, overlay)) = engine.zip(overlay)
             && mdns::has_links(&addresses.borrow_and_update())
         {
-            let discovery = Discovery::new(overlay, engine.id(), state.lan(), state.events().clone());
+            let discovery = Discovery::new(overlay, engine.id(), state.mdns_status(), state.events().clone());
             tokio::select! {
                 () = discover(discovery, &engine, &mut addresses) => {}
                 _ = engine.stopped() => {}

@@ -27,7 +27,7 @@ pub(super) async fn check(state: Arc<State>) {
                 check_sockets(&state, &mut unbound_since);
             }
         }
-        state.reported().log_change(&state.problems().await, state.events());
+        state.reported_problems().log_change(&state.problems().await, state.events());
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -53,19 +53,19 @@ fn is_clock_off(state: &State) -> bool {
 }
 
 async fn check_free_space(state: &State) {
-    let (problems, dir) = (state.reported(), state.data_dir().path().to_owned());
+    let (problems, dir) = (state.reported_problems(), state.data_dir().path().to_owned());
     problems.disk_probe().begin(DISK_QUERY_STUCK_MS);
     // No timeout: on a hung disk each further call would block one more thread.
     let free =
         tokio::task::spawn_blocking(move || chinwag_os::fs::free_bytes(&dir).ok()).await.ok().flatten();
     problems.disk_probe().end();
-    problems.set(ProblemKind::Space, free.and_then(disk_full));
+    problems.set(ProblemKind::Space, free.and_then(disk_full_problem));
 }
 
 fn check_files(state: &State, is_member: bool) {
     let deleted = missing::lost_file_while_running(state.data_dir(), is_member);
     let problem = deleted.map(|(message, hint)| Problem::new(ProblemKind::Deleted, message, hint));
-    state.reported().set(ProblemKind::Deleted, problem);
+    state.reported_problems().set(ProblemKind::Deleted, problem);
 }
 
 fn check_sockets(state: &State, unbound_since: &mut Option<Instant>) {
@@ -75,10 +75,10 @@ fn check_sockets(state: &State, unbound_since: &mut Option<Instant>) {
         let hint = "check the setting `listen` against the addresses of this machine: ip address";
         Problem::new(ProblemKind::Listen, message, hint)
     });
-    state.reported().set(ProblemKind::Listen, problem);
+    state.reported_problems().set(ProblemKind::Listen, problem);
 }
 
-fn disk_full(free_bytes: u64) -> Option<Problem> {
+fn disk_full_problem(free_bytes: u64) -> Option<Problem> {
     (free_bytes < FREE_BYTES_MIN).then(|| {
         let free = human::size(free_bytes);
         let message = format!("the disk is full: {free} are free, and a write may need more");
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_disk_without_space_for_one_write_is_a_problem() {
-        assert!(disk_full(0).is_some_and(|problem| problem.message().contains("0 B are free")));
-        assert_eq!(disk_full(FREE_BYTES_MIN), None);
+        assert!(disk_full_problem(0).is_some_and(|problem| problem.message().contains("0 B are free")));
+        assert_eq!(disk_full_problem(FREE_BYTES_MIN), None);
     }
 }

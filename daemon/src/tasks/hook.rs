@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The events that the command is run for.
-const EVENTS: &[&str] = &[
+const HOOK_EVENTS: &[&str] = &[
     "member.joined",
     "member.alive",
     "member.suspect",
@@ -34,7 +34,7 @@ const EVENTS: &[&str] = &[
 ];
 /// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings that would
 /// misconfigure a daemon which the command starts.
-const NOT_INHERITED: [&str; 7] = [
+const ENV_VARS_NOT_INHERITED: [&str; 7] = [
     "CHINWAG_JOIN",
     "CHINWAG_INIT",
     "CHINWAG_INVITE_TO",
@@ -58,7 +58,7 @@ pub(crate) async fn run(command: String, name: String, subscription: Subscriptio
 async fn enqueue(mut subscription: Subscription, queue: mpsc::Sender<EncodedEvent>, events: &EventSink) {
     while let Some(event) = subscription.next().await {
         let dropped = match event {
-            Ok(event) if EVENTS.contains(&event.subject()) => u64::from(queue.try_send(event).is_err()),
+            Ok(event) if HOOK_EVENTS.contains(&event.subject()) => u64::from(queue.try_send(event).is_err()),
             Ok(_) => 0,
             // Some of the missed events may have been about members.
             Err(Missed(missed)) => missed,
@@ -91,7 +91,7 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
     let member = event.fields.get("name").and_then(|name| name.as_str()).unwrap_or_default();
     let mut shell = process::shell(command);
     process::new_group(&mut shell);
-    for name in NOT_INHERITED {
+    for name in ENV_VARS_NOT_INHERITED {
         shell.env_remove(name);
     }
     let mut child = Command::from(shell)

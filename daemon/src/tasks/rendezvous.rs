@@ -48,7 +48,7 @@ struct Search {
 }
 
 impl Search {
-    fn due(&self) -> Moment {
+    fn next_lookup_at(&self) -> Moment {
         self.last_lookup
             + Duration::from_secs(LOOKUP_INTERVALS_S[self.lookups.min(LOOKUP_INTERVALS_S.len() - 1)])
     }
@@ -76,7 +76,7 @@ impl Rendezvous {
         let mut searches: BTreeMap<NodeId, Search> = BTreeMap::new();
         let mut listening = Vec::new();
         let mut has_warned = false;
-        while let Some(missing) = self.missing().await {
+        while let Some(missing) = self.missing_members().await {
             let now = clock::now();
             let before =
                 std::mem::replace(&mut listening, self.engine.external_addresses().listening().to_vec());
@@ -90,8 +90,9 @@ impl Rendezvous {
                     let _ = self.engine.send(Command::Input(Input::Rendezvous { peer, addresses }.into()));
                 }
             }
-            let mut due: Vec<_> = searches.iter_mut().filter(|(_, search)| search.due() <= now).collect();
-            due.sort_by_key(|(_, search)| search.due());
+            let mut due: Vec<_> =
+                searches.iter_mut().filter(|(_, search)| search.next_lookup_at() <= now).collect();
+            due.sort_by_key(|(_, search)| search.next_lookup_at());
             due.truncate(MEMBERS_PER_ROUND_MAX);
             due.iter_mut()
                 .for_each(|(_, search)| (search.lookups, search.last_lookup) = (search.lookups + 1, now));
@@ -111,7 +112,7 @@ impl Rendezvous {
 
     /// Returns the members that are down or stopped, since a stopped daemon may restart at another address.
     /// `None` if the driver has ended.
-    async fn missing(&self) -> Option<BTreeMap<NodeId, String>> {
+    async fn missing_members(&self) -> Option<BTreeMap<NodeId, String>> {
         let missing = self.engine.query(|node, reporter, _| {
             let membership = node.membership();
             let alive: BTreeSet<NodeId> = membership.alive_peers().chain([membership.me()]).collect();
@@ -145,12 +146,13 @@ impl Rendezvous {
             guess.map(|(public, port)| Address::new(Transport::Quic, SocketAddr::from((*public.ip(), port))));
         let own: Vec<Address> =
             guess.into_iter().chain(external_addresses.addresses()).filter(|at| !at.is_loopback()).collect();
-        let exchanges = searches.into_iter().map(|(peer, search)| self.exchange(&dht, &own, peer, search));
+        let exchanges =
+            searches.into_iter().map(|(peer, search)| self.publish_and_look_up(&dht, &own, peer, search));
         join_all(exchanges.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
     /// Publishes this node's item for `peer` unless that item is current, and looks up the peer's item.
-    async fn exchange(
+    async fn publish_and_look_up(
         &self,
         dht: &AsyncDht,
         own: &[Address],

@@ -12,7 +12,7 @@ use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::net::transport::identify;
 use crate::ops::invite;
-use crate::ops::join::has_overlay;
+use crate::ops::join::has_overlay_failure;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::state::Offer;
 use chinwag_api::event::Level;
@@ -68,7 +68,7 @@ pub(crate) fn init_overlay(data_dir: &DataDir, name: &OverlayName) -> Result<(),
     match data_dir.credentials()? {
         None => data_dir.init_overlay(name.clone(), true, clock::entropy).map(|_| ()),
         Some(credentials) if credentials.name == *name => Ok(()),
-        Some(credentials) => Err(has_overlay(&credentials)),
+        Some(credentials) => Err(has_overlay_failure(&credentials)),
     }
 }
 
@@ -104,8 +104,8 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
         let renewed = renew(&state, &path).await;
         let wait = if renewed.is_ok() { RENEW_INTERVAL } else { RETRY_INTERVAL };
         match &renewed {
-            Ok(()) => state.reported().clear(ProblemKind::Invite),
-            Err(failure) => state.reported().report(Problem::new(
+            Ok(()) => state.reported_problems().clear(ProblemKind::Invite),
+            Err(failure) => state.reported_problems().report(Problem::new(
                 ProblemKind::Invite,
                 format!("there is no valid invite in {}: {}", path.display(), failure.message),
                 failure.tries.first().map_or("see `invite.write_failed` in the daemon's log", String::as_str),
@@ -138,7 +138,7 @@ pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource) {
     let mut follower = InviteFollower::new(join);
     loop {
         if let Ok(engine) = state.engine().await {
-            follower.poll(&engine, state.reported(), state.events()).await;
+            follower.poll(&engine, state.reported_problems(), state.events()).await;
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -1,6 +1,6 @@
 //! Checks discovery on the local network.
 
-use super::NAMED_MAX;
+use super::LISTED_PEERS_MAX;
 use crate::net::mdns::{LinkStatus, MdnsStatus};
 use chinwag_api::Finding;
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.links().iter().map(examine_interface).collect();
     if !status.unreachable().is_empty() {
         let peers: Vec<String> =
-            status.unreachable().iter().take(NAMED_MAX).map(|(peer, _)| peer.short()).collect();
+            status.unreachable().iter().take(LISTED_PEERS_MAX).map(|(peer, _)| peer.short()).collect();
         let message = format!(
             "{} members announce themselves on the local network, but no connection to them can be opened: {}",
             status.unreachable().len(),
@@ -68,7 +68,7 @@ mod tests {
     use chinwag_base::{Moment, NodeId};
 
     #[test]
-    fn multicast_is_good_if_our_own_packets_loop_back() {
+    fn the_multicast_check_passes_if_our_own_packets_loop_back() {
         let link = |sent, own, others, fault: Option<&str>| LinkStatus {
             ip: IpAddr::from([10, 0, 0, 1]),
             sent,

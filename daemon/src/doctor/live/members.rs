@@ -1,22 +1,22 @@
 //! Checks the other members: their states, their connections, and their replication.
 
-use super::{NAMED_MAX, Peer};
+use super::{LISTED_PEERS_MAX, Peer};
 use crate::engine::gauges::Gauges;
 use crate::ops::join::format_sockets;
-use crate::ops::members::OFFLINE;
+use crate::ops::members::OFFLINE_PROBLEM;
 use chinwag_api::{CheckStatus, Finding, Problem};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use std::collections::BTreeMap;
 
 /// The consecutive anti-entropy timeouts with a peer that make a finding. A single timeout may just be a pause of the peer.
-const TIMEOUTS_MIN: u32 = 2;
+const EXCHANGE_TIMEOUTS_MIN: u32 = 2;
 
 /// Converts the problem that no member on another machine responds to a finding with a hint.
-pub(super) fn isolated(isolation: Problem) -> Finding {
-    if isolation.kind == OFFLINE {
+pub(super) fn isolation_finding(isolation: Problem) -> Finding {
+    if isolation.kind == OFFLINE_PROBLEM {
         return Finding::bad(
-            OFFLINE,
+            OFFLINE_PROBLEM,
             isolation.message,
             "check the cable, the Wi-Fi and the VPN: ip address",
         );
@@ -25,7 +25,7 @@ pub(super) fn isolated(isolation: Problem) -> Finding {
 }
 
 /// Reports a peer's `health` tag.
-pub(super) fn unhealthy(peer: &Peer) -> Option<Finding> {
+pub(super) fn health_tag_finding(peer: &Peer) -> Option<Finding> {
     let health = peer.health.as_ref()?.replace('_', " ");
     Some(Finding::warning(
         "health",
@@ -35,7 +35,7 @@ pub(super) fn unhealthy(peer: &Peer) -> Option<Finding> {
 }
 
 /// Counts the online members, if some are offline. That is a warning only if some writes exist on this machine alone.
-pub(super) fn online(online: u64, all: u64, unreplicated: u64) -> Option<Finding> {
+pub(super) fn online_count_finding(online: u64, all: u64, unreplicated: u64) -> Option<Finding> {
     let counted = format!("{online} of {all} members online");
     let writes = if unreplicated == 1 { "write is" } else { "writes are" };
     (online < all).then(|| match unreplicated {
@@ -49,9 +49,9 @@ pub(super) fn online(online: u64, all: u64, unreplicated: u64) -> Option<Finding
 }
 
 /// Lists the members that are down.
-pub(super) fn down(peers: &[Peer]) -> Option<Finding> {
+pub(super) fn down_members_finding(peers: &[Peer]) -> Option<Finding> {
     let names: Vec<&str> = peers.iter().filter(|peer| peer.is_down).map(|peer| peer.name.as_str()).collect();
-    let named = &names[..names.len().min(NAMED_MAX)];
+    let named = &names[..names.len().min(LISTED_PEERS_MAX)];
     let message = match (named, names.len() - named.len()) {
         ([], _) => return None,
         ([one], _) => format!("{one} is down"),
@@ -63,7 +63,7 @@ pub(super) fn down(peers: &[Peer]) -> Option<Finding> {
 }
 
 /// Counts the connections by transport, or explains why there is none.
-pub(super) fn connections(peers: &[Peer], gauges: &Gauges) -> Finding {
+pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     if peers.is_empty() {
         return Finding::unknown("members", "there is no other member yet").hint("chinwag invite");
     }
@@ -79,7 +79,7 @@ pub(super) fn connections(peers: &[Peer], gauges: &Gauges) -> Finding {
             let addresses = if remote.is_empty() { &peer.addresses } else { &remote };
             format!("{} at {}", peer.name, format_sockets(addresses))
         };
-        let tried: Vec<String> = peers.iter().take(NAMED_MAX).map(at).collect();
+        let tried: Vec<String> = peers.iter().take(LISTED_PEERS_MAX).map(at).collect();
         let more = peers.len() - tried.len();
         let more = if more == 0 { String::new() } else { format!("; and {more} more") };
         let message = format!("no other member is connected; tried {}{more}", tried.join("; "));
@@ -104,12 +104,12 @@ pub(super) fn connections(peers: &[Peer], gauges: &Gauges) -> Finding {
 pub(super) fn stuck_exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Option<Finding> {
     let stuck = gauges.stuck_exchanges.iter();
     let stuck: Vec<String> = stuck
-        .filter(|(peer, count)| **count >= TIMEOUTS_MIN && gauges.connections.contains_key(peer))
+        .filter(|(peer, count)| **count >= EXCHANGE_TIMEOUTS_MIN && gauges.connections.contains_key(peer))
         .map(|(peer, count)| {
             let name = names.get(peer).cloned().unwrap_or_else(|| peer.short());
             format!("{name} ({count} exchanges in a row timed out)")
         })
-        .take(NAMED_MAX)
+        .take(LISTED_PEERS_MAX)
         .collect();
     (!stuck.is_empty()).then(|| {
         let message = format!("connected, but no state arrives from {}", stuck.join(", "));
@@ -119,7 +119,7 @@ pub(super) fn stuck_exchanges(gauges: &Gauges, names: &BTreeMap<NodeId, String>)
 }
 
 /// Lists the members that have signed two versions of one write, until they are evicted.
-pub(super) fn forks(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Vec<Finding> {
+pub(super) fn fork_findings(gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Vec<Finding> {
     let finding = |name: &String| {
         let message = format!("{name} has signed two versions of one write: its key may be stolen");
         Finding::bad("fork", message, format!("chinwag evict {name} --dry-run"))
@@ -133,15 +133,15 @@ mod tests {
 
     #[test]
     fn offline_members_are_a_warning_only_if_local_writes_are_unreplicated() {
-        assert_eq!(online(3, 3, 5), None);
-        assert_eq!(online(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
-        let alone = online(1, 3, 1).unwrap();
+        assert_eq!(online_count_finding(3, 3, 5), None);
+        assert_eq!(online_count_finding(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
+        let alone = online_count_finding(1, 3, 1).unwrap();
         assert_eq!(alone.status, CheckStatus::Warning);
         assert_eq!(alone.message, "1 of 3 members online; 1 write is only on this machine");
     }
 
     #[test]
-    fn members_that_are_down_are_a_problem() {
+    fn down_members_are_reported_as_a_problem() {
         let peer = |name: &str, is_down| Peer {
             is_stopped: false,
             id: NodeId::from_bytes([3; 32]),
@@ -150,11 +150,14 @@ mod tests {
             addresses: Vec::new(),
             health: None,
         };
-        assert_eq!(down(&[peer("ada", false)]), None);
+        assert_eq!(down_members_finding(&[peer("ada", false)]), None);
         let one = Finding::warning("down", "cy is down", "chinwag explain cy");
-        assert_eq!(down(&[peer("ada", false), peer("cy", true)]), Some(one));
-        let many = down(&["a", "b", "c", "d", "e"].map(|name| peer(name, true))).unwrap();
-        assert_eq!((many.message.as_str(), many.tries.len()), ("a, b, c and 2 more are down", NAMED_MAX));
+        assert_eq!(down_members_finding(&[peer("ada", false), peer("cy", true)]), Some(one));
+        let many = down_members_finding(&["a", "b", "c", "d", "e"].map(|name| peer(name, true))).unwrap();
+        assert_eq!(
+            (many.message.as_str(), many.tries.len()),
+            ("a, b, c and 2 more are down", LISTED_PEERS_MAX)
+        );
     }
 
     #[test]
@@ -162,7 +165,7 @@ mod tests {
         let [ada, cy, evicted] = [1, 2, 3].map(|n| NodeId::from_bytes([n; 32]));
         let mut gauges = Gauges::default();
         gauges.forked.extend([cy, evicted]);
-        let found = forks(&gauges, &[(ada, "ada".into()), (cy, "cy".into())].into());
+        let found = fork_findings(&gauges, &[(ada, "ada".into()), (cy, "cy".into())].into());
         assert!(matches!(&found[..], [one] if one.message.starts_with("cy has signed two")), "{found:?}");
     }
 }

@@ -15,12 +15,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The most peers whose UDP port is probed: enough to distinguish a local firewall from a remote firewall.
-const PROBED_MAX: usize = 8;
+const PROBED_PEERS_MAX: usize = 8;
 /// Timeout for a connection from this machine to itself.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Connects to each listen address from this machine.
-pub(super) async fn listeners(addresses: &[Address]) -> Vec<Finding> {
+pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
     if addresses.is_empty() {
         let message = "it listens on no address: its sockets are not open yet, or no network interface is up";
         return vec![Finding::bad(
@@ -29,9 +29,13 @@ pub(super) async fn listeners(addresses: &[Address]) -> Vec<Finding> {
             "chinwag status in a moment; if that does not change, see the daemon's log",
         )];
     }
-    let probed =
-        join_all(addresses.iter().take(ADDRESSES_MAX).map(async |address| (address, accepts(address).await)))
-            .await;
+    let probed = join_all(
+        addresses
+            .iter()
+            .take(ADDRESSES_MAX)
+            .map(async |address| (address, accepts_connections(address).await)),
+    )
+    .await;
     let closed: Vec<String> =
         probed.iter().filter(|(_, accepts)| !accepts).map(|(a, _)| a.to_string()).collect();
     // Both transports share a port.
@@ -47,7 +51,7 @@ pub(super) async fn listeners(addresses: &[Address]) -> Vec<Finding> {
     }]
 }
 
-async fn accepts(address: &Address) -> bool {
+async fn accepts_connections(address: &Address) -> bool {
     match address.transport {
         Transport::Tcp => {
             matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address.socket)).await, Ok(Ok(_)))
@@ -57,7 +61,11 @@ async fn accepts(address: &Address) -> bool {
 }
 
 /// Looks for an inbound connection from another machine, the only proof that the port is reachable.
-pub(super) fn inbound(addresses: &[Address], gauges: &Gauges, names: &BTreeMap<NodeId, String>) -> Finding {
+pub(super) fn inbound_connection_finding(
+    addresses: &[Address],
+    gauges: &Gauges,
+    names: &BTreeMap<NodeId, String>,
+) -> Finding {
     let is_local = |ip: IpAddr| ip.is_loopback() || addresses.iter().any(|own| own.socket.ip() == ip);
     let inbound = gauges.connections.iter().filter(|(_, path)| !path.dialled);
     let mut inbound = inbound.filter_map(|(id, path)| Some((id, path.address?.socket.ip())));
@@ -73,7 +81,7 @@ pub(super) fn inbound(addresses: &[Address], gauges: &Gauges, names: &BTreeMap<N
 }
 
 /// Probes the QUIC ports of connected members.
-pub(super) async fn udp(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
+pub(super) async fn udp_findings(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
     let targets: Vec<(&Peer, Address, SocketAddr)> = peers
         .iter()
         // The connection to a killed process can outlive it for some seconds.
@@ -86,7 +94,7 @@ pub(super) async fn udp(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
             }
             Some((peer, connected, quic_port(peer, &connected)?))
         })
-        .take(PROBED_MAX)
+        .take(PROBED_PEERS_MAX)
         .collect();
     if targets.is_empty() {
         return vec![Finding::unknown("udp", "not checked: no connected member has an open QUIC port")];
@@ -118,12 +126,12 @@ pub(super) async fn udp(peers: &[Peer], gauges: &Gauges) -> Vec<Finding> {
             Finding::good("udp", format!("{names} answered within {}", human::duration(*slowest))),
         );
     }
-    findings.extend(large_packets(&reached).await);
+    findings.extend(large_packets_finding(&reached).await);
     findings
 }
 
 /// Finds MTU black holes. The finding needs no action, because chinwag's own packets are small enough.
-async fn large_packets(reached: &[(&str, SocketAddr, Duration)]) -> Option<Finding> {
+async fn large_packets_finding(reached: &[(&str, SocketAddr, Duration)]) -> Option<Finding> {
     let answers = join_all(reached.iter().map(|(_, to, _)| quic::probe_full_size(*to))).await;
     let lost = reached.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(None)));
     let names: Vec<&str> = lost.map(|((name, ..), _)| *name).collect();
@@ -153,11 +161,11 @@ mod tests {
     async fn a_closed_listen_port_is_reported() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = Address::new(Transport::Tcp, listener.local_addr().unwrap());
-        assert_eq!(listeners(&[address]).await[0].status, CheckStatus::Good);
+        assert_eq!(listener_findings(&[address]).await[0].status, CheckStatus::Good);
         drop(listener);
-        let found = listeners(&[address, Address::new(Transport::Quic, address.socket)]).await;
+        let found = listener_findings(&[address, Address::new(Transport::Quic, address.socket)]).await;
         assert_eq!(found[0].status, CheckStatus::Bad);
         assert!(found[0].message.contains("quic-v1") && found[0].message.contains("/tcp/"), "{found:?}");
-        assert_eq!(listeners(&[]).await[0].status, CheckStatus::Bad);
+        assert_eq!(listener_findings(&[]).await[0].status, CheckStatus::Bad);
     }
 }

@@ -29,7 +29,7 @@ fn unexpired_blob(bytes: &[u8]) -> (RecordKey, (Id, Change)) {
 }
 
 #[tokio::test]
-async fn get_never_blocks_and_retries_a_failed_read_in_the_background() {
+async fn a_blob_get_never_blocks_and_retries_a_failed_read_in_the_background() {
     let dir = tempfile::tempdir().unwrap();
     let blobs = [unexpired_blob(&[1; 100_000]), unexpired_blob(&[2; 100_000]), unexpired_blob(&[3; 100_000])];
     let records = blobs.iter().map(|(_, change)| change.clone()).collect();

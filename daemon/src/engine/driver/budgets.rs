@@ -13,19 +13,19 @@ use std::time::Duration;
 const CHARGE_MAX: Duration = Duration::from_millis(20);
 
 /// A lane of a peer.
-type Source = (NodeId, Lane);
+type PeerLane = (NodeId, Lane);
 
 #[derive(Debug, Default)]
 pub(crate) struct Budgets {
     /// The time at which each bucket is full again.
-    full_at: BTreeMap<Source, Moment>,
+    full_at: BTreeMap<PeerLane, Moment>,
     /// The time at which each empty bucket has tokens again.
-    empty_until: BTreeMap<Source, Moment>,
+    empty_until: BTreeMap<PeerLane, Moment>,
 }
 
 impl Budgets {
     /// Charges a lane for a frame. Returns whether its bucket is empty now.
-    pub(crate) fn charge(&mut self, source: Source, now: Moment, took: Duration) -> bool {
+    pub(crate) fn charge(&mut self, source: PeerLane, now: Moment, took: Duration) -> bool {
         let refill = |time: Duration| time * 100 / ANSWER_TIME_PERCENT_MAX;
         self.full_at.retain(|_, at| *at > now);
         let full_at = self.full_at.entry(source).or_insert(now);
@@ -41,7 +41,7 @@ impl Budgets {
     }
 
     /// Removes and returns a paused lane whose bucket has tokens again.
-    pub(crate) fn pop_refilled(&mut self, now: Moment) -> Option<Source> {
+    pub(crate) fn pop_refilled(&mut self, now: Moment) -> Option<PeerLane> {
         let source = *self.empty_until.iter().find(|(_, until)| **until <= now)?.0;
         self.empty_until.remove(&source);
         Some(source)
@@ -52,11 +52,11 @@ impl Budgets {
 mod tests {
     use super::*;
 
-    const PEER: Source = (NodeId::from_bytes([1; 32]), Lane::Bulk);
+    const PEER: PeerLane = (NodeId::from_bytes([1; 32]), Lane::Bulk);
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn a_flooding_lane_is_limited_to_the_buckets_burst_and_then_to_its_refill_rate() {
+    fn a_flooding_lane_is_limited_to_the_token_bucket_burst_and_then_to_the_refill_rate() {
         let (mut budgets, mut now, mut answers) = (Budgets::default(), Moment::ZERO, 0u64);
         while now < Moment::from_millis(100_000) {
             (now, answers) = (now + MS, answers + 1);

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 
-type Client<T> = oneshot::Sender<Result<T, String>>;
+type ReplySender<T> = oneshot::Sender<Result<T, String>>;
 
 pub(in crate::engine) struct Disks {
     state: Storage,
@@ -25,9 +25,9 @@ pub(in crate::engine) struct Disks {
     ages: AgesFile,
     /// Stores the clocks that members have acknowledged; `None` until the node has its replicated state.
     acknowledged: Option<AcknowledgedClocks>,
-    snapshots: VecDeque<Client<(Snapshot, ReplicaSummary)>>,
+    snapshots: VecDeque<ReplySender<(Snapshot, ReplicaSummary)>>,
     /// Compactions that wait for a checkpoint.
-    compactions: Vec<Client<Compacted>>,
+    compactions: Vec<ReplySender<Compacted>>,
     gauges: Arc<Mutex<Gauges>>,
 }
 
@@ -125,7 +125,7 @@ impl Disks {
             }
             StorageEvent::Snapshot(snapshot) => {
                 if let Some(client) = self.snapshots.pop_front() {
-                    let _ = client.send(snapshot.map(|snapshot| (snapshot, summary(node))));
+                    let _ = client.send(snapshot.map(|snapshot| (snapshot, replica_summary(node))));
                 }
                 None
             }
@@ -163,13 +163,13 @@ impl Disks {
         self.acknowledged = Some(AcknowledgedClocks::new(node.gossip(), now));
     }
 
-    pub(super) fn request_snapshot(&mut self, client: Client<(Snapshot, ReplicaSummary)>) {
+    pub(super) fn request_snapshot(&mut self, client: ReplySender<(Snapshot, ReplicaSummary)>) {
         self.snapshots.push_back(client);
         self.state.snapshot();
     }
 
     /// Queues a compaction, which starts when the node's checkpoint is complete.
-    pub(super) fn request_compaction(&mut self, client: Client<Compacted>) {
+    pub(super) fn request_compaction(&mut self, client: ReplySender<Compacted>) {
         self.compactions.push(client);
     }
 
@@ -204,7 +204,7 @@ impl Disks {
     }
 }
 
-fn summary(node: &Node) -> ReplicaSummary {
+fn replica_summary(node: &Node) -> ReplicaSummary {
     let replica = node.gossip().replica();
     let (clock, state) = (replica.clock_digest(), replica.digest());
     ReplicaSummary { position: replica.position(), clock, state, keys: replica.len() }

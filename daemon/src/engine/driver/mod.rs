@@ -35,7 +35,7 @@ const STALL_MIN: Duration = Duration::from_millis(100);
 /// The most frames, and the most commands, that one turn of the driver's loop handles.
 const BATCH_MAX: usize = 256;
 /// A turn's time slice for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes are exempt.
-const FRAME_SLICE: Duration = Duration::from_micros(100);
+const FRAME_TIME_SLICE: Duration = Duration::from_micros(100);
 /// Time for the node to announce its shutdown to its peers.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of [`Driver::housekeeping`].
@@ -109,12 +109,12 @@ struct Driver {
     was_stalled: bool,
     /// The end of the last batch of frames.
     frames_ended: Moment,
-    exit: Exit,
+    exit: PendingStopReasons,
 }
 
 /// The pending reasons for the driver to stop.
 #[derive(Default)]
-struct Exit {
+struct PendingStopReasons {
     is_superseded: bool,
     failure: Option<String>,
     /// The requested shutdown, and the deadline for announcing it to the peers.
@@ -124,7 +124,7 @@ struct Exit {
     outdated: Option<Generation>,
 }
 
-impl Exit {
+impl PendingStopReasons {
     /// Returns the most urgent reason to stop now; `None` if the driver should keep running.
     fn reason(&self, now: Moment) -> Option<StopReason> {
         if self.is_superseded {
@@ -207,8 +207,8 @@ impl Driver {
         self.update_gauges(now);
         self.recorder.sample(now, clock::wall(), &self.node);
         self.reporter.check_silence(now, clock::wall(), &self.node);
-        self.cancel_abandoned(now);
-        self.advertise(now);
+        self.cancel_abandoned_requests(now);
+        self.advertise_addresses(now);
         self.disks.store_if_due(now, &mut self.node).await;
     }
 
@@ -222,7 +222,7 @@ impl Driver {
     }
 
     /// Cancels the requests of clients that have disconnected.
-    fn cancel_abandoned(&mut self, now: Moment) {
+    fn cancel_abandoned_requests(&mut self, now: Moment) {
         let closed = self.clients.iter().filter(|(_, reply)| reply.is_closed()).map(|(request, _)| *request);
         for request in closed.collect::<Vec<_>>() {
             self.clients.remove(&request);
@@ -231,7 +231,7 @@ impl Driver {
     }
 
     /// Updates the addresses in our member record.
-    fn advertise(&mut self, now: Moment) {
+    fn advertise_addresses(&mut self, now: Moment) {
         let addresses = self.connections.advertised_addresses(now, self.node.membership());
         self.handle(now, Membership::Addresses(addresses));
     }
@@ -288,9 +288,9 @@ impl Driver {
         } else {
             // With many waiting clients, frames get as much time as the rest of the turn took: the replies
             // depend on these frames.
-            began.since(self.frames_ended).min(FRAME_SLICE * self.clients.len() as u32)
+            began.since(self.frames_ended).min(FRAME_TIME_SLICE * self.clients.len() as u32)
         };
-        let until = began + slice.clamp(FRAME_SLICE, STALL_MIN / 2);
+        let until = began + slice.clamp(FRAME_TIME_SLICE, STALL_MIN / 2);
         for _ in 0..BATCH_MAX {
             let Some(event) = self.connections.try_next() else { return false };
             let is_data = matches!(event, NetEvent::Frame { lane: Lane::Gossip | Lane::Bulk, .. });
@@ -336,7 +336,7 @@ impl Driver {
             self.handle(now, input);
         }
         if affects_addresses {
-            self.advertise(now);
+            self.advertise_addresses(now);
         }
     }
 
@@ -356,7 +356,7 @@ impl Driver {
                 damage.into_iter().for_each(|event| self.reporter.emit(event));
                 self.node.recover(now, clock::wall(), *gossip);
                 self.disks.on_recovered(now, &self.node);
-                self.drain();
+                self.drain_outputs();
             }
             Command::Call(input, client) => {
                 self.last_request += 1;
@@ -396,10 +396,10 @@ impl Driver {
     /// Passes an input to the node and drains its outputs, as [`Core`] requires.
     fn handle(&mut self, now: Moment, input: impl Into<Input>) {
         self.node.handle(now, input.into());
-        self.drain();
+        self.drain_outputs();
     }
 
-    fn drain(&mut self) {
+    fn drain_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
             if let Some(input) = self.perform(output) {
                 self.node.handle(clock::now(), input);

@@ -54,7 +54,7 @@ impl Update {
         let present = ring.minute();
         let kept = present.saturating_sub(MINUTES as u64 - 1)..=present;
         let mut minutes: Vec<(u64, Vec<u8>)> = kept.map(|minute| (minute, ring.column(minute))).collect();
-        minutes.sort_by_key(|(minute, _)| index(*minute));
+        minutes.sort_by_key(|(minute, _)| column_index(*minute));
         Update { header: Some(with_checksum(header, HEADER_BYTES)), minutes }
     }
 
@@ -66,7 +66,7 @@ impl Update {
     /// Writes the update to `path`, without an fsync. The ring must not be locked meanwhile, because a disk may hang.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         let mut columns = self.minutes.iter().map(|(minute, marks)| {
-            (index(*minute), with_checksum([&minute.to_le_bytes()[..], marks].concat(), COLUMN_BYTES))
+            (column_index(*minute), with_checksum([&minute.to_le_bytes()[..], marks].concat(), COLUMN_BYTES))
         });
         let Some(header) = &self.header else {
             let file = OpenOptions::new().write(true).open(path)?;
@@ -91,7 +91,7 @@ impl Update {
 }
 
 /// The index of a minute's column.
-fn index(minute: u64) -> usize {
+fn column_index(minute: u64) -> usize {
     (minute % MINUTES as u64) as usize
 }
 

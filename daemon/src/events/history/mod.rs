@@ -32,7 +32,7 @@ const SILENT_PHI: f64 = 3.0;
 /// φ from which `SILENT_AFTER` applies. In a large overlay this node pings each member rarely, so a long silence can be normal.
 const UNUSUAL_PHI: f64 = 1.0;
 /// A longer gap between two samples means that this process stalled, so its copies of the peers' vector clocks are out of date.
-const GAP_MAX: Duration = Duration::from_millis(1_500);
+const SAMPLE_GAP_MAX: Duration = Duration::from_millis(1_500);
 /// Delay between the end of a minute and writing that minute to the file, so that its last sample is included.
 const WRITE_DELAY: Duration = Duration::from_secs(2);
 
@@ -156,7 +156,7 @@ impl Recorder {
         let clock = std::mem::replace(&mut self.clock, gossip.replica().clock().clone());
         let gap = now.since(std::mem::replace(&mut self.sampled_at, now));
         // Compare with the previous sample's clock, so that a write in flight doesn't count as missing.
-        let is_running = gap <= GAP_MAX;
+        let is_running = gap <= SAMPLE_GAP_MAX;
         let clock = if is_running { clock } else { Clock::default() };
         if !is_running {
             self.started = now;
@@ -173,7 +173,7 @@ impl Recorder {
                 State::Alive if member.id == me => own,
                 // This process has only just started, so a member loaded from disk has had no time to answer.
                 State::Down if member.remembered && is_new => MemberHealth::BLANK,
-                _ => mark(&member, missing.get(&member.id).copied().flatten(), is_new),
+                _ => health_mark(&member, missing.get(&member.id).copied().flatten(), is_new),
             },
             connected: member.connected,
         });
@@ -183,7 +183,7 @@ impl Recorder {
 
 /// The health mark of another member, which lacks `missing` writes (`None` if unknown). `is_new` means that this process
 /// has just started or resumed, and then no member counts as silent.
-fn mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberHealth {
+fn health_mark(member: &Liveness, missing: Option<u64>, is_new: bool) -> MemberHealth {
     let is_silent = || {
         let is_long = member.heard.is_some_and(|heard| heard > SILENT_AFTER);
         !is_new && member.observed && (member.phi >= SILENT_PHI || is_long && member.phi >= UNUSUAL_PHI)
@@ -213,7 +213,7 @@ mod tests {
             connected: true,
             observed: true,
         };
-        let kind = |member: &Liveness| mark(member, Some(0), false).kind();
+        let kind = |member: &Liveness| health_mark(member, Some(0), false).kind();
         assert_eq!(
             kind(&member),
             HealthKind::InSync,
@@ -225,14 +225,14 @@ mod tests {
         assert_eq!(kind(&quick), HealthKind::Silent);
         assert_eq!(kind(&Liveness { observed: false, ..quick }), HealthKind::InSync);
         assert_eq!(
-            mark(&quick, Some(0), true),
+            health_mark(&quick, Some(0), true),
             MemberHealth::IN_SYNC,
             "this process has just begun to listen"
         );
-        assert_eq!(mark(&member, None, false), MemberHealth::INDIRECT);
-        assert_eq!(mark(&member, Some(16), false), MemberHealth::behind(16));
+        assert_eq!(health_mark(&member, None, false), MemberHealth::INDIRECT);
+        assert_eq!(health_mark(&member, Some(16), false), MemberHealth::behind(16));
         assert_eq!(
-            mark(&Liveness { state: State::Suspect, phi: 5.0, ..member }, Some(0), false),
+            health_mark(&Liveness { state: State::Suspect, phi: 5.0, ..member }, Some(0), false),
             MemberHealth::suspect(5.0)
         );
     }

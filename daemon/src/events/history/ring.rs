@@ -14,7 +14,7 @@ pub(crate) const SECONDS: usize = 900;
 /// Minutes in the ring, including the current one.
 pub(crate) const MINUTES: usize = 1_440;
 /// The longest gap between two samples whose skipped second is filled in. A longer gap means that the process stalled.
-const GAP_MS_MAX: u64 = 1_500;
+const SAMPLE_GAP_MS_MAX: u64 = 1_500;
 /// If the wall clock steps back by at most this many seconds, the ring waits for it to catch up instead of clearing marks.
 const CLOCK_STEP_BACK_S_MAX: u64 = 2;
 
@@ -28,7 +28,7 @@ pub(crate) struct Sample {
 
 /// One byte for each second and minute. The index is the Unix time modulo the length.
 #[derive(Clone)]
-struct Track {
+struct MarkSeries {
     seconds: [u8; SECONDS],
     minutes: [u8; MINUTES],
 }
@@ -39,7 +39,7 @@ struct Row {
     /// The last second with a fault of this member. 32 bits last until 2106.
     last_fault: u32,
     connected: bool,
-    track: Track,
+    track: MarkSeries,
 }
 
 /// A member's priority for having a row in a full ring. The row with the lowest priority is evicted first.
@@ -58,25 +58,25 @@ pub(crate) struct Ring {
     me: NodeId,
     /// In the order of the members' ids.
     rows: Vec<Row>,
-    others: Track,
-    writes: Track,
+    others: MarkSeries,
+    writes: MarkSeries,
     /// The current second, in Unix time.
     second: u64,
     sampled_at: Option<WallTime>,
     rows_rev: u64,
 }
 
-impl Track {
-    const BLANK: Track = Track { seconds: [0; SECONDS], minutes: [0; MINUTES] };
+impl MarkSeries {
+    const BLANK: MarkSeries = MarkSeries { seconds: [0; SECONDS], minutes: [0; MINUTES] };
 
     fn raise(&mut self, second: u64, mark: MemberHealth) {
-        let (s, m) = indices(second);
+        let (s, m) = second_and_minute_indices(second);
         self.seconds[s] = self.seconds[s].max(mark.byte());
         self.minutes[m] = self.minutes[m].max(mark.byte());
     }
 
     fn count(&mut self, second: u64) {
-        let (s, m) = indices(second);
+        let (s, m) = second_and_minute_indices(second);
         self.seconds[s] = self.seconds[s].saturating_add(1);
         self.minutes[m] = self.minutes[m].saturating_add(1);
     }
@@ -94,7 +94,7 @@ impl Track {
     }
 }
 
-fn indices(second: u64) -> (usize, usize) {
+fn second_and_minute_indices(second: u64) -> (usize, usize) {
     ((second % SECONDS as u64) as usize, (second / 60 % MINUTES as u64) as usize)
 }
 
@@ -104,8 +104,8 @@ impl Ring {
         let mut ring = Ring {
             me,
             rows: Vec::new(),
-            others: Track::BLANK,
-            writes: Track::BLANK,
+            others: MarkSeries::BLANK,
+            writes: MarkSeries::BLANK,
             second: now.unix_ms() / 1_000,
             sampled_at: None,
             rows_rev,
@@ -118,7 +118,7 @@ impl Ring {
     pub(crate) fn sample(&mut self, now: WallTime, samples: impl IntoIterator<Item = Sample>) {
         self.advance(now);
         let sampled_at =
-            self.sampled_at.replace(now).filter(|sampled_at| sampled_at.plus_ms(GAP_MS_MAX) >= now);
+            self.sampled_at.replace(now).filter(|sampled_at| sampled_at.plus_ms(SAMPLE_GAP_MS_MAX) >= now);
         let first = sampled_at.map_or(self.second, |sampled_at| sampled_at.unix_ms() / 1_000 + 1);
         let seconds = first.min(self.second)..=self.second;
         let mut rowless = Vec::new();
@@ -192,7 +192,7 @@ impl Ring {
     /// Drops the rows without any mark in the last day, such as those of removed members.
     fn drop_blank_rows(&mut self) {
         let before = self.rows.len();
-        self.rows.retain(|row| row.id == self.me || row.track.minutes != Track::BLANK.minutes);
+        self.rows.retain(|row| row.id == self.me || row.track.minutes != MarkSeries::BLANK.minutes);
         self.rows_rev += u64::from(self.rows.len() < before);
     }
 
@@ -208,7 +208,7 @@ impl Ring {
     fn add(&mut self, id: NodeId) -> &mut Row {
         let at = self.index_of(&id).unwrap_or_else(|at| {
             self.rows_rev += 1;
-            self.rows.insert(at, Row { id, last_fault: 0, connected: false, track: Track::BLANK });
+            self.rows.insert(at, Row { id, last_fault: 0, connected: false, track: MarkSeries::BLANK });
             at
         });
         &mut self.rows[at]
@@ -273,7 +273,7 @@ impl Ring {
     /// The marks of all completed seconds in the ring.
     pub(crate) fn seconds(&self) -> HistoryRows {
         let first = self.oldest_second();
-        let row = |track: &Track| take(&track.seconds, first, self.second);
+        let row = |track: &MarkSeries| copy_marks(&track.seconds, first, self.second);
         self.rows_of(first, row)
     }
 
@@ -281,11 +281,11 @@ impl Ring {
     pub(crate) fn minutes(&self) -> HistoryRows {
         let minute = self.second / 60;
         let first = minute.saturating_sub(MINUTES as u64 - 1);
-        let row = |track: &Track| take(&track.minutes, first, minute);
+        let row = |track: &MarkSeries| copy_marks(&track.minutes, first, minute);
         self.rows_of(first * 60, row)
     }
 
-    fn rows_of(&self, from_unix_s: u64, row: impl Fn(&Track) -> Base64) -> HistoryRows {
+    fn rows_of(&self, from_unix_s: u64, row: impl Fn(&MarkSeries) -> Base64) -> HistoryRows {
         HistoryRows {
             from_unix_s,
             rows: self.rows.iter().map(|r| row(&r.track)).collect(),
@@ -306,20 +306,23 @@ impl Ring {
             return None;
         }
         let first = first.min(self.second);
-        let column =
-            |second| Base64(self.rows.iter().map(|row| row.track.seconds[indices(second).0]).collect());
+        let column = |second| {
+            Base64(
+                self.rows.iter().map(|row| row.track.seconds[second_and_minute_indices(second).0]).collect(),
+            )
+        };
         let seconds = HistoryColumns {
             from_unix_s: first,
             columns: (first..self.second).map(column).collect(),
-            writes: take(&self.writes.seconds, first, self.second),
-            others: take(&self.others.seconds, first, self.second),
+            writes: copy_marks(&self.writes.seconds, first, self.second),
+            others: copy_marks(&self.others.seconds, first, self.second),
         };
         Some(HistorySince { rows_rev, seconds })
     }
 }
 
 /// Copies the marks for the seconds or minutes `first..end` out of the circular buffer `bytes`.
-fn take(bytes: &[u8], first: u64, end: u64) -> Base64 {
+fn copy_marks(bytes: &[u8], first: u64, end: u64) -> Base64 {
     Base64((first..end).map(|at| bytes[(at % bytes.len() as u64) as usize]).collect())
 }
 

@@ -33,18 +33,19 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
         true => format!("\x1b[{sgr}m{text}\x1b[0m"),
         false => text.to_owned(),
     };
-    const FAINT: &str = "2";
+    const ANSI_FAINT: &str = "2";
     let (of_level, of_name) = match event.level {
-        Level::Trace | Level::Debug => (FAINT, FAINT),
+        Level::Trace | Level::Debug => (ANSI_FAINT, ANSI_FAINT),
         Level::Info if event.event == "converged" => ("32", "1;32"),
         Level::Info => ("32", ""),
         Level::Warn => ("33", "1;33"),
         Level::Error => ("31", "1;31"),
     };
-    let at = time(event.at_unix_ms, style.local_time.then(Zoned::now).as_ref());
+    let at = format_time(event.at_unix_ms, style.local_time.then(Zoned::now).as_ref());
     let level = format!("{:<5}", event.level.as_str().to_uppercase());
     let name = format!("{:<NAME_WIDTH$}", printable(&event.event));
-    let mut line = format!("{} {} {}", paint(FAINT, &at), paint(of_level, &level), paint(of_name, &name));
+    let mut line =
+        format!("{} {} {}", paint(ANSI_FAINT, &at), paint(of_level, &level), paint(of_name, &name));
     for (field, value) in &event.fields {
         let (field, value) = match (field.as_str(), field.strip_suffix("_ms").zip(value.as_f64())) {
             ("id", _) => continue,
@@ -52,16 +53,16 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
                 line += &format!("/{value}");
                 continue;
             }
-            (_, Some((field, ms))) => (field, duration(ms)),
-            (field, None) => (field, text(value)),
+            (_, Some((field, ms))) => (field, format_duration(ms)),
+            (field, None) => (field, format_value(value)),
         };
-        line += &format!(" {}{value}", paint(FAINT, &format!("{}=", printable(field))));
+        line += &format!(" {}{value}", paint(ANSI_FAINT, &format!("{}=", printable(field))));
     }
     line.trim_end().to_owned()
 }
 
 /// Formats a field's value, quoted if it would run into the next field.
-fn text(value: &Value) -> String {
+fn format_value(value: &Value) -> String {
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let text = match value {
         Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
@@ -75,12 +76,12 @@ fn text(value: &Value) -> String {
 }
 
 /// Formats a duration as one word: `0.4ms`, `140ms`, `6.1s`, `52s`, `4m12s`.
-fn duration(ms: f64) -> String {
+fn format_duration(ms: f64) -> String {
     human::duration_ms(ms).replace(".0 ", "").replace(' ', "")
 }
 
 /// Formats a time in the zone of `now`, or in UTC without it.
-fn time(unix_ms: u64, now: Option<&Zoned>) -> String {
+fn format_time(unix_ms: u64, now: Option<&Zoned>) -> String {
     let at = i64::try_from(unix_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or(Timestamp::MAX);
     let Some(now) = now else { return format!("{at:.3}") };
@@ -107,34 +108,35 @@ mod tests {
     }
 
     #[test]
-    fn a_line_shortens_numbers_and_lists_and_leaves_out_ids() {
+    fn a_log_line_shortens_numbers_and_lists_and_leaves_out_ids() {
         let fields =
             json!({"members": 2, "of": 3, "missing": ["ada", "cleo"], "id": "12D3", "after_ms": 52_300});
         assert_eq!(
             line(&event("sync.partial", fields), Style::default()),
             "2023-11-14T22:13:21.234Z INFO  sync.partial    members=2/3 missing=ada,cleo after=52.3s"
         );
-        let durations = [0.0, 0.4, 139.5, 6_100.0, 252_000.0, 11_100_000.0, 31_536_000_000.0].map(duration);
+        let durations =
+            [0.0, 0.4, 139.5, 6_100.0, 252_000.0, 11_100_000.0, 31_536_000_000.0].map(format_duration);
         assert_eq!(durations, ["0ms", "0.4ms", "140ms", "6.1s", "4m12s", "3h05m", "365d00h"]);
     }
 
     #[test]
     fn values_are_quoted_and_control_characters_escaped() {
-        assert_eq!(text(&json!("plain")), "plain");
-        assert_eq!(text(&json!("two words")), "\"two words\"");
-        assert_eq!(text(&json!("a\u{1b}[2Jb\nc")), "a\\u{1b}[2Jb\\nc");
-        assert_eq!(text(&json!(["a b", "c\n"])), "\"a b,c\\n\"");
-        assert_eq!(text(&json!("")), "\"\"");
-        assert_eq!(text(&json!(7)), "7");
+        assert_eq!(format_value(&json!("plain")), "plain");
+        assert_eq!(format_value(&json!("two words")), "\"two words\"");
+        assert_eq!(format_value(&json!("a\u{1b}[2Jb\nc")), "a\\u{1b}[2Jb\\nc");
+        assert_eq!(format_value(&json!(["a b", "c\n"])), "\"a b,c\\n\"");
+        assert_eq!(format_value(&json!("")), "\"\"");
+        assert_eq!(format_value(&json!(7)), "7");
     }
 
     #[test]
     fn a_terminal_gets_local_time_and_colour() {
         let zone = TimeZone::fixed(offset(1));
         let now = |ms| Timestamp::from_millisecond(ms).unwrap().to_zoned(zone.clone());
-        assert_eq!(time(AT_MS, Some(&now(AT_MS as i64))), "23:13:21.234");
-        assert_eq!(time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
-        assert!(time(u64::MAX, None).starts_with("9999-12-"));
+        assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64))), "23:13:21.234");
+        assert_eq!(format_time(AT_MS, Some(&now(AT_MS as i64 + 86_400_000))), "14 Nov 23:13:21.234");
+        assert!(format_time(u64::MAX, None).starts_with("9999-12-"));
         let colored = line(&event("converged", json!({})), Style { local_time: true, color: true });
         assert!(colored.contains("\x1b[1;32mconverged"), "{colored}");
     }

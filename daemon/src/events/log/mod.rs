@@ -31,7 +31,7 @@ use tracing_subscriber::{Registry, reload};
 
 /// Maximum number of lines buffered for a slow reader, such as a paused terminal. Further lines are dropped: a daemon that
 /// waited for its log would look dead to the other members.
-const LINES_MAX: usize = 8_192;
+const BUFFERED_LINES_MAX: usize = 8_192;
 /// The size at which the log file is rotated: weeks of a quiet daemon, or an hour of `--log debug`.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// The number of rotated log files that are kept, so that a log takes 32 MiB at most.
@@ -87,7 +87,7 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
 pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) -> Result<Guard, Failure> {
     let filter = parse(filter)?;
     let (writer, guard) = NonBlockingBuilder::default()
-        .buffered_lines_limit(LINES_MAX)
+        .buffered_lines_limit(BUFFERED_LINES_MAX)
         .lossy(true)
         .thread_name("log")
         .finish(Stderr(file.map(LogFile::new)));
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_does_not_parse_is_refused() {
+    fn a_log_filter_that_does_not_parse_is_refused() {
         for filter in ["chinwag=loud", "inof", "warn,chinwag", "a=b=c", "Ⱥ<Ⱥ"] {
             assert!(parse(filter).unwrap_err().message.contains("not a log filter"), "{filter}");
         }

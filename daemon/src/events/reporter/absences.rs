@@ -63,13 +63,13 @@ impl Absences {
                     .with("role", grant.role().to_string())
                     .with("invited_by", inviter)
             }
-            Event::Alive { id, .. } => self.end(now, id, line),
+            Event::Alive { id, .. } => self.end_absence(now, id, line),
             Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
-                self.begin(now, id, membership);
+                self.begin_absence(now, id, membership);
                 line
             }
             Event::Down { id, .. } => {
-                line.with_after("phi", "silent_ms", millis(&self.begin(now, id, membership)))
+                line.with_after("phi", "silent_ms", millis(&self.begin_absence(now, id, membership)))
             }
             Event::Left { id, .. } | Event::Evicted { id, .. } | Event::Expired { id, .. } => {
                 self.since.remove(id);
@@ -81,7 +81,7 @@ impl Absences {
     }
 
     /// Marks a member as missing, and returns for how long it has been silent.
-    fn begin(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
+    fn begin_absence(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
         self.known.insert(*id);
         self.unreachable.remove(id);
         // In a large overlay a live member that this node doesn't probe may be silent for long.
@@ -91,7 +91,7 @@ impl Absences {
         silent + now.since(at)
     }
 
-    fn end(&mut self, now: Moment, id: &NodeId, line: LogEvent) -> LogEvent {
+    fn end_absence(&mut self, now: Moment, id: &NodeId, line: LogEvent) -> LogEvent {
         self.unreachable.remove(id);
         line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))
     }
@@ -140,7 +140,7 @@ impl Absences {
         };
         let ids: Vec<NodeId> = self.unreachable.iter().filter(has_answered).map(|(id, _)| *id).collect();
         ids.iter()
-            .map(|id| self.end(now, id, LogEvent::about(Level::Info, "member.alive", id, names)))
+            .map(|id| self.end_absence(now, id, LogEvent::about(Level::Info, "member.alive", id, names)))
             .collect()
     }
 }

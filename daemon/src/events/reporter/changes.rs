@@ -16,7 +16,7 @@ pub(super) struct ChangeFeed {
 
 impl ChangeFeed {
     /// Converts an applied entry or a transferred cell to the changes that watching clients receive.
-    pub(super) fn applied(
+    pub(super) fn on_applied(
         &mut self,
         at: WallTime,
         change: &chinwag_crdt::Change,
@@ -25,14 +25,14 @@ impl ChangeFeed {
         replica: &Replica,
         names: &Names,
     ) -> Vec<Change> {
-        let substitute = self.hidden.applied(change, replica);
+        let substitute = self.hidden.on_applied(change, replica);
         let visible = substitute.as_deref().unwrap_or(std::slice::from_ref(change));
         visible.iter().flat_map(|change| convert(at, change, path, age_ms, replica, names)).collect()
     }
 
     /// The changes that watching clients receive when a lease hides a key's values or shows them again. Each member
     /// evaluates leases locally, so this member is named as the origin.
-    pub(super) fn toggled(
+    pub(super) fn on_visibility_changed(
         &mut self,
         at: WallTime,
         key: &Key,
@@ -40,7 +40,7 @@ impl ChangeFeed {
         replica: &Replica,
         names: &Names,
     ) -> Vec<Change> {
-        let visible = self.hidden.toggled(key, stored, replica);
+        let visible = self.hidden.on_visibility_changed(key, stored, replica);
         let changes = visible.iter().flat_map(|change| convert(at, change, Path::Local, 0, replica, names));
         changes.map(|change| Change { origin: names.label(&replica.me().node), ..change }).collect()
     }
@@ -66,11 +66,11 @@ fn convert(
         }
         From::Set { value, was: replaced, .. } => {
             is_concurrent = true;
-            vec![merged(replica, &change.key, replaced.iter().chain([value]), &mut was)]
+            vec![winning_value(replica, &change.key, replaced.iter().chain([value]), &mut was)]
         }
         From::Deleted { kind: Kind::Register, was: removed, survives: true } => {
             is_concurrent = true;
-            vec![merged(replica, &change.key, removed, &mut was)]
+            vec![winning_value(replica, &change.key, removed, &mut was)]
         }
         From::Deleted { kind: Kind::Set, was: removed, survives: true } => {
             removed.iter().map(|element| AppliedOp::Rm { value: element.into() }).collect()
@@ -126,7 +126,7 @@ fn convert(
 }
 
 /// The winning value of a register after concurrent writes. The other values are added to `was`.
-fn merged<'a>(
+fn winning_value<'a>(
     replica: &Replica,
     key: &Key,
     removed: impl IntoIterator<Item = &'a chinwag_base::Value>,

@@ -32,9 +32,9 @@ impl<'a> Describer<'a> {
 
     pub(super) fn describe(&self, event: &Event) -> LogEvent {
         match event {
-            Event::Membership(event) => self.membership(event),
-            Event::Gossip(event) => self.gossip(event),
-            Event::Dht(event) => self.record(event),
+            Event::Membership(event) => self.describe_membership_event(event),
+            Event::Gossip(event) => self.describe_gossip_event(event),
+            Event::Dht(event) => self.describe_record_event(event),
             Event::FrameRefused { from, lane, why } => LogEvent::new(Level::Warn, "frame.refused")
                 .with("peer", self.name(from))
                 .with("lane", format!("{lane:?}").to_lowercase())
@@ -42,11 +42,11 @@ impl<'a> Describer<'a> {
         }
     }
 
-    fn refused(&self, event: &'static str, from: &NodeId, why: &impl ToString) -> LogEvent {
+    fn refusal_event(&self, event: &'static str, from: &NodeId, why: &impl ToString) -> LogEvent {
         LogEvent::new(Level::Warn, event).with("peer", self.name(from)).with("why", why.to_string())
     }
 
-    fn record(&self, event: &Record) -> LogEvent {
+    fn describe_record_event(&self, event: &Record) -> LogEvent {
         let about = |level, name, key: &chinwag_dht::RecordKey| {
             LogEvent::new(level, name).with("key", key.to_string())
         };
@@ -75,15 +75,21 @@ impl<'a> Describer<'a> {
         }
     }
 
-    fn member(&self, level: Level, event: &'static str, id: &NodeId, incarnation: &Incarnation) -> LogEvent {
+    fn member_event(
+        &self,
+        level: Level,
+        event: &'static str,
+        id: &NodeId,
+        incarnation: &Incarnation,
+    ) -> LogEvent {
         LogEvent::about(level, event, id, self.names)
             .with_some("incarnation", self.is_private.then(|| incarnation.get()))
     }
 
-    fn membership(&self, event: &Membership) -> LogEvent {
+    fn describe_membership_event(&self, event: &Membership) -> LogEvent {
         match event {
             Membership::Alive { id, generation, incarnation, .. } => {
-                let line = self.member(Level::Info, "member.alive", id, incarnation);
+                let line = self.member_event(Level::Info, "member.alive", id, incarnation);
                 line.with_some("generation", self.is_private.then(|| generation.to_string()))
             }
             Membership::Tagged { id, tags, .. } => {
@@ -93,12 +99,12 @@ impl<'a> Describer<'a> {
                     .with("tags", tags.join(" "))
             }
             Membership::Suspect { id, incarnation, by, phi, .. } => self
-                .member(Level::Warn, "member.suspect", id, incarnation)
-                .with("phi", tenths(*phi))
+                .member_event(Level::Warn, "member.suspect", id, incarnation)
+                .with("phi", round_to_tenths(*phi))
                 .with("by", self.name(by)),
             Membership::Down { id, incarnation, by, phi, unverified, .. } => self
-                .member(Level::Warn, "member.down", id, incarnation)
-                .with("phi", tenths(*phi))
+                .member_event(Level::Warn, "member.down", id, incarnation)
+                .with("phi", round_to_tenths(*phi))
                 .with("by", self.name(by))
                 .with_some("unverified", unverified.then_some(true)),
             Membership::Stopped { id, .. } => LogEvent::about(Level::Info, "member.stopped", id, self.names),
@@ -138,21 +144,21 @@ impl<'a> Describer<'a> {
                     .with("name", self.name(about))
                     .with("why", why.to_string())
             }
-            Membership::FrameRefused { from, why } => self.refused("frame.refused", from, why),
+            Membership::FrameRefused { from, why } => self.refusal_event("frame.refused", from, why),
             Membership::HolePunchRequested { peer } => {
                 LogEvent::new(Level::Debug, "holepunch.sent").with("peer", self.name(peer))
             }
-            Membership::Denied { peer, why } => self.refused("grant.refused", peer, why),
+            Membership::Denied { peer, why } => self.refusal_event("grant.refused", peer, why),
             Membership::Diverged { peer, digest } => LogEvent::new(Level::Debug, "view.diverged")
                 .with("peer", self.name(peer))
-                .with("digest", short(digest)),
+                .with("digest", short_digest(digest)),
         }
     }
 
-    fn gossip(&self, event: &Gossip) -> LogEvent {
+    fn describe_gossip_event(&self, event: &Gossip) -> LogEvent {
         match event {
             Gossip::Applied { change, path, age_ms } => {
-                let (path, from) = arrival(*path);
+                let (path, from) = arrival_path(*path);
                 let line = LogEvent::new(Level::Debug, WRITE_APPLIED).with("key", change.key.to_string());
                 // A state transfer doesn't show which write removed a value.
                 let line = match change.dot {
@@ -188,7 +194,7 @@ impl<'a> Describer<'a> {
                 .with("members", *members)
                 .with("of", members + missing.len())
                 .with_names("missing", missing, self.names)
-                .with("digest", short(digest)),
+                .with("digest", short_digest(digest)),
             Gossip::Stuck { peer, they_lack, we_lack, after } => LogEvent::new(Level::Warn, "sync.stuck")
                 .with("peer", self.name(peer))
                 .with("they_lack", *they_lack)
@@ -207,18 +213,18 @@ impl<'a> Describer<'a> {
             Gossip::Converged { digest, members, after } => LogEvent::new(Level::Info, "converged")
                 .with("members", *members)
                 .with("of", *members)
-                .with("digest", short(digest))
+                .with("digest", short_digest(digest))
                 .with("after_ms", millis(after)),
             Gossip::Diverged { digest } => {
-                LogEvent::new(Level::Debug, "diverged").with("digest", short(digest))
+                LogEvent::new(Level::Debug, "diverged").with("digest", short_digest(digest))
             }
             Gossip::Behind { peer, ops } => {
                 LogEvent::new(Level::Debug, "sync.behind").with("peer", self.name(peer)).with("ops", *ops)
             }
             Gossip::Corrupt { peer, ours, theirs } => LogEvent::new(Level::Error, "state.corrupt")
                 .with("peer", self.name(peer))
-                .with("ours", short(ours))
-                .with("theirs", short(theirs)),
+                .with("ours", short_digest(ours))
+                .with("theirs", short_digest(theirs)),
             Gossip::ClockAhead { peer, ms } => {
                 LogEvent::new(Level::Warn, "clock.ahead").with("peer", self.name(peer)).with("ahead_ms", *ms)
             }
@@ -250,7 +256,7 @@ impl<'a> Describer<'a> {
                 let line = LogEvent::new(level, "state.replaced").with("peer", self.name(from));
                 line.with("keys", *keys).with("overwritten", *overwritten)
             }
-            Gossip::TransferRefused { from, why } => self.refused("transfer.refused", from, why),
+            Gossip::TransferRefused { from, why } => self.refusal_event("transfer.refused", from, why),
             Gossip::Forked { dot } => LogEvent::new(Level::Error, "write.forked")
                 .with("author", self.name(&dot.replica.node))
                 .with("dot", dot_text(dot)),
@@ -260,7 +266,7 @@ impl<'a> Describer<'a> {
             Gossip::CheckpointFailed { cells, why } => LogEvent::new(Level::Error, "checkpoint.failed")
                 .with("cells", *cells)
                 .with("why", why.as_str()),
-            Gossip::MessageRefused { from, why } => self.refused("frame.refused", from, why),
+            Gossip::MessageRefused { from, why } => self.refusal_event("frame.refused", from, why),
             Gossip::Overflow { from, entries } => LogEvent::new(Level::Warn, "entries.dropped")
                 .with("peer", self.name(from))
                 .with("entries", *entries),
@@ -272,7 +278,7 @@ impl<'a> Describer<'a> {
 }
 
 /// The path on which a write arrived, and the member that sent it.
-pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
+pub(crate) const fn arrival_path(path: Path) -> (TracePath, Option<NodeId>) {
     match path {
         Path::Local => (TracePath::Local, None),
         Path::Pushed { by } => (TracePath::Pushed, Some(by)),
@@ -283,11 +289,11 @@ pub(crate) const fn arrival(path: Path) -> (TracePath, Option<NodeId>) {
 }
 
 /// A digest as `status` and `members` show it.
-fn short(digest: &chinwag_base::Digest) -> String {
+fn short_digest(digest: &chinwag_base::Digest) -> String {
     format!("{digest:#}")
 }
 
-fn tenths(phi: f64) -> Value {
+fn round_to_tenths(phi: f64) -> Value {
     json!((phi * 10.0).round() / 10.0)
 }
 

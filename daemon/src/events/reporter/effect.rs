@@ -31,7 +31,7 @@ impl LogEvent {
     pub(crate) fn with_effect(self, what: &ChangeKind) -> Self {
         match what {
             ChangeKind::Set { value, was, concurrent, shown } => {
-                let line = self.with("value", text(value)).with_values("was", was);
+                let line = self.with("value", value_text(value)).with_values("was", was);
                 line.with_if("concurrent", *concurrent).with_if("hidden", !shown)
             }
             ChangeKind::Deleted { kind, was, survives } => {
@@ -44,7 +44,7 @@ impl LogEvent {
                 self.with("taken", json!(Count(*taken))).with("total", json!(Count(*total)))
             }
             ChangeKind::Added { element } | ChangeKind::Removed { element } => {
-                self.with("value", text(element))
+                self.with("value", value_text(element))
             }
             ChangeKind::Enabled | ChangeKind::NoEffect => self,
         }
@@ -55,11 +55,11 @@ impl LogEvent {
     }
 
     fn with_values(self, name: &str, values: &[Value]) -> Self {
-        let texts: Vec<String> = values.iter().take(VALUES_MAX).map(text).collect();
+        let texts: Vec<String> = values.iter().take(VALUES_MAX).map(value_text).collect();
         self.with_some(name, Some(texts).filter(|texts| !texts.is_empty()))
     }
 }
 
-fn text(value: &Value) -> String {
+fn value_text(value: &Value) -> String {
     String::from_utf8_lossy(value.as_bytes()).into_owned()
 }

@@ -22,7 +22,7 @@ struct SentContent {
 
 impl HiddenCells {
     /// The changes to send to watching clients instead of `change`; `None` if the cell has no hidden values.
-    pub(super) fn applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
+    pub(super) fn on_applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
         if matches!(change.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. }) {
             return None;
@@ -30,17 +30,24 @@ impl HiddenCells {
         if self.0.get(&change.key)?.stored == replica.cell_digest(&change.key) {
             return Some(Vec::new());
         }
-        let visible = self.toggled(&change.key, &[], replica).into_iter();
+        let visible = self.on_visibility_changed(&change.key, &[], replica).into_iter();
         Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
     }
 
     /// The changes when values of a cell are hidden or shown again.
     /// `stored` is from [`Replica::take_keys_hidden_or_shown_by_leases`].
-    pub(super) fn toggled(&mut self, key: &Key, stored: &[Read], replica: &Replica) -> Vec<Change> {
+    pub(super) fn on_visibility_changed(
+        &mut self,
+        key: &Key,
+        stored: &[Read],
+        replica: &Replica,
+    ) -> Vec<Change> {
         let (content, has_hidden) = replica.visible_cell(key);
         let effects = match self.0.remove(key) {
-            Some(sent) => difference(sent.content.as_ref(), content.as_ref()),
-            None => stored.iter().flat_map(|stored| difference(Some(stored), content.as_ref())).collect(),
+            Some(sent) => changes_between(sent.content.as_ref(), content.as_ref()),
+            None => {
+                stored.iter().flat_map(|stored| changes_between(Some(stored), content.as_ref())).collect()
+            }
         };
         if has_hidden {
             self.0.insert(key.clone(), SentContent { content, stored: replica.cell_digest(key) });
@@ -53,7 +60,7 @@ impl HiddenCells {
 }
 
 /// The changes of register, set and flag from one content of a cell to another.
-fn difference(before: Option<&Read>, after: Option<&Read>) -> Vec<ChangeKind> {
+fn changes_between(before: Option<&Read>, after: Option<&Read>) -> Vec<ChangeKind> {
     let (before, after) = (LeasedParts::of(before), LeasedParts::of(after));
     let deleted = |kind, was| ChangeKind::Deleted { kind, was, survives: false };
     let mut effects = Vec::new();

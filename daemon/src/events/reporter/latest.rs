@@ -42,7 +42,7 @@ enum Replication {
 impl LatestWrites {
     /// Adds a change that this node applied `age_ms` after it was written.
     pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
-        let (what, cut) = truncated(&change.what);
+        let (what, cut) = truncate_value(&change.what);
         let shown = LatestWrite {
             at_unix_ms: change.at_unix_ms,
             key: change.key.clone(),
@@ -117,7 +117,7 @@ impl LatestWrites {
 }
 
 /// Truncates a change's value to [`LATEST_VALUE_BYTES_MAX`]. Also returns whether it was longer.
-fn truncated(what: &AppliedOp) -> (AppliedOp, bool) {
+fn truncate_value(what: &AppliedOp) -> (AppliedOp, bool) {
     let mut what = what.clone();
     let (AppliedOp::Set { value }
     | AppliedOp::Merge { value }

@@ -9,7 +9,7 @@ mod latest;
 mod throttle;
 mod writes;
 
-pub(crate) use describe::arrival;
+pub(crate) use describe::arrival_path;
 
 use crate::events::names::Names;
 use crate::events::{EventSink, LogEvent};
@@ -90,7 +90,7 @@ impl Reporter {
         let replica = node.gossip().replica();
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
-                let changes = self.changes.applied(at, change, *path, *age_ms, replica, &self.names);
+                let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
                 if let Some(dot) = change.dot {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
@@ -101,10 +101,10 @@ impl Reporter {
                 } else {
                     self.events.count(WRITE_APPLIED);
                 }
-                self.writes.applied((now, at), change, (*path, *age_ms), replica, &self.names);
+                self.writes.on_applied((now, at), change, (*path, *age_ms), replica, &self.names);
             }
             Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {
-                let changes = self.changes.toggled(at, key, stored, replica, &self.names);
+                let changes = self.changes.on_visibility_changed(at, key, stored, replica, &self.names);
                 self.events.bus().publish_changes(changes);
                 self.events.emit_at(at, self.describe(event));
             }

@@ -18,7 +18,7 @@ const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 const CLEO: usize = 2;
 
-enum Due {
+enum ScheduledEvent {
     Frame(NodeId, Lane, Vec<u8>),
     Fsynced(BatchId),
     /// The work that the driver does once a second.
@@ -29,7 +29,7 @@ enum Due {
 
 /// Three nodes, each with a reporter that is called as the driver calls it.
 struct World {
-    hosts: Hosts<Node, Due>,
+    hosts: Hosts<Node, ScheduledEvent>,
     reporters: Vec<Reporter>,
     flushes: [Option<Moment>; 3],
     links: BTreeSet<(usize, usize)>,
@@ -70,7 +70,7 @@ impl World {
             world.reporters.push(reporter);
             world.hosts.add(id);
             world.start(host, node);
-            world.on_event(host, Due::Second);
+            world.on_event(host, ScheduledEvent::Second);
             if host > 0 {
                 world.connect(0, host);
             }
@@ -144,16 +144,16 @@ impl World {
         self.reporters[host].flush(now, || wall, self.hosts.core(host).unwrap());
         let due = self.reporters[host].next_deadline();
         if std::mem::replace(&mut self.flushes[host], due) != due {
-            due.into_iter().for_each(|due| self.hosts.put(due, host, Due::Flush));
+            due.into_iter().for_each(|due| self.hosts.put(due, host, ScheduledEvent::Flush));
         }
     }
 }
 
 impl chinwag_world::World for World {
     type Core = Node;
-    type Event = Due;
+    type Event = ScheduledEvent;
 
-    fn hosts(&mut self) -> &mut Hosts<Node, Due> {
+    fn hosts(&mut self) -> &mut Hosts<Node, ScheduledEvent> {
         &mut self.hosts
     }
 
@@ -169,10 +169,12 @@ impl chinwag_world::World for World {
             Output::Send { to, lane, bytes, .. } => {
                 let to = self.hosts.host_of(&to).unwrap();
                 if self.links.contains(&(host, to)) && self.is_reachable(host, to) {
-                    self.hosts.put(now + 2 * MS, to, Due::Frame(self.hosts.id(host), lane, bytes));
+                    self.hosts.put(now + 2 * MS, to, ScheduledEvent::Frame(self.hosts.id(host), lane, bytes));
                 }
             }
-            Output::Persist { batch, .. } => self.hosts.put(now + 5 * MS, host, Due::Fsynced(batch)),
+            Output::Persist { batch, .. } => {
+                self.hosts.put(now + 5 * MS, host, ScheduledEvent::Fsynced(batch))
+            }
             Output::Checkpoint { .. } => self.feed(host, chinwag_gossip::Input::Checkpointed.into()),
             Output::Dial { peer, .. } => match self.hosts.host_of(&peer).unwrap() {
                 to if self.is_reachable(host, to) => self.connect(host, to),
@@ -194,17 +196,19 @@ impl chinwag_world::World for World {
         }
     }
 
-    fn on_event(&mut self, host: usize, due: Due) {
+    fn on_event(&mut self, host: usize, due: ScheduledEvent) {
         let (now, wall) = (self.hosts.now(), self.wall());
         match due {
-            Due::Frame(from, lane, bytes) => self.handle(host, Input::Frame { from, lane, bytes }),
-            Due::Fsynced(batch) => self.handle(host, chinwag_gossip::Input::Persisted { batch }.into()),
-            Due::Second => {
+            ScheduledEvent::Frame(from, lane, bytes) => self.handle(host, Input::Frame { from, lane, bytes }),
+            ScheduledEvent::Fsynced(batch) => {
+                self.handle(host, chinwag_gossip::Input::Persisted { batch }.into())
+            }
+            ScheduledEvent::Second => {
                 self.handle(host, Input::Wall(wall));
                 self.reporters[host].check_silence(now, wall, self.hosts.core(host).unwrap());
-                self.hosts.put(now + SECOND, host, Due::Second);
+                self.hosts.put(now + SECOND, host, ScheduledEvent::Second);
             }
-            Due::Flush => self.flush(host),
+            ScheduledEvent::Flush => self.flush(host),
         }
     }
 }

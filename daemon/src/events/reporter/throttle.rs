@@ -30,12 +30,12 @@ pub(super) enum Priority {
 pub(super) struct Throttle {
     /// The times of the lines that were logged in the last second.
     recent: VecDeque<Moment>,
-    deferred: Option<Deferred>,
+    deferred: Option<DeferredLines>,
 }
 
 /// The deferred lines of one second.
 #[derive(Debug, Default)]
-struct Deferred {
+struct DeferredLines {
     until: Moment,
     offered: usize,
     writes: Writes,
@@ -90,25 +90,26 @@ impl Throttle {
     }
 
     /// Returns the batch of deferred lines to which a new line must be added; `None` if the line may be logged now.
-    fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut Deferred> {
+    fn defer(&mut self, now: Moment, priority: Priority) -> Option<&mut DeferredLines> {
         let has_capacity = match priority {
-            Priority::Urgent => self.logged(now) < LOG_LINES_PER_SECOND_MAX,
+            Priority::Urgent => self.lines_in_last_second(now) < LOG_LINES_PER_SECOND_MAX,
             Priority::Convergence | Priority::Normal => {
-                self.deferred.is_none() && self.logged(now) < BURST_LINES_MAX
+                self.deferred.is_none() && self.lines_in_last_second(now) < BURST_LINES_MAX
             }
         };
         if has_capacity {
             self.recent.push_back(now);
             return None;
         }
-        let deferred =
-            self.deferred.get_or_insert_with(|| Deferred { until: now + SECOND, ..Deferred::default() });
+        let deferred = self
+            .deferred
+            .get_or_insert_with(|| DeferredLines { until: now + SECOND, ..DeferredLines::default() });
         deferred.offered += 1;
         Some(deferred)
     }
 
     /// The number of lines logged within the last second.
-    fn logged(&mut self, now: Moment) -> usize {
+    fn lines_in_last_second(&mut self, now: Moment) -> usize {
         while self.recent.front().is_some_and(|at| *at + SECOND <= now) {
             self.recent.pop_front();
         }
@@ -129,11 +130,11 @@ impl Throttle {
         let Some(mut deferred) = self.deferred.take_if(|deferred| deferred.until <= now) else {
             return Vec::new();
         };
-        let capacity = LOG_LINES_PER_SECOND_MAX.saturating_sub(self.logged(now));
+        let capacity = LOG_LINES_PER_SECOND_MAX.saturating_sub(self.lines_in_last_second(now));
         let lines = deferred.take(capacity, names);
         self.recent.extend(lines.iter().map(|_| now));
         if deferred.offered > BURST_LINES_MAX || lines.len() == capacity {
-            self.deferred = Some(Deferred { until: now + SECOND, offered: 0, ..deferred });
+            self.deferred = Some(DeferredLines { until: now + SECOND, offered: 0, ..deferred });
         }
         lines
     }
@@ -144,7 +145,7 @@ impl Throttle {
     }
 }
 
-impl Deferred {
+impl DeferredLines {
     /// Removes up to `capacity` lines.
     fn take(&mut self, capacity: usize, names: &Names) -> Vec<LogEvent> {
         let mut lines = Vec::new();

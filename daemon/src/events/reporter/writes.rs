@@ -5,7 +5,7 @@
 use super::LogEvent;
 use super::throttle::{Priority, Throttle};
 use crate::events::EventSink;
-use crate::events::names::{Names, in_command};
+use crate::events::names::{Names, key_as_arguments};
 use crate::events::reporter::effect::op;
 use chinwag_api::event::Level;
 use chinwag_base::limits::LOG_CONFLICTS_MAX;
@@ -39,7 +39,7 @@ impl WriteLog {
     }
 
     /// Logs a write that this node has applied, `age_ms` after it was made.
-    pub(super) fn applied(
+    pub(super) fn on_applied(
         &mut self,
         (now, at): Now,
         change: &Change,
@@ -115,10 +115,10 @@ impl WriteLog {
             self.throttle.expire_now(now.0);
             self.log_deferred(now, names);
         }
-        self.offer(now, priority, line);
+        self.log_or_defer(now, priority, line);
     }
 
-    fn offer(&mut self, (now, at): Now, priority: Priority, line: LogEvent) {
+    fn log_or_defer(&mut self, (now, at): Now, priority: Priority, line: LogEvent) {
         self.events.count(line.name());
         let line =
             if line.level() < Level::Info { Some(line) } else { self.throttle.line(now, priority, line) };
@@ -156,7 +156,7 @@ impl WriteLog {
         for key in std::mem::take(&mut self.conflicts) {
             if let Some((key, conflict)) = replica.conflict(&key) {
                 let line = conflict_line(&key, &conflict, names).with_suppressed(std::mem::take(&mut more));
-                self.offer(now, Priority::Normal, line);
+                self.log_or_defer(now, Priority::Normal, line);
             }
         }
     }
@@ -185,7 +185,7 @@ fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
         !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "/._-:@+".contains(c))
     };
     let command = match is_plain(key.root_str()) && key.fields().all(is_plain) {
-        true => format!("chinwag get {} --siblings", in_command(key)),
+        true => format!("chinwag get {} --siblings", key_as_arguments(key)),
         false => "chinwag keys --conflicts".to_owned(),
     };
     line.with("try", command)

@@ -32,7 +32,7 @@ impl ConnectionLimits {
         self.0.values().filter(|connection| is_counted(connection)).count()
     }
 
-    pub(super) fn established(&self) -> usize {
+    pub(super) fn established_count(&self) -> usize {
         self.count(|(_, peer)| peer.is_some())
     }
 

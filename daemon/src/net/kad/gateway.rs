@@ -157,7 +157,9 @@ impl Task {
                 }
             }
             SwarmEvent::ConnectionEstablished { .. } | SwarmEvent::ConnectionClosed { .. } => {
-                self.shared.established.store(self.swarm.behaviour().limits.established(), Ordering::Relaxed);
+                self.shared
+                    .established
+                    .store(self.swarm.behaviour().limits.established_count(), Ordering::Relaxed);
             }
             _ => {}
         }

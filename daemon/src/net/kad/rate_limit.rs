@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Default, Clone, Copy)]
-struct Usage {
+struct ClientUsage {
     fetches: u32,
     gets: u32,
     sent_bytes: u64,
@@ -24,13 +24,13 @@ struct Usage {
 /// Counts the requests and response bytes of the gateway's clients in the current one-minute window, and enforces their limits.
 pub(super) struct RateLimiter {
     since: Instant,
-    all: Usage,
-    peers: BTreeMap<PeerId, Usage>,
+    all: ClientUsage,
+    peers: BTreeMap<PeerId, ClientUsage>,
 }
 
 impl RateLimiter {
     pub(super) fn new(now: Instant) -> Self {
-        RateLimiter { since: now, all: Usage::default(), peers: BTreeMap::new() }
+        RateLimiter { since: now, all: ClientUsage::default(), peers: BTreeMap::new() }
     }
 
     /// Counts a fetch from the overlay for `peer`. Returns false if the peer's or the total limit is reached.
@@ -62,7 +62,7 @@ impl RateLimiter {
         &mut self,
         peer: PeerId,
         now: Instant,
-        counter: impl Fn(&mut Usage) -> &mut u32,
+        counter: impl Fn(&mut ClientUsage) -> &mut u32,
         peer_max: u32,
         all_max: u32,
     ) -> bool {

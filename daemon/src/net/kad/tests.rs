@@ -105,7 +105,7 @@ impl Client {
         let peer: PeerId = gateway.status().peer.parse().unwrap();
         self.swarm.behaviour_mut().add_address(&peer, address.clone());
         self.swarm.dial(address).map_err(|e| e.to_string())?;
-        self.until(|event| match event {
+        self.wait_for_event(|event| match event {
             SwarmEvent::ConnectionEstablished { .. } => Some(Ok(())),
             SwarmEvent::OutgoingConnectionError { error, .. } => Some(Err(error.to_string())),
             _ => None,
@@ -113,7 +113,7 @@ impl Client {
         .await
     }
 
-    async fn until<T>(&mut self, mut wanted: impl FnMut(SwarmEvent<kad::Event>) -> Option<T>) -> T {
+    async fn wait_for_event<T>(&mut self, mut wanted: impl FnMut(SwarmEvent<kad::Event>) -> Option<T>) -> T {
         let search = async {
             loop {
                 if let Some(found) = wanted(self.swarm.select_next_some().await) {
@@ -126,8 +126,11 @@ impl Client {
 
     /// Waits for the first query result that `wanted` accepts. `wanted` gets the query's id, the result, and whether that
     /// result is the query's last.
-    async fn answer<T>(&mut self, wanted: impl Fn(QueryId, QueryResult, bool) -> Option<T>) -> T {
-        self.until(|event| match event {
+    async fn wait_for_query_result<T>(
+        &mut self,
+        wanted: impl Fn(QueryId, QueryResult, bool) -> Option<T>,
+    ) -> T {
+        self.wait_for_event(|event| match event {
             SwarmEvent::Behaviour(kad::Event::OutboundQueryProgressed { id, result, step, .. }) => {
                 wanted(id, result, step.last)
             }
@@ -140,7 +143,7 @@ impl Client {
     async fn put(&mut self, record: Record) -> bool {
         let gateway = *self.swarm.connected_peers().next().unwrap();
         let id = self.swarm.behaviour_mut().put_record_to(record, [gateway].into_iter(), Quorum::One);
-        self.answer(|of, result, _| match result {
+        self.wait_for_query_result(|of, result, _| match result {
             QueryResult::PutRecord(result) if of == id => Some(result.is_ok()),
             _ => None,
         })
@@ -149,7 +152,7 @@ impl Client {
 
     async fn get(&mut self, key: &[u8]) -> Option<Vec<u8>> {
         let id = self.swarm.behaviour_mut().get_record(key.to_vec().into());
-        self.answer(|of, result, is_last| match result {
+        self.wait_for_query_result(|of, result, is_last| match result {
             _ if of != id => None,
             QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => Some(Some(found.record.value)),
             _ => is_last.then_some(None),
@@ -218,7 +221,7 @@ async fn a_provider_record_is_refused() {
     let reachable: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
     ada.swarm.add_external_address(reachable);
     ada.swarm.behaviour_mut().start_providing(blob_key(b"large").into()).unwrap();
-    ada.answer(|_, result, _| match result {
+    ada.wait_for_query_result(|_, result, _| match result {
         QueryResult::StartProviding(result) => Some(result.unwrap()),
         _ => None,
     })

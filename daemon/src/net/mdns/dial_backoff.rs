@@ -115,7 +115,7 @@ mod tests {
         NodeId::from_bytes(bytes)
     }
 
-    fn at(s: u64) -> Moment {
+    fn at_second(s: u64) -> Moment {
         Moment::from_millis(s * 1_000)
     }
 
@@ -129,12 +129,12 @@ mod tests {
         // One announcement per second, for a day.
         let dials = |backoff: &mut DialBackoff, status| {
             (0..86_400)
-                .filter(|s| backoff.on_announcement(at(*s), id(1), &[address(1)], status).is_some())
+                .filter(|s| backoff.on_announcement(at_second(*s), id(1), &[address(1)], status).is_some())
                 .count()
         };
         let unknown = dials(&mut backoff, PeerStatus::Unknown);
         assert!((20..40).contains(&unknown), "{unknown}");
-        assert_eq!(backoff.unreachable(), [(id(1), at(86_399))]);
+        assert_eq!(backoff.unreachable(), [(id(1), at_second(86_399))]);
         let member = dials(&mut DialBackoff::default(), PeerStatus::Member);
         assert!((1_400..1_500).contains(&member), "{member}");
     }
@@ -143,12 +143,15 @@ mod tests {
     fn a_connection_resets_the_backoff() {
         let mut backoff = DialBackoff::default();
         for s in 0..1_000 {
-            backoff.on_announcement(at(s), id(1), &[address(1)], PeerStatus::Unknown);
+            backoff.on_announcement(at_second(s), id(1), &[address(1)], PeerStatus::Unknown);
         }
-        assert_eq!(backoff.on_announcement(at(1_000), id(1), &[address(1)], PeerStatus::Connected), None);
+        assert_eq!(
+            backoff.on_announcement(at_second(1_000), id(1), &[address(1)], PeerStatus::Connected),
+            None
+        );
         assert!(backoff.unreachable().is_empty());
         assert_eq!(
-            backoff.on_announcement(at(1_001), id(1), &[address(1)], PeerStatus::Member),
+            backoff.on_announcement(at_second(1_001), id(1), &[address(1)], PeerStatus::Member),
             Some(vec![address(1)])
         );
     }
@@ -157,16 +160,16 @@ mod tests {
     fn addresses_from_several_networks_are_merged_newest_first() {
         let mut backoff = DialBackoff::default();
         assert_eq!(
-            backoff.on_announcement(at(0), id(1), &[address(1)], PeerStatus::Member),
+            backoff.on_announcement(at_second(0), id(1), &[address(1)], PeerStatus::Member),
             Some(vec![address(1)])
         );
-        assert_eq!(backoff.on_announcement(at(1), id(1), &[address(2)], PeerStatus::Member), None);
-        let both = backoff.on_announcement(at(9), id(1), &[address(2)], PeerStatus::Member);
+        assert_eq!(backoff.on_announcement(at_second(1), id(1), &[address(2)], PeerStatus::Member), None);
+        let both = backoff.on_announcement(at_second(9), id(1), &[address(2)], PeerStatus::Member);
         assert_eq!(both, Some(vec![address(2), address(1)]));
         for n in 0..=255 {
-            backoff.on_announcement(at(10), id(1), &[address(n)], PeerStatus::Member);
+            backoff.on_announcement(at_second(10), id(1), &[address(n)], PeerStatus::Member);
         }
-        let all = backoff.on_announcement(at(99), id(1), &[address(1)], PeerStatus::Member).unwrap();
+        let all = backoff.on_announcement(at_second(99), id(1), &[address(1)], PeerStatus::Member).unwrap();
         assert_eq!((all.len(), all[0]), (ADDRESSES_MAX, address(1)));
     }
 
@@ -175,13 +178,17 @@ mod tests {
         let mut backoff = DialBackoff::default();
         let dialled = (0..10_000).filter(|n| {
             backoff
-                .on_announcement(at(u64::from(*n) / 1_000), id(*n), &[address(1)], PeerStatus::Unknown)
+                .on_announcement(at_second(u64::from(*n) / 1_000), id(*n), &[address(1)], PeerStatus::Unknown)
                 .is_some()
         });
         assert_eq!(dialled.count(), LAN_UNKNOWN_DIALS_PER_MINUTE_MAX);
         assert!(backoff.peers.len() <= LAN_PEERS_MAX, "{}", backoff.peers.len());
         // A known member is still dialled, and an unknown peer in the next minute.
-        assert!(backoff.on_announcement(at(10), id(70_000), &[address(2)], PeerStatus::Member).is_some());
-        assert!(backoff.on_announcement(at(61), id(70_001), &[address(2)], PeerStatus::Unknown).is_some());
+        assert!(
+            backoff.on_announcement(at_second(10), id(70_000), &[address(2)], PeerStatus::Member).is_some()
+        );
+        assert!(
+            backoff.on_announcement(at_second(61), id(70_001), &[address(2)], PeerStatus::Unknown).is_some()
+        );
     }
 }

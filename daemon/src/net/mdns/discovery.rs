@@ -76,7 +76,7 @@ impl<'a> Discovery<'a> {
 
     /// Opens and closes links to match our addresses. A link whose addresses changed is reopened, which announces them.
     pub(crate) fn set_addresses(&mut self, addresses: &[Address]) {
-        self.addresses = link::by_ip(addresses);
+        self.addresses = link::group_by_ip(addresses);
         self.links.retain(|link| self.addresses.get(&link.ip()).is_some_and(|own| own == link.addresses()));
         lock(self.status).retain_links(|ip| self.addresses.contains_key(ip));
         self.open_missing_links();

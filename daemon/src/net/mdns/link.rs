@@ -20,7 +20,7 @@ const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const PORT: u16 = 5353;
 /// The IP hop limit that RFC 6762, section 11, requires, so that a receiver can see that the packet has passed no router.
-const HOPS: u32 = 255;
+const HOP_LIMIT: u32 = 255;
 /// The number of announcements that a new link sends unasked (RFC 6762, section 8.3).
 const UNSOLICITED_ANNOUNCEMENTS: u32 = 2;
 /// The range of the random delay before a response (RFC 6762, section 6).
@@ -129,7 +129,7 @@ fn open_v4(ip: Ipv4Addr) -> io::Result<(Socket, SocketAddr)> {
     bind_multicast(&socket, group.into())?;
     socket.join_multicast_v4(&GROUP_V4, &ip)?;
     socket.set_multicast_if_v4(&ip)?;
-    socket.set_multicast_ttl_v4(HOPS)?;
+    socket.set_multicast_ttl_v4(HOP_LIMIT)?;
     // Loops multicasts back to this machine, which may run another daemon in a container or as another user.
     socket.set_multicast_loop_v4(true)?;
     Ok((socket, group.into()))
@@ -146,18 +146,18 @@ fn open_v6(ip: Ipv6Addr) -> io::Result<(Socket, SocketAddr)> {
     bind_multicast(&socket, group.into())?;
     socket.join_multicast_v6(&GROUP_V6, interface)?;
     socket.set_multicast_if_v6(interface)?;
-    socket.set_multicast_hops_v6(HOPS)?;
+    socket.set_multicast_hops_v6(HOP_LIMIT)?;
     socket.set_multicast_loop_v6(true)?;
     Ok((socket, group.into()))
 }
 
 /// Whether any of this node's `addresses` is usable for mDNS discovery.
 pub(crate) fn has_links(addresses: &[Address]) -> bool {
-    !by_ip(addresses).is_empty()
+    !group_by_ip(addresses).is_empty()
 }
 
 /// Groups our addresses by IP address, without those that are useless to other machines.
-pub(super) fn by_ip(addresses: &[Address]) -> BTreeMap<IpAddr, Vec<Address>> {
+pub(super) fn group_by_ip(addresses: &[Address]) -> BTreeMap<IpAddr, Vec<Address>> {
     let mut links: BTreeMap<IpAddr, Vec<Address>> = BTreeMap::new();
     for address in addresses.iter().filter(|a| a.is_usable() && !a.is_loopback()) {
         let ip = address.socket.ip();
@@ -185,15 +185,15 @@ mod tests {
         ]
         .map(|a| a.parse().unwrap())
         .to_vec();
-        let links = by_ip(&addresses);
+        let links = group_by_ip(&addresses);
         assert_eq!(
             links.keys().map(ToString::to_string).collect::<Vec<_>>(),
             ["10.0.0.1", "169.254.3.4", "fd00::1"]
         );
         assert_eq!(links[&IpAddr::from([10, 0, 0, 1])], addresses[1..3]);
-        assert!(by_ip(&addresses[..1]).is_empty(), "loopback has no link");
+        assert!(group_by_ip(&addresses[..1]).is_empty(), "loopback has no link");
         let many: Vec<Address> =
             (0..=255).map(|n| format!("/ip4/10.0.0.{n}/tcp/1").parse().unwrap()).collect();
-        assert_eq!(by_ip(&many).len(), LAN_LINKS_MAX);
+        assert_eq!(group_by_ip(&many).len(), LAN_LINKS_MAX);
     }
 }

@@ -16,7 +16,7 @@ use simple_dns::{
 
 /// The TTL of an announcement in seconds, as RFC 6762, section 10, recommends for records that name a host.
 const TTL_S: u32 = 120;
-const ATTRIBUTE: &str = "dnsaddr";
+const TXT_ATTRIBUTE: &str = "dnsaddr";
 
 /// The service of one overlay, as a DNS name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub(crate) fn announcement(service: &Service, instance: &str, announced: &Announ
     for address in announced.addresses.iter().take(LAN_ADDRESSES_MAX) {
         let text = format!("{address}/p2p/{}", announced.peer);
         texts
-            .add_attribute(ATTRIBUTE, Some(text.as_bytes()))
+            .add_attribute(TXT_ATTRIBUTE, Some(text.as_bytes()))
             .expect("a short text, because an address and an id are");
     }
     let mut packet = Packet::new_reply(0);
@@ -108,7 +108,7 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
         if !is_ours || record.ttl == 0 {
             continue;
         }
-        for (of, address) in texts.iter_raw().filter_map(address_in) {
+        for (of, address) in texts.iter_raw().filter_map(parse_dnsaddr) {
             // Only the addresses of the first peer count.
             if *peer.get_or_insert(of) == of
                 && addresses.len() < LAN_ADDRESSES_MAX
@@ -122,8 +122,8 @@ pub(crate) fn read(bytes: &[u8], service: &Service) -> Option<Message> {
 }
 
 /// Parses `dnsaddr=/ip4/192.168.1.20/tcp/7171/p2p/12D3KooW…`. `None` for an address that other machines can't use.
-fn address_in((name, value): (&[u8], Option<&[u8]>)) -> Option<(NodeId, Address)> {
-    let text = std::str::from_utf8(value.filter(|_| name == ATTRIBUTE.as_bytes())?).ok()?;
+fn parse_dnsaddr((name, value): (&[u8], Option<&[u8]>)) -> Option<(NodeId, Address)> {
+    let text = std::str::from_utf8(value.filter(|_| name == TXT_ATTRIBUTE.as_bytes())?).ok()?;
     let (address, peer) = text.rsplit_once("/p2p/")?;
     let (address, peer): (Address, NodeId) = (address.parse().ok()?, peer.parse().ok()?);
     (address.is_usable() && !address.is_loopback()).then_some((peer, address))
@@ -139,7 +139,7 @@ mod tests {
         Service::of(OverlayId::from_bytes([n; 16]))
     }
 
-    fn announced() -> Announcement {
+    fn sample_announcement() -> Announcement {
         Announcement {
             peer: Keypair::from_secret([7; 32]).id(),
             addresses: ["/ip4/192.168.1.20/tcp/7171", "/ip4/192.168.1.20/udp/7171/quic-v1"]
@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn packets_of_another_overlay_are_ignored() {
-        let packet = announcement(&service(1), "word", &announced());
-        assert_eq!(read(&packet, &service(1)), Some(Message::Announcement(announced())));
+        let packet = announcement(&service(1), "word", &sample_announcement());
+        assert_eq!(read(&packet, &service(1)), Some(Message::Announcement(sample_announcement())));
         assert_eq!(read(&packet, &service(2)), None);
         assert_eq!(read(&question(&service(1)), &service(1)), Some(Message::Question));
         assert_eq!(read(&question(&service(1)), &service(2)), None);
@@ -164,7 +164,7 @@ mod tests {
         assert!(name.starts_with("_p2p-") && name.ends_with("._udp.local"), "{name}");
         assert!(!name.contains(&overlay.to_string()), "{name}");
         assert_ne!(Service::of(overlay), service(1));
-        let packet = announcement(&Service::of(overlay), "word", &announced());
+        let packet = announcement(&Service::of(overlay), "word", &sample_announcement());
         let id = overlay.to_string();
         let contains = |word: &[u8]| packet.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word));
         assert!(!contains(id.as_bytes()) && !contains(overlay.as_bytes()));
@@ -175,7 +175,7 @@ mod tests {
     fn the_largest_announcement_fits_one_ethernet_frame() {
         let address =
             |n| format!("/ip6/fd00:ffff:ffff:ffff:ffff:ffff:ffff:fff{n}/udp/65535/quic-v1").parse().unwrap();
-        let many = Announcement { addresses: (0..9).map(address).collect(), ..announced() };
+        let many = Announcement { addresses: (0..9).map(address).collect(), ..sample_announcement() };
         let packet = announcement(&service(1), &"i".repeat(32), &many);
         assert!(packet.len() <= 1_400, "{}", packet.len());
         let Some(Message::Announcement(read)) = read(&packet, &service(1)) else { panic!("not read") };
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn an_announcement_keeps_only_usable_addresses_of_one_peer() {
         let other = Keypair::from_secret([8; 32]).id();
-        let me = announced().peer;
+        let me = sample_announcement().peer;
         let texts = [
             "something=else".to_owned(),
             format!("dnsaddr=/ip4/127.0.0.1/tcp/1/p2p/{me}"),
@@ -243,7 +243,7 @@ mod tests {
 
         #[test]
         fn parsing_a_corrupt_announcement_never_panics(at in 0_usize..400, byte: u8, cut in 0_usize..400) {
-            let mut packet = announcement(&service(1), "word", &announced());
+            let mut packet = announcement(&service(1), "word", &sample_announcement());
             let len = packet.len();
             packet[at % len] = byte;
             packet.truncate(len - cut % len);

@@ -112,11 +112,13 @@ impl ExternalAddresses {
     /// The IP addresses that most peers observe, each with its most observed port. Without such a port, the listening one is a guess.
     fn choose_observed_addresses(&self, is_v4: bool) -> Vec<Address> {
         let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
-        let ips = self.translated().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
+        let ips = self.translated_addresses().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);
         let ips: BTreeSet<IpAddr> =
             by_frequency(ips).into_iter().take(OBSERVED_ADDRESSES_MAX).map(|(ip, _)| ip).collect();
         let with_port = |ip| {
-            let quic = self.translated().filter(|at| at.transport == Transport::Quic && at.socket.ip() == ip);
+            let quic = self
+                .translated_addresses()
+                .filter(|at| at.transport == Transport::Quic && at.socket.ip() == ip);
             let port = match by_frequency(quic.map(|at| at.socket.port()))[..] {
                 [(port, _)] | [(port, 2..), ..] => port,
                 _ => own_port,
@@ -127,7 +129,7 @@ impl ExternalAddresses {
     }
 
     /// The observed addresses that belong to no local interface, and so were translated by a NAT.
-    fn translated(&self) -> impl Iterator<Item = Address> + '_ {
+    fn translated_addresses(&self) -> impl Iterator<Item = Address> + '_ {
         // IPv6 has no NAT: a peer sees a temporary address of an interface, which is not announced.
         let is_own = |at: &Address| {
             self.listening.iter().any(|own| {
@@ -151,7 +153,7 @@ impl ExternalAddresses {
     }
 
     /// The mapped addresses, unless peers see another IP address: then a second NAT is in front of the router.
-    pub(super) fn mapped(&self) -> impl Iterator<Item = &Address> {
+    pub(super) fn mapped_addresses(&self) -> impl Iterator<Item = &Address> {
         let mapped = if let Mapping::Granted(_, mapped) = &self.mapping { &mapped[..] } else { &[] };
         let is_observed =
             |at: &Address| self.observed.iter().any(|observed| observed.socket.ip() == at.socket.ip());
@@ -159,19 +161,22 @@ impl ExternalAddresses {
     }
 
     /// The addresses that forward to this machine without hole punching: those from `--announce` and the router's port mappings.
-    pub(crate) fn forwarded(&self) -> impl Iterator<Item = &Address> {
-        self.announced.iter().chain(self.mapped())
+    pub(crate) fn forwarded_addresses(&self) -> impl Iterator<Item = &Address> {
+        self.announced.iter().chain(self.mapped_addresses())
     }
 
     /// A public IPv4 address that needs no hole punching.
     pub(super) fn open_address(&self) -> Option<SocketAddr> {
-        self.forwarded().chain(&self.listening).find(|at| at.network() == Network::Public).map(|at| at.socket)
+        self.forwarded_addresses()
+            .chain(&self.listening)
+            .find(|at| at.network() == Network::Public)
+            .map(|at| at.socket)
     }
 
     /// The addresses to publish in this node's member record. Public ones come first, because a long list is truncated.
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut known = BTreeSet::new();
-        let all = self.forwarded().chain(&self.observed).chain(&self.listening);
+        let all = self.forwarded_addresses().chain(&self.observed).chain(&self.listening);
         let mut addresses = all.copied().filter(|at| known.insert(*at)).collect();
         address::cut(&mut addresses, |ip| self.used.contains(&ip));
         addresses
@@ -187,7 +192,7 @@ impl ExternalAddresses {
     pub(super) fn kind(&self) -> ReachKind {
         let is_quic = |at: &Address| at.transport == Transport::Quic;
         let keeps_port = |at: Address| self.quic_port(at.socket.is_ipv4()) == Some(at.socket.port());
-        let is_easy = match by_frequency(self.translated().filter(is_quic))[..] {
+        let is_easy = match by_frequency(self.translated_addresses().filter(is_quic))[..] {
             // No QUIC address is translated: there is no NAT, at most an IPv6 firewall.
             [] => true,
             [(at, peers), ..] => peers > 1 || keeps_port(at),
@@ -217,13 +222,13 @@ mod tests {
     use super::*;
 
     const LAN: &str = "192.168.1.10:7171";
-    const HOME: &str = "203.0.113.21:7171";
+    const ROUTER_PUBLIC_SOCKET: &str = "203.0.113.21:7171";
 
     fn quic(socket: &str) -> Address {
         Address::new(Transport::Quic, socket.parse().unwrap())
     }
 
-    fn at(seconds: u64) -> Moment {
+    fn at_second(seconds: u64) -> Moment {
         Moment::from_millis(seconds * 1_000)
     }
 
@@ -231,9 +236,9 @@ mod tests {
         let mut external = ExternalAddresses::default();
         external.set_listening(vec![quic(LAN)]);
         for (n, address) in observations.iter().enumerate() {
-            external.observe(at(0), NodeId::from_bytes([n as u8; 32]), *address);
+            external.observe(at_second(0), NodeId::from_bytes([n as u8; 32]), *address);
         }
-        external.update(at(0), |_| true);
+        external.update(at_second(0), |_| true);
         external
     }
 
@@ -252,7 +257,8 @@ mod tests {
 
     #[test]
     fn addresses_observed_by_peers_determine_the_public_address_and_the_nat_type() {
-        let [data_dir, one, two] = [HOME, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
+        let [data_dir, one, two] =
+            [ROUTER_PUBLIC_SOCKET, "203.0.113.21:40001", "203.0.113.21:40002"].map(quic);
         let tcp = Address { transport: Transport::Tcp, ..one };
         for (observations, observed, kind) in [
             (&[][..], &[][..], ReachKind::Local),
@@ -269,17 +275,17 @@ mod tests {
     }
 
     #[test]
-    fn false_observed_addresses_keep_the_true_one_and_change_the_record_at_most_twice_a_minute() {
-        let mut external = observed_at(&[quic(HOME)]);
+    fn lying_peers_do_not_displace_the_true_address_or_change_the_member_record_more_than_twice_a_minute() {
+        let mut external = observed_at(&[quic(ROUTER_PUBLIC_SOCKET)]);
         let mut records = BTreeSet::new();
         for second in 0..60 {
             external.observe(
-                at(second),
+                at_second(second),
                 NodeId::from_bytes([9; 32]),
                 quic(&format!("198.51.100.{second}:1")),
             );
-            external.update(at(second), |_| true);
-            assert!(external.addresses().contains(&quic(HOME)));
+            external.update(at_second(second), |_| true);
+            assert!(external.addresses().contains(&quic(ROUTER_PUBLIC_SOCKET)));
             records.insert(external.addresses());
         }
         assert_eq!(records.len(), 2);
@@ -287,21 +293,23 @@ mod tests {
 
     #[test]
     fn an_observed_address_expires_after_a_disconnect_or_a_move() {
-        let mut external = observed_at(&[quic(HOME)]);
-        external.update(at(59), |_| false);
-        assert_eq!(external.addresses(), [quic(HOME), quic(LAN)]);
-        external.update(at(60), |_| false);
+        let mut external = observed_at(&[quic(ROUTER_PUBLIC_SOCKET)]);
+        external.update(at_second(59), |_| false);
+        assert_eq!(external.addresses(), [quic(ROUTER_PUBLIC_SOCKET), quic(LAN)]);
+        external.update(at_second(60), |_| false);
         assert_eq!(external.addresses(), [quic(LAN)]);
-        let mut external = observed_at(&[quic(HOME)]);
+        let mut external = observed_at(&[quic(ROUTER_PUBLIC_SOCKET)]);
         external.set_listening(vec![quic("10.0.0.2:7171")]);
-        external.update(at(1), |_| false);
+        external.update(at_second(1), |_| false);
         assert_eq!(external.addresses(), [quic("10.0.0.2:7171")]);
     }
 
     #[test]
-    fn a_mapping_behind_a_second_nat_is_not_announced() {
-        for (mapped, is_open) in [(HOME, true), ("100.64.0.7:7171", false), ("198.51.100.1:7171", false)] {
-            let mut external = observed_at(&[quic(HOME)]);
+    fn a_port_mapping_behind_a_second_nat_is_not_announced() {
+        for (mapped, is_open) in
+            [(ROUTER_PUBLIC_SOCKET, true), ("100.64.0.7:7171", false), ("198.51.100.1:7171", false)]
+        {
+            let mut external = observed_at(&[quic(ROUTER_PUBLIC_SOCKET)]);
             external.set_mapping(Mapping::Granted("PCP", vec![quic(mapped)]));
             assert_eq!(external.open_address().is_some(), is_open, "{mapped}");
         }

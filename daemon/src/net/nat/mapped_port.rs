@@ -40,17 +40,17 @@ impl MappedPort {
     /// Asks `router` to forward a port to `internal`, preferably from the same external port number.
     pub(super) async fn request(router: Ipv4Addr, internal: Address) -> Result<Self, String> {
         // PCP and UPnP are tried in turn, because a router that supports both would map the port twice.
-        let pcp = match Self::by_pcp(router, internal).await {
+        let pcp = match Self::request_by_pcp(router, internal).await {
             Ok(mapped) => return Ok(mapped),
             Err(error) => error,
         };
-        let upnp = timeout(UPNP_TIMEOUT, Self::by_upnp(router, internal))
+        let upnp = timeout(UPNP_TIMEOUT, Self::request_by_upnp(router, internal))
             .await
             .unwrap_or_else(|_| Err("no answer".into()));
         upnp.map_err(|upnp| format!("PCP and NAT-PMP: {pcp}; UPnP: {upnp}"))
     }
 
-    async fn by_pcp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
+    async fn request_by_pcp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
         let port = NonZeroU16::try_from(internal.socket.port())?;
         let protocol = match internal.transport {
             Transport::Tcp => InternetProtocol::Tcp,
@@ -69,7 +69,7 @@ impl MappedPort {
         })
     }
 
-    async fn by_upnp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
+    async fn request_by_upnp(router: Ipv4Addr, internal: Address) -> Result<Self, Error> {
         let mut options = SearchOptions::default();
         options.bind_addr.set_ip(internal.socket.ip());
         let gateway = search_gateway(options).await?;

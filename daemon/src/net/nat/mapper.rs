@@ -22,9 +22,9 @@ use tokio::time::timeout;
 /// Time without a direct connection before a mapping is requested: enough for hole punching.
 const REQUEST_DELAY: Duration = Duration::from_secs(3);
 /// Longest interval of requests, after a refusal and between renewals. A router forgets its mappings when it restarts.
-const INTERVAL_MAX: Duration = Duration::from_secs(600);
+const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
-const INTERVAL_MIN: Duration = Duration::from_secs(4);
+const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(4);
 /// Timeout for deleting the mappings at shutdown.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -121,12 +121,12 @@ impl Task {
                 let level = if is_new { Level::Info } else { Level::Debug };
                 self.events.emit(LogEvent::new(level, "port.refused").with("why", why));
                 lock(&self.external_addresses).set_mapping(Mapping::Refused);
-                let _elapsed = timeout(INTERVAL_MAX, self.moved.notified()).await;
+                let _elapsed = timeout(REQUEST_INTERVAL_MAX, self.moved.notified()).await;
             }
             while let Some(first) = self.ports.first() {
                 let mapped = self.ports.iter().map(MappedPort::external).collect();
                 lock(&self.external_addresses).set_mapping(Mapping::Granted(first.protocol(), mapped));
-                let interval = (first.lifetime() / 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
+                let interval = (first.lifetime() / 2).clamp(RENEW_INTERVAL_MIN, REQUEST_INTERVAL_MAX);
                 let _elapsed = timeout(interval, self.moved.notified()).await;
                 self.renew().await;
             }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_recipient_finds_and_decrypts_an_item() {
+    fn only_the_recipient_finds_and_decrypts_a_rendezvous_item() {
         let [bob, cyn, eve] = [1, 2, 3].map(|n| Keypair::from_secret([n; 32]));
         let keys = |me, peer: &Keypair, author: &Keypair, day| {
             ItemKeys::new(me, &peer.id(), &author.id(), day).unwrap()

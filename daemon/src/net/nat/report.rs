@@ -10,7 +10,7 @@ use chinwag_node::Node;
 use std::collections::BTreeMap;
 
 /// Maximum number of names in one list.
-const NAMED_MAX: usize = 3;
+const LISTED_NAMES_MAX: usize = 3;
 
 /// This machine's external addresses, and the members without a direct connection.
 pub(crate) struct Report {
@@ -72,14 +72,16 @@ impl Report {
         parts.extend(match self.external_addresses.mapping() {
             Mapping::NotRequested => None,
             Mapping::Refused => Some("the router maps no port".into()),
-            Mapping::Granted(..) if self.external_addresses.mapped().next().is_none() => {
+            Mapping::Granted(..) if self.external_addresses.mapped_addresses().next().is_none() => {
                 Some("the router maps a port, but is behind a second NAT".into())
             }
             Mapping::Granted(protocol, _) => Some(format!("port mapped by {protocol}")),
         });
-        parts.extend(self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", list(names))));
+        parts.extend(
+            self.relayed.iter().map(|(relay, names)| format!("{} through {relay}", format_names(names))),
+        );
         if !self.unreachable.is_empty() {
-            parts.push(format!("no connection to {}", list(&self.unreachable)));
+            parts.push(format!("no connection to {}", format_names(&self.unreachable)));
         }
         Some(Reachability { kind, message: parts.join(" · ") })
     }
@@ -108,9 +110,9 @@ impl Report {
     }
 }
 
-fn list(names: &[String]) -> String {
+fn format_names(names: &[String]) -> String {
     let mut names = names.to_vec();
     names.sort();
-    let more = names.split_off(NAMED_MAX.min(names.len())).len();
+    let more = names.split_off(LISTED_NAMES_MAX.min(names.len())).len();
     if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
 }

@@ -7,7 +7,7 @@ use super::CONNECTIONS_INBOUND_MAX;
 use super::address::{from_multiaddr, peer_of, to_node, without_peer};
 use super::admission::{Admission, RefusalReason};
 use super::admission_queue::AdmissionQueue;
-use super::base::{Muxed, innermost_io};
+use super::base::{Muxed, innermost_io_error};
 use super::clocks::PeerClocks;
 use super::close_timeout::CloseTimeout;
 use super::dialling::{DialPlans, DialSlot};
@@ -47,7 +47,7 @@ pub(super) enum AuthTransportError {
 
 impl From<io::Error> for DialFailure {
     fn from(error: io::Error) -> Self {
-        match innermost_io(&error).map(io::Error::kind) {
+        match innermost_io_error(&error).map(io::Error::kind) {
             Some(io::ErrorKind::ConnectionRefused) => DialFailure::Refused,
             Some(io::ErrorKind::TimedOut) => DialFailure::TimedOut,
             Some(

@@ -43,7 +43,7 @@ pub(super) fn transport_with_circuits(
     keypair: &Keypair,
     circuits: Circuits,
 ) -> Result<Boxed<Muxed>, NetworkError> {
-    let circuits = secure(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
+    let circuits = with_noise_and_yamux(circuits, &libp2p_keypair(keypair)?, STREAMS_MAX)?;
     Ok(circuits
         .map_err(IoErrorAsSource)
         .or_transport(base_transport(keypair)?.map_err(IoErrorAsSource))
@@ -52,7 +52,7 @@ pub(super) fn transport_with_circuits(
 }
 
 /// Adds Noise encryption and Yamux multiplexing to a transport of byte streams.
-fn secure<T>(
+fn with_noise_and_yamux<T>(
     streams: T,
     keypair: &identity::Keypair,
     streams_max: usize,
@@ -74,7 +74,7 @@ fn tcp_and_quic(
 ) -> Result<Boxed<Muxed>, NetworkError> {
     let keypair = libp2p_keypair(keypair)?;
     let tcp = SmallSegmentTcp::new();
-    let tcp = secure(tcp, &keypair, tcp_streams_max)?.map_err(IoErrorAsSource);
+    let tcp = with_noise_and_yamux(tcp, &keypair, tcp_streams_max)?.map_err(IoErrorAsSource);
     let mut config = quic::Config::new(&keypair);
     config.handshake_timeout = Duration::from_millis(HANDSHAKE_MS_MAX);
     config.max_idle_timeout = QUIC_IDLE_MS_MAX;
@@ -83,12 +83,12 @@ fn tcp_and_quic(
     config.max_stream_data = QUIC_STREAM_WINDOW_BYTES;
     config.max_connection_data = QUIC_CONNECTION_WINDOW_BYTES;
     let quic = quic::tokio::Transport::new(config)
-        .map_err(|error| IoErrorAsSource(quic_io(error)))
+        .map_err(|error| IoErrorAsSource(quic_to_io_error(error)))
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
     Ok(tcp.or_transport(quic).map(|either, _| either.into_inner()).boxed())
 }
 
-fn quic_io(error: quic::Error) -> io::Error {
+fn quic_to_io_error(error: quic::Error) -> io::Error {
     match error {
         quic::Error::Io(error) => error,
         quic::Error::HandshakeTimedOut => io::ErrorKind::TimedOut.into(),
@@ -115,18 +115,18 @@ impl Error for IoErrorAsSource {
 }
 
 /// The innermost I/O error with a specific kind.
-pub(crate) fn innermost_io<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
+pub(crate) fn innermost_io_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a io::Error> {
     let mut found = None;
     let mut next = Some(error);
     while let Some(error) = next {
         next = error.source();
         // `noise::Error::Io` is transparent: its `source()` skips the I/O error inside it.
         if let Some(noise::Error::Io(io)) = error.downcast_ref() {
-            return Some(innermost_io(io).unwrap_or(io));
+            return Some(innermost_io_error(io).unwrap_or(io));
         }
         if let Some(io) = error.downcast_ref::<io::Error>() {
             match io.get_ref() {
-                Some(inner) => found = innermost_io(inner).or(found),
+                Some(inner) => found = innermost_io_error(inner).or(found),
                 None => return Some(io),
             }
             if io.kind() != io::ErrorKind::Other {

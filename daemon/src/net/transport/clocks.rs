@@ -30,16 +30,16 @@ impl ClockReading {
     pub(super) fn round_trip(sent: WallTime, theirs: WallTime, received: WallTime) -> Self {
         let took = received.unix_ms().saturating_sub(sent.unix_ms());
         let middle = sent.plus_ms(took / 2);
-        ClockReading { ahead_ms: ahead(theirs, middle), error_ms: Some(took.div_ceil(2)), at: received }
+        ClockReading { ahead_ms: ms_ahead(theirs, middle), error_ms: Some(took.div_ceil(2)), at: received }
     }
 
     /// A reading from one message, which carried the peer's time `theirs` and arrived at `now`.
     pub(super) fn one_way(theirs: WallTime, now: WallTime) -> Self {
-        ClockReading { ahead_ms: ahead(theirs, now), error_ms: None, at: now }
+        ClockReading { ahead_ms: ms_ahead(theirs, now), error_ms: None, at: now }
     }
 }
 
-fn ahead(theirs: WallTime, ours: WallTime) -> i64 {
+fn ms_ahead(theirs: WallTime, ours: WallTime) -> i64 {
     // Clamped, because the peer can send any number.
     let difference = i128::from(theirs.unix_ms()) - i128::from(ours.unix_ms());
     difference.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64
@@ -85,7 +85,7 @@ impl PeerClocks {
         let difference = |(reading, taken_at): &(ClockReading, Moment)| {
             let age = now.since(*taken_at);
             let expected = reading.at.plus_ms(age.as_millis() as u64);
-            let ahead_ms = reading.ahead_ms.saturating_add(ahead(expected, wall));
+            let ahead_ms = reading.ahead_ms.saturating_add(ms_ahead(expected, wall));
             ClockOffset { ahead_ms, error_ms: reading.error_ms, age }
         };
         lock(&self.0).iter().map(|(peer, kept)| (*peer, difference(kept))).collect()
@@ -99,17 +99,20 @@ const SIMULTANEOUS_WINDOW: Duration = Duration::from_secs(10);
 mod tests {
     use super::*;
 
-    const fn at(ms: u64) -> WallTime {
+    const fn wall_time(ms: u64) -> WallTime {
         WallTime::from_unix_ms(ms)
     }
 
     #[test]
     fn a_clock_reading_uses_the_midpoint_of_the_round_trip() {
-        let reading = ClockReading::round_trip(at(1_000), at(8_020), at(1_040));
+        let reading = ClockReading::round_trip(wall_time(1_000), wall_time(8_020), wall_time(1_040));
         assert_eq!((reading.ahead_ms, reading.error_ms), (7_000, Some(20)));
-        assert_eq!(ClockReading::round_trip(at(1_000), at(500), at(1_000)).ahead_ms, -500);
-        assert_eq!(ClockReading::one_way(at(1_000), at(3_000)).ahead_ms, -2_000);
-        let absurd = ClockReading::round_trip(at(5), at(u64::MAX), at(4));
+        assert_eq!(
+            ClockReading::round_trip(wall_time(1_000), wall_time(500), wall_time(1_000)).ahead_ms,
+            -500
+        );
+        assert_eq!(ClockReading::one_way(wall_time(1_000), wall_time(3_000)).ahead_ms, -2_000);
+        let absurd = ClockReading::round_trip(wall_time(5), wall_time(u64::MAX), wall_time(4));
         assert_eq!((absurd.ahead_ms, absurd.error_ms), (i64::MAX, Some(0)));
     }
 
@@ -122,17 +125,26 @@ mod tests {
             NodeId::from_bytes(bytes)
         };
         let taken_at = Moment::from_millis;
-        let ahead = |now, wall| clocks.offsets(taken_at(now), at(wall)).get(&peer(0)).map(|d| d.ahead_ms);
-        clocks.insert(peer(0), ClockReading::round_trip(at(1_000), at(9_000), at(1_000)), taken_at(5_000));
-        clocks.insert(peer(0), ClockReading::one_way(at(1_000), at(1_100)), taken_at(5_100));
+        let ahead =
+            |now, wall| clocks.offsets(taken_at(now), wall_time(wall)).get(&peer(0)).map(|d| d.ahead_ms);
+        clocks.insert(
+            peer(0),
+            ClockReading::round_trip(wall_time(1_000), wall_time(9_000), wall_time(1_000)),
+            taken_at(5_000),
+        );
+        clocks.insert(peer(0), ClockReading::one_way(wall_time(1_000), wall_time(1_100)), taken_at(5_100));
         assert_eq!(ahead(6_000, 2_000), Some(8_000));
         assert_eq!(ahead(6_000, 10_000), Some(0), "our clock was set after the reading");
-        clocks.insert(peer(0), ClockReading::one_way(at(60_000), at(60_000)), taken_at(70_000));
+        clocks.insert(peer(0), ClockReading::one_way(wall_time(60_000), wall_time(60_000)), taken_at(70_000));
         assert_eq!(ahead(70_000, 60_000), Some(0));
         for n in 1..2 * CONNECTIONS_MAX {
-            clocks.insert(peer(n), ClockReading::one_way(at(0), at(70_000)), taken_at(70_000 + n as u64));
+            clocks.insert(
+                peer(n),
+                ClockReading::one_way(wall_time(0), wall_time(70_000)),
+                taken_at(70_000 + n as u64),
+            );
         }
-        assert_eq!(clocks.offsets(taken_at(0), at(0)).len(), CONNECTIONS_MAX);
+        assert_eq!(clocks.offsets(taken_at(0), wall_time(0)).len(), CONNECTIONS_MAX);
         assert_eq!(ahead(0, 0), None, "the oldest reading is evicted");
     }
 }

@@ -57,9 +57,9 @@ mod tests {
     use tokio::time::{Instant, timeout};
 
     /// A connection to a machine that has lost its power.
-    struct Stuck;
+    struct StuckMuxer;
 
-    impl StreamMuxer for Stuck {
+    impl StreamMuxer for StuckMuxer {
         type Substream = SubstreamBox;
         type Error = io::Error;
 
@@ -79,7 +79,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stuck_connection_closes_after_the_timeout() {
-        let mut muxer = CloseTimeout::wrap(StreamMuxerBox::new(Stuck));
+        let mut muxer = CloseTimeout::wrap(StreamMuxerBox::new(StuckMuxer));
         let start_time = Instant::now();
         let closing = poll_fn(|cx| muxer.poll_close_unpin(cx));
         timeout(Duration::from_secs(60), closing).await.expect("it closes").unwrap();

@@ -4,7 +4,7 @@
 //! connection is gone. A peer that has restarted or moved shows another `instance`, and is reported as disconnected and connected
 //! again.
 
-use super::address::{from_multiaddr, relay_of, through, to_multiaddr, to_node, to_peer};
+use super::address::{circuit_multiaddr, from_multiaddr, relay_of, to_multiaddr, to_node, to_peer};
 use super::auth::Shared;
 use super::connection::Connection;
 use super::dialling::{dial_order, failure_of};
@@ -107,7 +107,7 @@ impl ConnectionManager {
         if let Some(route @ Route::Relay(relay)) = self.path(&peer).map(|path| path.route)
             && !relays.contains(&relay)
         {
-            self.abandon(peer, DisconnectReason::ClosedByUs, |link| link.path().route == route);
+            self.abandon_connections(peer, DisconnectReason::ClosedByUs, |link| link.path().route == route);
         }
         self.try_relays(peer, relays);
     }
@@ -117,7 +117,7 @@ impl ConnectionManager {
             && !self.relay_dials.contains_key(&peer)
             && let Some((peer_id, (first, rest))) = to_peer(&peer).zip(relays.split_first())
         {
-            let id = self.start_dial(peer_id, vec![through(first)]);
+            let id = self.start_dial(peer_id, vec![circuit_multiaddr(first)]);
             self.relay_dials.insert(peer, (id, rest.to_vec()));
         }
     }
@@ -125,7 +125,7 @@ impl ConnectionManager {
     fn start_dial(&mut self, peer_id: PeerId, addresses: Vec<Multiaddr>) -> ConnectionId {
         let opts = DialOpts::peer_id(peer_id).condition(PeerCondition::Always).addresses(addresses).build();
         let id = opts.connection_id();
-        self.act(ToSwarm::Dial { opts });
+        self.queue_action(ToSwarm::Dial { opts });
         id
     }
 
@@ -135,8 +135,8 @@ impl ConnectionManager {
     }
 
     /// Ends the connections from an address that this machine has lost. The transports would take seconds or minutes to notice.
-    pub(super) fn lose_address(&mut self, ip: IpAddr) {
-        self.abandon_all(DisconnectReason::Moved, |link| link.source() == Some(ip));
+    pub(super) fn on_address_lost(&mut self, ip: IpAddr) {
+        self.abandon_connections_to_all_peers(DisconnectReason::Moved, |link| link.source() == Some(ip));
     }
 
     /// Reports that this machine's addresses have changed. Pending dials are forgotten, because the driver dials again.
@@ -158,7 +158,7 @@ impl ConnectionManager {
         self.path(peer).is_some_and(|path| path.is_direct())
     }
 
-    fn act(&mut self, action: ToSwarm<QueuedEvent, std::convert::Infallible>) {
+    fn queue_action(&mut self, action: ToSwarm<QueuedEvent, std::convert::Infallible>) {
         self.actions.push_back(action);
         if let Some(waker) = self.waker.take() {
             waker.wake();
@@ -167,11 +167,11 @@ impl ConnectionManager {
 
     /// Queues an event for the driver.
     pub(super) fn emit(&mut self, queued: QueuedEvent) {
-        self.act(ToSwarm::GenerateEvent(queued));
+        self.queue_action(ToSwarm::GenerateEvent(queued));
     }
 
     fn close(&mut self, peer_id: PeerId, id: ConnectionId) {
-        self.act(ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) });
+        self.queue_action(ToSwarm::CloseConnection { peer_id, connection: CloseConnection::One(id) });
     }
 
     /// Accepts an admitted connection before the swarm establishes it.
@@ -203,10 +203,10 @@ impl ConnectionManager {
     }
 
     /// Called when all lanes of a connection are open. Reports the peer as connected if this is its first open connection.
-    fn ready(&mut self, peer_id: PeerId, id: ConnectionId) {
+    fn on_lanes_open(&mut self, peer_id: PeerId, id: ConnectionId) {
         let Some(peer) = to_node(&peer_id) else { return };
         let Some(instance) = self.link(&peer, id).map(Link::instance) else { return };
-        self.abandon(peer, DisconnectReason::Superseded, |link| link.instance() != instance);
+        self.abandon_connections(peer, DisconnectReason::Superseded, |link| link.instance() != instance);
         let is_cut = self.shared.is_cut(&peer);
         let connected = self.peers.get_mut(&peer).and_then(|links| links.open(id, peer, is_cut));
         self.choose(peer);
@@ -233,7 +233,7 @@ impl ConnectionManager {
         }
     }
 
-    fn closed(&mut self, peer_id: PeerId, id: ConnectionId, cause: Option<&ConnectionError>) {
+    fn on_connection_closed(&mut self, peer_id: PeerId, id: ConnectionId, cause: Option<&ConnectionError>) {
         if let Some(peer) = to_node(&peer_id)
             && let Some(link) = self.link(&peer, id)
         {
@@ -243,7 +243,12 @@ impl ConnectionManager {
     }
 
     /// Closes the connections to `peer` that match `is_dead`, without a goodbye, and reports a resulting disconnect at once.
-    fn abandon(&mut self, peer: NodeId, reason: DisconnectReason, is_dead: impl Fn(&Link) -> bool) {
+    fn abandon_connections(
+        &mut self,
+        peer: NodeId,
+        reason: DisconnectReason,
+        is_dead: impl Fn(&Link) -> bool,
+    ) {
         let links = self.peers.get(&peer).into_iter().flat_map(Links::all);
         let dead: Vec<ConnectionId> = links.filter(|link| is_dead(link)).map(Link::id).collect();
         if !dead.is_empty()
@@ -257,9 +262,13 @@ impl ConnectionManager {
         }
     }
 
-    fn abandon_all(&mut self, reason: DisconnectReason, is_dead: impl Fn(&Link) -> bool) {
+    fn abandon_connections_to_all_peers(
+        &mut self,
+        reason: DisconnectReason,
+        is_dead: impl Fn(&Link) -> bool,
+    ) {
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
-            self.abandon(peer, reason.clone(), &is_dead);
+            self.abandon_connections(peer, reason.clone(), &is_dead);
         }
     }
 
@@ -276,7 +285,9 @@ impl ConnectionManager {
         if let Some(queued) = disconnected {
             lock(&self.connected_peers).remove(&peer);
             self.emit(queued);
-            self.abandon_all(DisconnectReason::RelayLost, |link| link.path().route == Route::Relay(peer));
+            self.abandon_connections_to_all_peers(DisconnectReason::RelayLost, |link| {
+                link.path().route == Route::Relay(peer)
+            });
         }
         self.end_dial(
             peer,
@@ -338,7 +349,7 @@ impl NetworkBehaviour for ConnectionManager {
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
         match event {
             FromSwarm::ConnectionClosed(ConnectionClosed { peer_id, connection_id, cause, .. }) => {
-                self.closed(peer_id, connection_id, cause);
+                self.on_connection_closed(peer_id, connection_id, cause);
             }
             FromSwarm::DialFailure(SwarmDialFailure { peer_id, error, connection_id }) => {
                 if let Some(peer) = peer_id.as_ref().and_then(to_node) {
@@ -354,7 +365,7 @@ impl NetworkBehaviour for ConnectionManager {
 
     fn on_connection_handler_event(&mut self, peer_id: PeerId, id: ConnectionId, event: HandlerEvent) {
         match event {
-            HandlerEvent::Ready => self.ready(peer_id, id),
+            HandlerEvent::Ready => self.on_lanes_open(peer_id, id),
             HandlerEvent::Done => self.close(peer_id, id),
         }
     }

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn near_addresses_are_tried_over_tcp_first_and_far_ones_over_quic() {
+    fn lan_addresses_are_tried_over_tcp_first_and_internet_addresses_over_quic() {
         let [far_tcp, far_quic] = ["/ip4/8.8.8.8/tcp/1", "/ip4/8.8.8.8/udp/1/quic-v1"].map(address);
         let [near_tcp, near_quic] = ["/ip4/10.0.0.1/tcp/1", "/ip4/10.0.0.1/udp/1/quic-v1"].map(address);
         let own = address("/ip4/10.0.0.2/tcp/1");

@@ -93,20 +93,24 @@ fn encode<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
 
 /// Why a message can't be decoded.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Undecodable {
+pub(super) enum UndecodableReason {
     /// The message is damaged, or belongs to another protocol.
     Malformed,
     /// The message belongs to a later version of the admission exchange.
     Newer,
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Undecodable> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(Undecodable::Malformed)?;
-    let (version, rest) = rest.split_first().ok_or(Undecodable::Malformed)?;
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, UndecodableReason> {
+    let rest = bytes.strip_prefix(MAGIC).ok_or(UndecodableReason::Malformed)?;
+    let (version, rest) = rest.split_first().ok_or(UndecodableReason::Malformed)?;
     if *version != EXCHANGE_VERSION {
-        return Err(if *version > EXCHANGE_VERSION { Undecodable::Newer } else { Undecodable::Malformed });
+        return Err(if *version > EXCHANGE_VERSION {
+            UndecodableReason::Newer
+        } else {
+            UndecodableReason::Malformed
+        });
     }
-    codec::decode::<ADMISSION_BYTES_MAX, T>(rest).map_err(|_| Undecodable::Malformed)
+    codec::decode::<ADMISSION_BYTES_MAX, T>(rest).map_err(|_| UndecodableReason::Malformed)
 }
 
 async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T) -> io::Result<()> {
@@ -116,12 +120,12 @@ async fn write<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), message: &T
 
 async fn read<T: DeserializeOwned>(
     stream: &mut (impl AsyncRead + Unpin),
-) -> io::Result<Result<T, Undecodable>> {
+) -> io::Result<Result<T, UndecodableReason>> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let len = u32::from_be_bytes(head) as usize;
     if len > ADMISSION_BYTES_MAX - head.len() {
-        return Ok(Err(Undecodable::Malformed));
+        return Ok(Err(UndecodableReason::Malformed));
     }
     let mut bytes = vec![0; len];
     stream.read_exact(&mut bytes).await?;
@@ -138,7 +142,7 @@ pub fn reread(bytes: &[u8]) -> [Option<Vec<u8>>; 2] {
 }
 
 /// Runs `future`, which uses a substream of `muxer`, and polls the muxer, without which no substream makes progress.
-pub(super) async fn drive<T>(
+pub(super) async fn run_with_muxer<T>(
     muxer: &mut StreamMuxerBox,
     future: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
@@ -187,7 +191,7 @@ pub(super) async fn send_hello(
     hello: &Hello,
 ) -> Result<(u64, WallTime, Box<Grant>, Option<Box<Issued>>), DialFailure> {
     let mut stream = open(muxer).await?;
-    let answer = drive(muxer, async {
+    let answer = run_with_muxer(muxer, async {
         write(&mut stream, hello).await?;
         read::<Answer>(&mut stream).await
     })
@@ -217,7 +221,7 @@ pub(super) async fn dial(
     let (instance, theirs, grant, _) = send_hello(muxer, &hello).await?;
     let clock = Some(ClockReading::round_trip(sent, theirs, admission.now()));
     let admit = admission.admit(peer, Proof::Grant(*grant));
-    match drive(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
+    match run_with_muxer(muxer, async { Ok(admit.await) }).await?.map_err(DialFailure::Denied)? {
         Admitted::Member(grant) => Ok(Handshake { grant, instance, own_instance, clock }),
         Admitted::Joiner(_) => Err(DialFailure::Denied(RefusalReason::Malformed)),
     }
@@ -233,11 +237,11 @@ pub(super) async fn listen(
     full: bool,
 ) -> io::Result<(Outcome, SubstreamBox)> {
     let mut stream = stream(muxer, |muxer, cx| muxer.poll_inbound_unpin(cx)).await?;
-    let outcome = drive(muxer, async {
+    let outcome = run_with_muxer(muxer, async {
         let hello = match read::<Hello>(&mut stream).await? {
             Ok(hello) => hello,
-            Err(Undecodable::Malformed) => return Ok(Outcome::InvalidHello(RefusalReason::Malformed)),
-            Err(Undecodable::Newer) => {
+            Err(UndecodableReason::Malformed) => return Ok(Outcome::InvalidHello(RefusalReason::Malformed)),
+            Err(UndecodableReason::Newer) => {
                 return refuse(&mut stream, version_refusal(), version_refusal()).await;
             }
         };
@@ -245,7 +249,7 @@ pub(super) async fn listen(
             let theirs = RefusalReason::Version { min: hello.version_min, max: hello.version_max };
             return refuse(&mut stream, version_refusal(), theirs).await;
         }
-        match decide(&hello, peer, admission, instance, full).await {
+        match decide_admission(&hello, peer, admission, instance, full).await {
             Err(why) => {
                 let eviction = match &hello.proof {
                     Proof::Grant(shown) if why == RefusalReason::Revoked => admission.eviction(shown),
@@ -283,7 +287,7 @@ async fn refuse(
     Ok(Outcome::Refused(reported))
 }
 
-async fn decide(
+async fn decide_admission(
     hello: &Hello,
     peer: NodeId,
     admission: &dyn Admission,
@@ -348,10 +352,10 @@ pub(super) mod tests {
         assert_eq!(decode::<Hello>(&bytes[4..]), Ok(hello()));
         let mut longer = bytes[4..].to_vec();
         longer.push(0);
-        assert_eq!(decode::<Hello>(&longer), Err(Undecodable::Malformed));
+        assert_eq!(decode::<Hello>(&longer), Err(UndecodableReason::Malformed));
         let mut newer = bytes[4..].to_vec();
         newer[7] = 2;
-        assert_eq!(decode::<Hello>(&newer), Err(Undecodable::Newer));
+        assert_eq!(decode::<Hello>(&newer), Err(UndecodableReason::Newer));
     }
 
     #[test]
@@ -365,7 +369,7 @@ pub(super) mod tests {
     fn a_multistream_select_header_is_malformed() {
         let mut stream = Cursor::new(b"\x13/multistream/1.0.0\n".to_vec());
         let read = futures::executor::block_on(read::<Hello>(&mut stream)).unwrap();
-        assert_eq!(read, Err(Undecodable::Malformed));
+        assert_eq!(read, Err(UndecodableReason::Malformed));
     }
 
     proptest! {

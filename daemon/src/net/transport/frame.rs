@@ -2,14 +2,14 @@
 //! on this lane. On a retired connection a second goodbye confirms that all frames of the other end have arrived.
 
 use super::DisconnectReason;
-use super::base::innermost_io;
+use super::base::innermost_io_error;
 use chinwag_base::Lane;
 use futures::{AsyncRead, AsyncWrite, TryStreamExt, stream};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-const HEAD_BYTES: usize = 4;
+const LENGTH_PREFIX_BYTES: usize = 4;
 /// Small frames are written in one batch of at most this size.
 const BATCH_BYTES: usize = 16 * 1024;
 
@@ -20,7 +20,7 @@ const TOO_LONG: &str = "it announced a frame above its lane's limit";
 /// Reads one lane's frames.
 pub(super) struct Reader {
     lane: Lane,
-    head: [u8; HEAD_BYTES],
+    head: [u8; LENGTH_PREFIX_BYTES],
     body: Vec<u8>,
     /// The bytes of the current frame that have been read, counting both head and body.
     read: usize,
@@ -28,7 +28,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(lane: Lane) -> Self {
-        Reader { lane, head: [0; HEAD_BYTES], body: Vec::new(), read: 0 }
+        Reader { lane, head: [0; LENGTH_PREFIX_BYTES], body: Vec::new(), read: 0 }
     }
 
     /// The next frame, or `None` for a goodbye. The error is the reason to close the connection.
@@ -39,8 +39,8 @@ impl Reader {
     ) -> Poll<Result<Option<Vec<u8>>, DisconnectReason>> {
         loop {
             let into = match self.read {
-                at @ 0..HEAD_BYTES => &mut self.head[at..],
-                at => &mut self.body[at - HEAD_BYTES..],
+                at @ 0..LENGTH_PREFIX_BYTES => &mut self.head[at..],
+                at => &mut self.body[at - LENGTH_PREFIX_BYTES..],
             };
             match ready!(Pin::new(&mut *stream).poll_read(cx, into)) {
                 Ok(n @ 1..) => self.read += n,
@@ -48,7 +48,7 @@ impl Reader {
                 Ok(_) | Err(_) if self.read == 0 => return Poll::Ready(Err(DisconnectReason::Reset)),
                 Ok(_) | Err(_) => return Poll::Ready(Err(DisconnectReason::Misbehaved(TRUNCATED))),
             }
-            if self.read == HEAD_BYTES && self.body.is_empty() {
+            if self.read == LENGTH_PREFIX_BYTES && self.body.is_empty() {
                 let len = u32::from_be_bytes(self.head) as usize;
                 if len == 0 {
                     self.read = 0;
@@ -58,7 +58,7 @@ impl Reader {
                     return Poll::Ready(Err(DisconnectReason::Misbehaved(TOO_LONG)));
                 }
                 self.body = vec![0; len];
-            } else if self.read == HEAD_BYTES + self.body.len() && self.read > HEAD_BYTES {
+            } else if self.read == LENGTH_PREFIX_BYTES + self.body.len() && self.read > LENGTH_PREFIX_BYTES {
                 self.read = 0;
                 return Poll::Ready(Ok(Some(std::mem::take(&mut self.body))));
             }
@@ -83,7 +83,7 @@ pub fn frames(lane: Lane, bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, bool) {
 
 /// Whether the transport timed out. On QUIC a timeout is the only sign of a dead process.
 pub(super) fn is_timeout(error: &io::Error) -> bool {
-    let kind = innermost_io(error).map(io::Error::kind);
+    let kind = innermost_io_error(error).map(io::Error::kind);
     // libp2p hides QUIC's error, so this compares quinn's text.
     kind == Some(io::ErrorKind::TimedOut) || error.to_string() == "timed out"
 }
@@ -117,7 +117,7 @@ impl Writer {
             if self.written == self.batch.len() {
                 self.batch.clear();
                 self.written = 0;
-                self.fill(&mut next);
+                self.fill_batch(&mut next);
                 if self.batch.is_empty() {
                     break;
                 }
@@ -138,13 +138,13 @@ impl Writer {
         Poll::Ready(Ok(()))
     }
 
-    fn fill(&mut self, next: &mut impl FnMut() -> Option<Vec<u8>>) {
+    fn fill_batch(&mut self, next: &mut impl FnMut() -> Option<Vec<u8>>) {
         while self.batch.len() < BATCH_BYTES {
             let frame = if self.has_ended { None } else { next() };
             let Some(frame) = frame else {
                 for _ in 0..std::mem::take(&mut self.goodbyes) {
                     self.has_ended = true;
-                    self.batch.extend_from_slice(&[0; HEAD_BYTES]);
+                    self.batch.extend_from_slice(&[0; LENGTH_PREFIX_BYTES]);
                 }
                 return;
             };

@@ -55,9 +55,9 @@ const SUBSTREAMS: [Substream; 5] = [
 ];
 
 /// The inbound upgrade, which accepts any of the listed protocols.
-pub(super) struct Accept(&'static [Substream]);
+pub(super) struct AcceptUpgrade(&'static [Substream]);
 
-impl UpgradeInfo for Accept {
+impl UpgradeInfo for AcceptUpgrade {
     type Info = &'static Substream;
     type InfoIter = &'static [Substream];
 
@@ -66,7 +66,7 @@ impl UpgradeInfo for Accept {
     }
 }
 
-impl InboundUpgrade<Stream> for Accept {
+impl InboundUpgrade<Stream> for AcceptUpgrade {
     type Output = (Substream, Stream);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
@@ -77,7 +77,7 @@ impl InboundUpgrade<Stream> for Accept {
 }
 
 /// A substream that this end is opening.
-pub(super) enum Opening {
+pub(super) enum OpeningSubstream {
     Lane(Lane),
     RelayStream(oneshot::Sender<RelayStream>, OwnedSemaphorePermit),
 }
@@ -143,7 +143,7 @@ pub(super) struct Handler {
     inbound_permits: Arc<Semaphore>,
 }
 
-type Event = ConnectionHandlerEvent<OpenUpgrade, Opening, HandlerEvent>;
+type Event = ConnectionHandlerEvent<OpenUpgrade, OpeningSubstream, HandlerEvent>;
 
 impl Handler {
     pub(super) fn new(
@@ -176,17 +176,17 @@ impl Handler {
         }
     }
 
-    fn next_to_open(&mut self) -> Option<(Substream, Opening)> {
+    fn next_to_open(&mut self) -> Option<(Substream, OpeningSubstream)> {
         if let Some(&lane) = self.to_open.next() {
-            return Some((Substream::Lane(lane), Opening::Lane(lane)));
+            return Some((Substream::Lane(lane), OpeningSubstream::Lane(lane)));
         }
         std::iter::from_fn(|| self.connection.pop_relay_request()).find_map(|(kind, reply)| {
             let permit = self.outbound_permits.clone().try_acquire_owned().ok()?;
-            Some((Substream::RelayStream(kind), Opening::RelayStream(reply, permit)))
+            Some((Substream::RelayStream(kind), OpeningSubstream::RelayStream(reply, permit)))
         })
     }
 
-    fn opened(&mut self, lane: Lane, stream: Stream) {
+    fn on_lane_opened(&mut self, lane: Lane, stream: Stream) {
         if self.lanes[lane as usize].is_some() {
             self.connection.set_close_reason(DisconnectReason::Misbehaved("it opened a lane twice"));
             self.connection.close(CloseMode::Now);
@@ -197,7 +197,7 @@ impl Handler {
             Some(OpenLane { stream, reader, writer: Writer::default(), ended: false });
     }
 
-    fn done(&mut self, reason: DisconnectReason) -> Event {
+    fn finish_with_reason(&mut self, reason: DisconnectReason) -> Event {
         self.connection.set_close_reason(reason);
         self.stage = Stage::Done;
         ConnectionHandlerEvent::NotifyBehaviour(HandlerEvent::Done)
@@ -209,14 +209,14 @@ impl Handler {
         match &mut self.stage {
             Stage::Opening(until) => {
                 if close_mode == CloseMode::Now {
-                    return Poll::Ready(self.done(DisconnectReason::ClosedByUs));
+                    return Poll::Ready(self.finish_with_reason(DisconnectReason::ClosedByUs));
                 }
                 if self.lanes.iter().all(Option::is_some) {
                     self.stage = Stage::Open;
                     return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(HandlerEvent::Ready));
                 }
                 std::task::ready!(until.as_mut().poll(cx));
-                Poll::Ready(self.done(DisconnectReason::TimedOut))
+                Poll::Ready(self.finish_with_reason(DisconnectReason::TimedOut))
             }
             Stage::Open | Stage::Retiring(_) if close_mode == CloseMode::Now => {
                 self.start_closing();
@@ -244,7 +244,7 @@ impl Handler {
             }
             Stage::Draining(until) | Stage::Closing(until) => {
                 std::task::ready!(until.as_mut().poll(cx));
-                Poll::Ready(self.done(DisconnectReason::ClosedByUs))
+                Poll::Ready(self.finish_with_reason(DisconnectReason::ClosedByUs))
             }
             Stage::Open | Stage::Done => Poll::Pending,
         }
@@ -330,23 +330,26 @@ impl Handler {
 impl ConnectionHandler for Handler {
     type FromBehaviour = Infallible;
     type ToBehaviour = HandlerEvent;
-    type InboundProtocol = Accept;
+    type InboundProtocol = AcceptUpgrade;
     type OutboundProtocol = OpenUpgrade;
     type InboundOpenInfo = ();
-    type OutboundOpenInfo = Opening;
+    type OutboundOpenInfo = OpeningSubstream;
 
-    fn listen_protocol(&self) -> SubstreamProtocol<Accept> {
-        SubstreamProtocol::new(Accept(if self.dialled { &SUBSTREAMS[..2] } else { &SUBSTREAMS }), ())
+    fn listen_protocol(&self) -> SubstreamProtocol<AcceptUpgrade> {
+        SubstreamProtocol::new(AcceptUpgrade(if self.dialled { &SUBSTREAMS[..2] } else { &SUBSTREAMS }), ())
     }
 
     fn on_behaviour_event(&mut self, event: Infallible) {
         match event {}
     }
 
-    fn on_connection_event(&mut self, event: ConnectionEvent<Accept, OpenUpgrade, (), Opening>) {
+    fn on_connection_event(
+        &mut self,
+        event: ConnectionEvent<AcceptUpgrade, OpenUpgrade, (), OpeningSubstream>,
+    ) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(accepted) => match accepted.protocol {
-                (Substream::Lane(lane), stream) => self.opened(lane, stream),
+                (Substream::Lane(lane), stream) => self.on_lane_opened(lane, stream),
                 (Substream::RelayStream(kind), stream) => {
                     if let Ok(permit) = self.inbound_permits.clone().try_acquire_owned() {
                         self.relay.accept(self.peer, kind, RelayStream::new(stream, permit));
@@ -354,12 +357,12 @@ impl ConnectionHandler for Handler {
                 }
             },
             ConnectionEvent::FullyNegotiatedOutbound(opened) => match opened.info {
-                Opening::Lane(lane) => self.opened(lane, opened.protocol),
-                Opening::RelayStream(reply, permit) => {
+                OpeningSubstream::Lane(lane) => self.on_lane_opened(lane, opened.protocol),
+                OpeningSubstream::RelayStream(reply, permit) => {
                     drop(reply.send(RelayStream::new(opened.protocol, permit)))
                 }
             },
-            ConnectionEvent::DialUpgradeError(failed) if matches!(failed.info, Opening::Lane(_)) => {
+            ConnectionEvent::DialUpgradeError(failed) if matches!(failed.info, OpeningSubstream::Lane(_)) => {
                 self.connection.set_close_reason(DisconnectReason::Misbehaved("it does not serve the lanes"));
                 self.connection.close(CloseMode::Now);
             }
@@ -384,12 +387,12 @@ impl ConnectionHandler for Handler {
             return Poll::Pending;
         }
         if let Err(reason) = self.poll_write(cx) {
-            return Poll::Ready(self.done(reason));
+            return Poll::Ready(self.finish_with_reason(reason));
         }
         if let Some(peer) = self.connection.active_peer().cloned()
             && let Err(reason) = self.poll_read(cx, &peer)
         {
-            return Poll::Ready(self.done(reason));
+            return Poll::Ready(self.finish_with_reason(reason));
         }
         Poll::Pending
     }

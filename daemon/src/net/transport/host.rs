@@ -97,7 +97,7 @@ mod tests {
         InterfaceAddress { ip: ip.parse().unwrap(), interface: 1, is_temporary: false, is_bridge: false }
     }
 
-    fn announced(host: &Host, ips: &[&str]) -> Vec<String> {
+    fn announced_ips(host: &Host, ips: &[&str]) -> Vec<String> {
         let both = |ip: &&str| {
             let socket = (ip.parse::<IpAddr>().unwrap(), 7).into();
             [Transport::Quic, Transport::Tcp].map(|transport| Address::new(transport, socket))
@@ -112,8 +112,11 @@ mod tests {
         let temporary = InterfaceAddress { is_temporary: true, ..interface("2001:db8::bad") };
         let host = Host { interfaces: vec![temporary, interface("2001:db8::1")], ..Host::default() };
         let ips = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "fe80::1", "2001:db8::bad", "2001:db8::1"];
-        assert_eq!(announced(&host, &ips), ["192.168.1.20", "2001:db8::1", "172.17.0.1", "127.0.0.1"]);
-        assert_eq!(announced(&host, &ips[..5]), ["192.168.1.20", "2001:db8::bad", "172.17.0.1", "127.0.0.1"]);
+        assert_eq!(announced_ips(&host, &ips), ["192.168.1.20", "2001:db8::1", "172.17.0.1", "127.0.0.1"]);
+        assert_eq!(
+            announced_ips(&host, &ips[..5]),
+            ["192.168.1.20", "2001:db8::bad", "172.17.0.1", "127.0.0.1"]
+        );
     }
 
     #[test]
@@ -127,6 +130,6 @@ mod tests {
             ["2001:db8:7::1", "192.168.122.1", "10.99.0.1", "100.64.0.3", "10.89.1.1", "127.0.0.1"];
         let mut ips = best_first;
         ips.reverse();
-        assert_eq!(announced(&host, &ips), best_first);
+        assert_eq!(announced_ips(&host, &ips), best_first);
     }
 }

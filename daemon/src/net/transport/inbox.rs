@@ -277,7 +277,7 @@ mod tests {
     }
 
     /// An inbox with these connected peers.
-    fn connected<const N: usize>() -> (FrameSender, Inbox, [Arc<Peer>; N], EventSender) {
+    fn inbox_with_peers<const N: usize>() -> (FrameSender, Inbox, [Arc<Peer>; N], EventSender) {
         let (events, frames, mut inbox) = inbox(Verifier::default(), OverlayId::from_bytes([1; 16]));
         let peers = std::array::from_fn(|n| Peer::new(NodeId::from_bytes([n as u8; 32]), false));
         for peer in &peers {
@@ -298,7 +298,7 @@ mod tests {
     }
 
     /// Sends frames until the lane is full. Returns their number.
-    fn fill(frames: &FrameSender, peer: &Peer, lane: Lane, bytes: usize) -> usize {
+    fn fill_lane(frames: &FrameSender, peer: &Peer, lane: Lane, bytes: usize) -> usize {
         let put = || frames.poll_ready(peer, lane).is_ready().then(|| frames.put(peer, lane, vec![0; bytes]));
         std::iter::from_fn(put).count()
     }
@@ -312,10 +312,10 @@ mod tests {
 
     #[test]
     fn a_flood_of_frames_does_not_delay_frames_of_other_peers() {
-        let (frames, mut inbox, [quiet, flood], _events) = connected();
+        let (frames, mut inbox, [quiet, flood], _events) = inbox_with_peers();
         let now = Moment::from_millis(10_000);
         for _ in 0..10 {
-            assert!(fill(&frames, &flood, Lane::Gossip, 100) > 0);
+            assert!(fill_lane(&frames, &flood, Lane::Gossip, 100) > 0);
             assert_eq!(next(&mut inbox), Some((flood.id(), Lane::Gossip)));
             inbox.charge(&flood.id(), now, Duration::from_millis(1));
             frames.put(&quiet, Lane::Gossip, vec![1]);
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn a_paused_bulk_lane_delays_no_other_lane() {
-        let (frames, mut inbox, [peer], _events) = connected();
+        let (frames, mut inbox, [peer], _events) = inbox_with_peers();
         frames.put(&peer, Lane::Bulk, vec![1]);
         inbox.pause(peer.id(), Lane::Bulk, true);
         Lane::ALL.into_iter().for_each(|lane| frames.put(&peer, lane, vec![1]));
@@ -345,10 +345,10 @@ mod tests {
 
     #[test]
     fn probes_have_priority_but_do_not_starve_gossip() {
-        let (frames, mut inbox, [one, other], _events) = connected();
+        let (frames, mut inbox, [one, other], _events) = inbox_with_peers();
         frames.put(&one, Lane::Gossip, vec![1]);
-        fill(&frames, &other, Lane::Probe, 10);
-        fill(&frames, &one, Lane::Probe, 10);
+        fill_lane(&frames, &other, Lane::Probe, 10);
+        fill_lane(&frames, &one, Lane::Probe, 10);
         let order: Vec<_> = std::iter::from_fn(|| next(&mut inbox)).collect();
         assert_eq!(order.len(), 2 * INBOX_FRAMES_MAX + 1);
         let gossip = order.iter().position(|(_, lane)| *lane == Lane::Gossip);
@@ -357,19 +357,20 @@ mod tests {
 
     #[test]
     fn frame_queues_are_bounded_per_peer_and_in_total() {
-        let (frames, mut inbox, peers, _events) = connected::<80>();
-        assert_eq!(fill(&frames, &peers[0], Lane::Gossip, 100), INBOX_FRAMES_MAX);
+        let (frames, mut inbox, peers, _events) = inbox_with_peers::<80>();
+        assert_eq!(fill_lane(&frames, &peers[0], Lane::Gossip, 100), INBOX_FRAMES_MAX);
         let large = INBOX_PEER_BYTES_MAX;
-        let of_each: Vec<usize> = peers.iter().map(|peer| fill(&frames, peer, Lane::Bulk, large)).collect();
+        let of_each: Vec<usize> =
+            peers.iter().map(|peer| fill_lane(&frames, peer, Lane::Bulk, large)).collect();
         assert_eq!(of_each.iter().sum::<usize>(), INBOX_BYTES_MAX / large);
         assert!(of_each.iter().all(|frames| *frames <= 1));
         while next(&mut inbox).is_some() {}
-        assert_eq!(fill(&frames, &peers[79], Lane::Bulk, large), 1, "the queues have capacity again");
+        assert_eq!(fill_lane(&frames, &peers[79], Lane::Bulk, large), 1, "the queues have capacity again");
     }
 
     #[test]
     fn a_peers_last_frames_are_delivered_before_its_disconnected_event() {
-        let (frames, mut inbox, [one, other], events) = connected();
+        let (frames, mut inbox, [one, other], events) = inbox_with_peers();
         frames.put(&other, Lane::Gossip, vec![1]);
         frames.put(&one, Lane::Bulk, vec![1]);
         inbox.charge(&one.id(), Moment::from_millis(1), Duration::from_secs(1));

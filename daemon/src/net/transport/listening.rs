@@ -2,7 +2,7 @@
 
 use super::LISTEN_MS_MAX;
 use super::address::{from_multiaddr, to_multiaddr};
-use super::base::innermost_io;
+use super::base::innermost_io_error;
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use futures::StreamExt;
@@ -83,7 +83,7 @@ impl Listening {
 
 /// Extracts the operating system's error from the transport errors that wrap it.
 fn system_error(error: TransportError<io::Error>) -> io::Error {
-    match innermost_io(&error) {
+    match innermost_io_error(&error) {
         Some(io) => io::Error::new(io.kind(), io.to_string()),
         None => io::Error::other(error),
     }

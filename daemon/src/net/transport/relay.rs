@@ -13,7 +13,7 @@
 //! no reservations. It refuses a circuit by closing the substream.
 
 use super::ConnectedPeers;
-use super::address::{peer_of, relay_of, through, to_node};
+use super::address::{circuit_multiaddr, peer_of, relay_of, to_node};
 use super::relay_stream::{RelayStream, RelayStreamKind};
 use chinwag_base::NodeId;
 use chinwag_base::limits::{ADMISSIONS_MAX, CIRCUITS_MAX};
@@ -156,8 +156,8 @@ impl Transport for Circuits {
         Poll::Ready(TransportEvent::Incoming {
             listener_id: self.listener,
             upgrade: ready(Ok(stream)),
-            local_addr: through(&relay),
-            send_back_addr: through(&relay),
+            local_addr: circuit_multiaddr(&relay),
+            send_back_addr: circuit_multiaddr(&relay),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The task that owns the swarm.
 
-use super::address::{from_multiaddr, through, to_multiaddr, to_node};
+use super::address::{circuit_multiaddr, from_multiaddr, to_multiaddr, to_node};
 use super::auth::{AuthTransport, Shared};
 use super::base::{libp2p_keypair, transport_with_circuits};
 use super::connection_manager::ConnectionManager;
@@ -111,9 +111,9 @@ impl Task {
         self.host.refresh(&all);
         let announced = self.host.to_announce(&all);
         let connections = &mut self.swarm.behaviour_mut().connections;
-        let after = routable(&all);
-        let before = routable(&connections.replace_own_addresses(all));
-        before.difference(&after).for_each(|lost| connections.lose_address(lost.socket.ip()));
+        let after = routable_addresses(&all);
+        let before = routable_addresses(&connections.replace_own_addresses(all));
+        before.difference(&after).for_each(|lost| connections.on_address_lost(lost.socket.ip()));
         if before != after && Instant::now() >= self.starting_until {
             self.move_due = Some(Instant::now() + ROUTE_DELAY);
         }
@@ -168,7 +168,8 @@ impl Task {
                 match &queued.0 {
                     NetEvent::Connected { peer, path, .. } => {
                         // Kademlia needs an address for its table, and never dials it.
-                        let address = path.address.as_ref().map_or_else(|| through(peer), to_multiaddr);
+                        let address =
+                            path.address.as_ref().map_or_else(|| circuit_multiaddr(peer), to_multiaddr);
                         self.swarm.behaviour_mut().kad.add_member(*peer, address);
                     }
                     NetEvent::Disconnected { peer, .. } => {
@@ -217,6 +218,6 @@ impl Task {
 }
 
 /// Those of this node's `addresses` that other machines can reach, which excludes bridges and loopback.
-fn routable(addresses: &[Address]) -> BTreeSet<Address> {
+fn routable_addresses(addresses: &[Address]) -> BTreeSet<Address> {
     addresses.iter().filter(|address| address.network() < Network::Bridge).copied().collect()
 }

@@ -165,7 +165,7 @@ mod tests {
     use chinwag_dht::Text;
 
     #[test]
-    fn an_owners_refusal_maps_to_the_matching_error_kind() {
+    fn a_refusal_by_a_record_owner_maps_to_the_matching_error_kind() {
         let key = RecordKey::Cell("a".parse().unwrap());
         let kind = |why| ask_failure(DhtError::Refused { why }, &key).kind;
         for why in ["this owner holds at most 10 records", "the record has expired 5 ms ago"] {

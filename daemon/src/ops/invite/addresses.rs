@@ -15,10 +15,10 @@ const IPS_MAX: usize = 3;
 
 /// Selects the listen addresses that go into an invite.
 pub(super) fn select(listening: &[Address]) -> Vec<Address> {
-    select_on(listening, &Host::read())
+    select_for_host(listening, &Host::read())
 }
 
-fn select_on(listening: &[Address], host: &Host) -> Vec<Address> {
+fn select_for_host(listening: &[Address], host: &Host) -> Vec<Address> {
     let listening = &host.to_announce(listening);
     let mut ips: Vec<IpAddr> = Vec::new();
     for address in listening {
@@ -50,7 +50,7 @@ fn select_on(listening: &[Address], host: &Host) -> Vec<Address> {
 mod tests {
     use super::*;
 
-    fn selected(listening: &[&str], default: &str) -> Vec<String> {
+    fn selected_addresses(listening: &[&str], default: &str) -> Vec<String> {
         let listening: Vec<Address> = listening
             .iter()
             .flat_map(|ip| {
@@ -59,29 +59,33 @@ mod tests {
             })
             .map(|address| address.parse().unwrap())
             .collect();
-        let selected = select_on(&listening, &Host::with_defaults(default.parse().into_iter().collect()));
+        let selected =
+            select_for_host(&listening, &Host::with_defaults(default.parse().into_iter().collect()));
         assert!(selected.len().is_multiple_of(2), "both transports of each: {selected:?}");
         selected.iter().step_by(2).map(|address| address.socket.ip().to_string()).collect()
     }
 
     #[test]
     fn an_invite_prefers_the_hosts_ipv6_address_to_a_container_bridge() {
-        assert_eq!(selected(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
-        assert_eq!(selected(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"), ["2001:db8::5", "10.89.1.1"]);
+        assert_eq!(selected_addresses(&["172.17.0.1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(
+            selected_addresses(&["10.89.1.1", "2001:db8::5"], "2001:db8::5"),
+            ["2001:db8::5", "10.89.1.1"]
+        );
     }
 
     #[test]
     fn an_invite_lists_only_a_few_addresses_that_other_machines_can_reach() {
         let laptop = ["127.0.0.1", "172.17.0.1", "192.168.1.20", "::1", "2001:db8::5", "fe80::1"];
-        assert_eq!(selected(&laptop, "192.168.1.20"), ["192.168.1.20"]);
+        assert_eq!(selected_addresses(&laptop, "192.168.1.20"), ["192.168.1.20"]);
         let with_a_vpn = ["10.8.0.3", "172.17.0.1", "192.168.1.20"];
-        assert_eq!(selected(&with_a_vpn, "192.168.1.20"), ["192.168.1.20", "10.8.0.3"]);
-        assert_eq!(selected(&["10.0.0.1", "172.16.0.9"], "172.16.0.9"), ["172.16.0.9", "10.0.0.1"]);
-        assert_eq!(selected(&["172.17.0.2"], ""), ["172.17.0.2"], "a container has no other");
-        assert_eq!(selected(&["::1", "2001:db8::5"], ""), ["2001:db8::5"]);
-        assert_eq!(selected(&["127.0.0.1", "::1"], "192.168.1.20"), ["127.0.0.1"]);
+        assert_eq!(selected_addresses(&with_a_vpn, "192.168.1.20"), ["192.168.1.20", "10.8.0.3"]);
+        assert_eq!(selected_addresses(&["10.0.0.1", "172.16.0.9"], "172.16.0.9"), ["172.16.0.9", "10.0.0.1"]);
+        assert_eq!(selected_addresses(&["172.17.0.2"], ""), ["172.17.0.2"], "a container has no other");
+        assert_eq!(selected_addresses(&["::1", "2001:db8::5"], ""), ["2001:db8::5"]);
+        assert_eq!(selected_addresses(&["127.0.0.1", "::1"], "192.168.1.20"), ["127.0.0.1"]);
         let many = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5"];
-        assert_eq!(selected(&many, "10.0.0.4"), ["10.0.0.4", "10.0.0.1", "10.0.0.2"]);
-        assert!(select_on(&[], &Host::default()).is_empty());
+        assert_eq!(selected_addresses(&many, "10.0.0.4"), ["10.0.0.4", "10.0.0.1", "10.0.0.2"]);
+        assert!(select_for_host(&[], &Host::default()).is_empty());
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct Batch {
     pub(super) ops: Vec<Op>,
     pub(super) wait: Wait,
     pub(super) timeout: Option<Duration>,
-    pub(super) requested: Requested,
+    pub(super) requested: RequestedOps,
 }
 
 impl Batch {
@@ -36,15 +36,15 @@ impl Batch {
             Some(chinwag_api::Wait::Online) => Wait::Online,
         };
         let timeout = request.timeout_ms.map(Duration::from_millis);
-        Ok(Batch { ops, wait, timeout, requested: Requested(requested) })
+        Ok(Batch { ops, wait, timeout, requested: RequestedOps(requested) })
     }
 }
 
 /// The operations of a request, each with the end of its range in [`Batch::ops`]. An `add` or `rm` becomes one CRDT operation
 /// per element.
-pub(super) struct Requested(Vec<(WriteOp, usize)>);
+pub(super) struct RequestedOps(Vec<(WriteOp, usize)>);
 
-impl Requested {
+impl RequestedOps {
     /// Maps the index of a CRDT operation to its index in the request. `None` if the request has only one operation.
     pub(super) fn index_of(&self, op: usize) -> Option<usize> {
         self.0.iter().position(|(_, end)| op < *end).filter(|_| self.0.len() > 1)
@@ -55,7 +55,7 @@ impl Requested {
         let mut start = 0;
         let results = self.0.into_iter().map(|(op, end)| {
             let range = std::mem::replace(&mut start, end)..end;
-            result(op, outcomes.get(range).unwrap_or_default())
+            operation_result(op, outcomes.get(range).unwrap_or_default())
         });
         results.collect()
     }
@@ -125,7 +125,7 @@ fn kind_of(kind: CellKind) -> Result<chinwag_crdt::Kind, Failure> {
 }
 
 /// Combines the outcomes of one requested operation.
-fn result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
+fn operation_result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
     let changed = || {
         let is_changed = |outcome: &&Outcome| matches!(outcome, Outcome::Elements { changed: true, .. });
         outcomes.iter().filter(is_changed).count() as u64

@@ -1,6 +1,6 @@
 //! Converts the gossip core's write errors to the API's.
 
-use crate::events::names::in_command;
+use crate::events::names::key_as_arguments;
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_crdt::{Found, OpError};
 use chinwag_gossip::WriteError;
@@ -51,13 +51,12 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
             match version {
                 Some(version) => failure
                     .because(format!("its version is {version}"))
-                    .hint(format!("chinwag get {} --siblings", in_command(&key))),
+                    .hint(format!("chinwag get {} --siblings", key_as_arguments(&key))),
                 None => failure,
             }
         }
-        (Kind::Conflict, WriteError::Op(OpError::Conflict { key, .. })) => {
-            failure.hint(format!("chinwag del {} --kind TYPE    deletes one of the types", in_command(&key)))
-        }
+        (Kind::Conflict, WriteError::Op(OpError::Conflict { key, .. })) => failure
+            .hint(format!("chinwag del {} --kind TYPE    deletes one of the types", key_as_arguments(&key))),
         (_, WriteError::Op(OpError::WrongKind { is, wanted, .. })) => failure
             .because(format!(
                 "{} makes a {is}, {} a {wanted}",

@@ -14,12 +14,12 @@ fn id(n: u64) -> NodeId {
     NodeId::from_bytes(bytes)
 }
 
-fn at(second: f64) -> WallTime {
+fn wall_time(second: f64) -> WallTime {
     WallTime::from_unix_ms(START * 1_000 + (second * 1_000.0) as u64)
 }
 
 fn ring() -> Ring {
-    Ring::new(id(0), 7, at(0.0))
+    Ring::new(id(0), 7, wall_time(0.0))
 }
 
 fn sample(n: u64, mark: MemberHealth) -> Sample {
@@ -38,9 +38,9 @@ fn marks(ring: &Ring, n: u64) -> Vec<HealthKind> {
 fn a_down_event_between_two_samples_marks_its_second() {
     let mut ring = ring();
     for second in 0..4 {
-        ring.sample(at(f64::from(second) + 0.3), [sample(1, MemberHealth::IN_SYNC)]);
+        ring.sample(wall_time(f64::from(second) + 0.3), [sample(1, MemberHealth::IN_SYNC)]);
         if second == 1 {
-            ring.mark(at(1.5), id(1), MemberHealth::DOWN);
+            ring.mark(wall_time(1.5), id(1), MemberHealth::DOWN);
         }
     }
     assert_eq!(marks(&ring, 1), [HealthKind::InSync, HealthKind::Down, HealthKind::InSync]);
@@ -48,14 +48,14 @@ fn a_down_event_between_two_samples_marks_its_second() {
 }
 
 #[test]
-fn seconds_are_blank_while_the_process_is_stalled() {
+fn the_history_has_no_health_marks_for_the_seconds_of_a_process_stall() {
     let mut ring = ring();
     // Sampling every 1.05 s skips a second now and then, which is no stall.
     let drifting = (0..30).map(|n| f64::from(n) * 1.05);
-    drifting.for_each(|second| ring.sample(at(second), [sample(1, MemberHealth::IN_SYNC)]));
+    drifting.for_each(|second| ring.sample(wall_time(second), [sample(1, MemberHealth::IN_SYNC)]));
     assert_eq!(marks(&ring, 1), [HealthKind::InSync; 30]);
-    ring.sample(at(35.2), [sample(1, MemberHealth::IN_SYNC)]);
-    ring.sample(at(36.2), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(35.2), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(36.2), [sample(1, MemberHealth::IN_SYNC)]);
     assert_eq!(
         marks(&ring, 1)[30..],
         [
@@ -70,17 +70,17 @@ fn seconds_are_blank_while_the_process_is_stalled() {
 }
 
 #[test]
-fn a_clock_step_back_clears_only_future_seconds() {
+fn a_clock_step_back_clears_only_the_history_that_is_now_in_the_future() {
     let mut ring = ring();
     for second in 0..100 {
-        ring.sample(at(f64::from(second)), [sample(1, MemberHealth::DOWN)]);
+        ring.sample(wall_time(f64::from(second)), [sample(1, MemberHealth::DOWN)]);
     }
     let rev = ring.rows_rev();
-    ring.sample(at(98.0), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(98.0), [sample(1, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.rows_rev(), rev, "a small step waits until time has caught up");
-    ring.sample(at(40.0), [sample(1, MemberHealth::IN_SYNC)]);
-    ring.sample(at(41.0), [sample(1, MemberHealth::IN_SYNC)]);
-    ring.sample(at(42.0), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(40.0), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(41.0), [sample(1, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(42.0), [sample(1, MemberHealth::IN_SYNC)]);
     assert_ne!(ring.rows_rev(), rev, "clients fetch everything again");
     assert_eq!(marks(&ring, 1), [&[HealthKind::Down; 41][..], &[HealthKind::InSync]].concat());
 }
@@ -89,8 +89,11 @@ fn a_clock_step_back_clears_only_future_seconds() {
 fn a_client_gets_a_delta_unless_the_rows_changed_or_its_last_second_left_the_ring() {
     let mut ring = ring();
     for second in 0..10 {
-        ring.sample(at(f64::from(second)), [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)]);
-        ring.count_write(at(f64::from(second)));
+        ring.sample(
+            wall_time(f64::from(second)),
+            [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)],
+        );
+        ring.count_write(wall_time(f64::from(second)));
     }
     let rev = ring.rows_rev();
     let since = ring.since(START + 6, rev).unwrap().seconds;
@@ -101,7 +104,7 @@ fn a_client_gets_a_delta_unless_the_rows_changed_or_its_last_second_left_the_rin
     assert_eq!(ring.since(START + 8, rev).unwrap().seconds.columns, []);
     assert_eq!(ring.since(u64::MAX, rev).unwrap().seconds.columns, []);
     assert_eq!(ring.since(START - 1_000, rev), None, "the ring has moved on");
-    ring.sample(at(10.0), [sample(2, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(10.0), [sample(2, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.since(START + 6, rev), None, "a member came");
 }
 
@@ -112,22 +115,22 @@ fn a_full_history_prefers_rows_for_faulty_and_connected_members() {
     let all = |mark: fn(u64) -> MemberHealth| {
         (0..2 * rows).map(move |n| Sample { connected: n % 2 == 0, ..sample(n, mark(n)) })
     };
-    ring.sample(at(0.0), all(|_| MemberHealth::IN_SYNC));
+    ring.sample(wall_time(0.0), all(|_| MemberHealth::IN_SYNC));
     assert!(ring.members().all(|id| id.as_bytes()[7] % 2 == 0), "connected members come first");
     let is_bad = |n: u64| (n % 2 == 1 && n < 101) || n == 3;
     ring.sample(
-        at(1.0),
+        wall_time(1.0),
         all(|n| if n % 2 == 1 && n < 101 { MemberHealth::DOWN } else { MemberHealth::IN_SYNC }),
     );
     let has_row = |ring: &Ring, n| ring.members().any(|member| member == id(n));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // Members keep their rows after they recover, because the history still shows the outage.
-    (2..500).for_each(|second| ring.sample(at(f64::from(second)), all(|_| MemberHealth::IN_SYNC)));
+    (2..500).for_each(|second| ring.sample(wall_time(f64::from(second)), all(|_| MemberHealth::IN_SYNC)));
     assert!((0..2 * rows).filter(|n| is_bad(*n)).all(|n| has_row(&ring, n)) && has_row(&ring, 0));
     // An event of a member without a row is recorded in `others`.
     let rowless = (0..2 * rows).find(|n| !has_row(&ring, *n)).unwrap();
-    ring.mark(at(500.0), id(rowless), MemberHealth::DOWN);
-    ring.sample(at(501.0), all(|_| MemberHealth::IN_SYNC));
+    ring.mark(wall_time(500.0), id(rowless), MemberHealth::DOWN);
+    ring.sample(wall_time(501.0), all(|_| MemberHealth::IN_SYNC));
     assert_eq!(ring.seconds().others.0.last(), Some(&MemberHealth::DOWN.byte()));
 }
 
@@ -142,7 +145,7 @@ fn memory_is_bounded_under_churn_of_4_096_members() {
             connected: n % 32 == round % 32,
             ..sample(1 + n + round * 100, marks[((n + round) % 4) as usize])
         });
-        ring.sample(at(round as f64 * 211.0), members);
+        ring.sample(wall_time(round as f64 * 211.0), members);
         let bytes = size_of::<Ring>() + ring.rows.capacity() * size_of::<Row>();
         assert!(ring.rows.len() <= HISTORY_ROWS_MAX && bytes <= 600 * 1_024, "{bytes} bytes");
     }
@@ -152,22 +155,22 @@ fn memory_is_bounded_under_churn_of_4_096_members() {
 #[test]
 fn the_row_of_a_removed_member_is_dropped_after_a_day() {
     let mut ring = ring();
-    ring.sample(at(0.0), [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)]);
+    ring.sample(wall_time(0.0), [sample(0, MemberHealth::IN_SYNC), sample(1, MemberHealth::DOWN)]);
     let day = 86_400.0;
-    ring.sample(at(day - 120.0), [sample(0, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(day - 120.0), [sample(0, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.members().count(), 2);
-    ring.sample(at(day + 60.0), [sample(0, MemberHealth::IN_SYNC)]);
+    ring.sample(wall_time(day + 60.0), [sample(0, MemberHealth::IN_SYNC)]);
     assert_eq!(ring.members().collect::<Vec<_>>(), [id(0)]);
 }
 
 #[test]
-fn minutes_are_restored_from_the_file_except_damaged_ones() {
+fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history");
     let mut ring = ring();
     for second in 0..600 {
         let mark = if (200..230).contains(&second) { MemberHealth::DOWN } else { MemberHealth::IN_SYNC };
-        ring.sample(at(f64::from(second)), [sample(0, MemberHealth::IN_SYNC), sample(1, mark)]);
+        ring.sample(wall_time(f64::from(second)), [sample(0, MemberHealth::IN_SYNC), sample(1, mark)]);
         if second == 300 {
             Update::full(&ring, id(0)).write(&path).unwrap();
         }
@@ -179,16 +182,16 @@ fn minutes_are_restored_from_the_file_except_damaged_ones() {
     assert_eq!(std::fs::metadata(&path).unwrap().len(), FILE_BYTES as u64);
     let restored = |path| {
         let recorded = file::read(path, id(0)).unwrap();
-        let mut restored = Ring::new(id(0), 8, at(620.0));
+        let mut restored = Ring::new(id(0), 8, wall_time(620.0));
         restored.restore(&recorded.members, recorded.minutes);
         (restored, recorded.damaged)
     };
     let (again, damaged) = restored(&path);
-    ring.sample(at(620.0), []);
+    ring.sample(wall_time(620.0), []);
     assert!(again.minutes() == ring.minutes() && damaged == 0, "each minute is the same as before");
     // A day later all restored minutes have expired.
     let recorded = file::read(&path, id(0)).unwrap();
-    let mut late = Ring::new(id(0), 9, at(90_000.0));
+    let mut late = Ring::new(id(0), 9, wall_time(90_000.0));
     late.restore(&recorded.members, recorded.minutes);
     assert!(late.minutes().rows.iter().all(|row| row.0.iter().all(|byte| *byte == 0)));
 
@@ -212,7 +215,7 @@ proptest! {
         steps in prop::collection::vec((1_u64..5_000, 0_u64..6, any::<u8>(), any::<bool>()), 1..400),
     ) {
         let mut ring = ring();
-        let mut now = at(0.0);
+        let mut now = wall_time(0.0);
         for (ms, member, byte, is_event) in steps {
             now = now.plus_ms(ms);
             let mark = MemberHealth::from_byte(byte);
@@ -241,7 +244,7 @@ proptest! {
         steps in prop::collection::vec((1_u64..3_000, 0_u64..4, any::<u8>()), 1..200),
     ) {
         let mut ring = ring();
-        let mut now = at(0.0);
+        let mut now = wall_time(0.0);
         let (mut rev, mut rows, mut next) = (0, Vec::new(), 0);
         for (ms, member, byte) in steps {
             now = now.plus_ms(ms);
@@ -269,7 +272,7 @@ proptest! {
     }
 
     #[test]
-    fn a_corrupt_file_never_causes_a_panic(at in 0..FILE_BYTES, byte in any::<u8>()) {
+    fn a_corrupt_history_file_never_causes_a_panic(at in 0..FILE_BYTES, byte in any::<u8>()) {
         let mut bytes = WRITTEN.clone();
         bytes[at] = byte;
         if let Ok(recorded) = file::parse(&*bytes, id(0)) {

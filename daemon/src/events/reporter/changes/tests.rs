@@ -14,7 +14,7 @@ type Leaf = BTreeSet<Vec<u8>>;
 type Leaves = BTreeMap<(String, Vec<String>, CellKind), Leaf>;
 
 /// Applies a change as `docs/src/reference/http.md` specifies.
-fn follow(mirror: &mut Leaves, change: &Change) {
+fn apply_to_mirror(mirror: &mut Leaves, change: &Change) {
     let Change { key, field, what, other_kinds, .. } = change;
     mirror.retain(|(of, at, kind), _| {
         let is_here = of == key && at == field;
@@ -40,7 +40,7 @@ fn follow(mirror: &mut Leaves, change: &Change) {
     }
 }
 
-fn shown(replica: &Replica) -> Leaves {
+fn visible_leaves(replica: &Replica) -> Leaves {
     fn add(read: Read, key: &str, field: &[String], leaves: &mut Leaves) {
         let kind = read.kind().map(cell_kind);
         let leaf: Leaf = match read {
@@ -82,13 +82,26 @@ impl WatchedReplica {
         let (mut seen, names) = (Vec::new(), Names::default());
         for change in &changes {
             let from = self.replica.me().node;
-            seen.extend(self.feed.applied(NOW, change, Path::Transferred { from }, 0, &self.replica, &names));
+            seen.extend(self.feed.on_applied(
+                NOW,
+                change,
+                Path::Transferred { from },
+                0,
+                &self.replica,
+                &names,
+            ));
         }
         for (key, stored) in self.replica.take_keys_hidden_or_shown_by_leases() {
-            seen.extend(self.feed.toggled(NOW, &key, &stored, &self.replica, &names));
+            seen.extend(self.feed.on_visibility_changed(NOW, &key, &stored, &self.replica, &names));
         }
-        seen.iter().for_each(|change| follow(&mut self.mirror, change));
-        prop_assert_eq!(&self.mirror, &shown(&self.replica), "after {:?}, converted to {:?}", changes, seen);
+        seen.iter().for_each(|change| apply_to_mirror(&mut self.mirror, change));
+        prop_assert_eq!(
+            &self.mirror,
+            &visible_leaves(&self.replica),
+            "after {:?}, converted to {:?}",
+            changes,
+            seen
+        );
         for change in &seen {
             if let AppliedOp::Set { value } | AppliedOp::Merge { value } = &change.what {
                 prop_assert!(
@@ -126,7 +139,7 @@ fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
 
 /// The increment's change doesn't mention the hidden register that it removes.
 #[test]
-fn a_watcher_does_not_keep_a_lease_hidden_value_added_and_removed_in_one_commit() {
+fn a_watcher_does_not_keep_a_lease_expired_value_added_and_removed_in_one_commit() {
     let key: Key = "k".parse().unwrap();
     let [mut ours, mut absent, mut other] = [1, 2, 3].map(WatchedReplica::new);
     let set = Op::Set { key: key.clone(), value: CellValue::new(&b"a"[..]).unwrap() };

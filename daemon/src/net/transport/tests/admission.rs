@@ -8,7 +8,7 @@ use chinwag_base::{Grant, GrantError, Invite, Role};
 use std::sync::atomic::Ordering;
 
 /// Dials with `grant`, and returns the dialler's and the listener's error.
-async fn refused(listen: &str, grant: Grant) -> (DialFailure, RefusalReason) {
+async fn refused_dial_errors(listen: &str, grant: Grant) -> (DialFailure, RefusalReason) {
     let mut listener = Node::start(1, &[listen]).await;
     let mut dialler = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
     dialler.dial(&listener);
@@ -31,7 +31,7 @@ async fn a_grant_for_another_overlay_or_key_is_refused() {
     ];
     for listen in [TCP, QUIC] {
         for (grant, expected) in &cases {
-            let (reported, why) = refused(listen, grant.clone()).await;
+            let (reported, why) = refused_dial_errors(listen, grant.clone()).await;
             assert_eq!((reported, why), (DialFailure::Denied(*expected), *expected), "over {listen}");
         }
     }
@@ -71,7 +71,7 @@ fn invite(inviter: &Node, seed: u8) -> Invite {
     }
 }
 
-fn why(result: Result<Redeemed, RedeemError>) -> RefusalReason {
+fn refusal_reason(result: Result<Redeemed, RedeemError>) -> RefusalReason {
     match result {
         Err(RedeemError::Failed(DialFailure::Denied(why))) => why,
         other => panic!("refused, not {other:?}"),
@@ -91,8 +91,11 @@ async fn an_invite_can_be_redeemed_repeatedly_but_only_by_its_first_key() {
         assert_eq!((found, address), (inviter.id, inviter.addresses[0]));
         // The same key may redeem the invite again, in case the reply was lost. Another key may not.
         assert_eq!(redeem(&key(2), &good, TIMEOUT).await.unwrap(), redeemed);
-        assert_eq!(why(redeem(&key(3), &good, TIMEOUT).await), RefusalReason::InviteUsed);
-        assert_eq!(why(redeem(&key(3), &invite(&inviter, 7), TIMEOUT).await), RefusalReason::InviteUnknown);
+        assert_eq!(refusal_reason(redeem(&key(3), &good, TIMEOUT).await), RefusalReason::InviteUsed);
+        assert_eq!(
+            refusal_reason(redeem(&key(3), &invite(&inviter, 7), TIMEOUT).await),
+            RefusalReason::InviteUnknown
+        );
         // The issued grant admits the joiner.
         let mut joiner = Node::start_with(2, FakeAdmission::of(grant), &[]).await;
         connect(&mut joiner, &mut inviter).await;
@@ -103,8 +106,14 @@ async fn an_invite_can_be_redeemed_repeatedly_but_only_by_its_first_key() {
 async fn redeem_distinguishes_an_expired_invite_an_unknown_invite_and_an_unreachable_inviter() {
     let inviter = Node::start(1, &[TCP]).await;
     inviter.admission.invite(secret(5), chinwag_base::WallTime::from_unix_ms(1));
-    assert_eq!(why(redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await), RefusalReason::InviteExpired);
-    assert_eq!(why(redeem(&key(2), &invite(&inviter, 6), TIMEOUT).await), RefusalReason::InviteUnknown);
+    assert_eq!(
+        refusal_reason(redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await),
+        RefusalReason::InviteExpired
+    );
+    assert_eq!(
+        refusal_reason(redeem(&key(2), &invite(&inviter, 6), TIMEOUT).await),
+        RefusalReason::InviteUnknown
+    );
 
     let unreachable =
         Invite { addresses: vec!["/ip4/127.0.0.1/tcp/1".parse().unwrap()], ..invite(&inviter, 5) };

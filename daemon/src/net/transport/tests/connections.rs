@@ -46,7 +46,7 @@ async fn a_simultaneous_dial_settles_on_one_connection() {
                     other => assert!(connection_events(std::slice::from_ref(&other)).is_empty(), "{other:?}"),
                 }
             }
-            let later = node.during(1_250).await;
+            let later = node.collect_events_for(1_250).await;
             assert!(connection_events(&later).is_empty(), "{later:?}");
         };
         tokio::join!(send, receive(&mut a), receive(&mut b));
@@ -135,7 +135,7 @@ async fn shutdown_flushes_frames_ends_the_inbox_and_frees_the_port() {
 #[tokio::test]
 async fn shutdown_does_not_wait_for_an_unresponsive_peer() {
     let mut node = Node::start(1, &[TCP]).await;
-    let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
+    let mut raw = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
     let _lanes = raw.lanes().await;
     node.until_connected(key(2).id()).await;
     tokio::time::pause();
@@ -193,7 +193,7 @@ async fn tcp_is_preferred_on_loopback() {
     let (mut a, mut b) = (Node::start(1, &[QUIC, TCP]).await, Node::start(2, &[]).await);
     b.dial(&a);
     let address = b
-        .until(|event| match event {
+        .wait_for_event(|event| match event {
             NetEvent::Connected { path, grant, .. } => {
                 assert!(path.dialled && grant.role() == chinwag_base::Role::Member);
                 path.address
@@ -205,7 +205,7 @@ async fn tcp_is_preferred_on_loopback() {
     a.until_connected(b.id).await;
     // A dial to a connected peer has no effect.
     b.dial(&a);
-    assert_eq!(connection_events(&b.during(300).await), Vec::<&NetEvent>::new());
+    assert_eq!(connection_events(&b.collect_events_for(300).await), Vec::<&NetEvent>::new());
 }
 
 #[tokio::test]
@@ -222,7 +222,7 @@ async fn a_dial_fails_if_it_has_no_addresses_or_only_the_nodes_own() {
 async fn keep_alives_prevent_the_quic_idle_timeout() {
     let (mut a, mut b) = pair(QUIC).await;
     fast_forward(12_000).await;
-    assert_eq!(connection_events(&a.during(1).await), Vec::<&NetEvent>::new());
+    assert_eq!(connection_events(&a.collect_events_for(1).await), Vec::<&NetEvent>::new());
     a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
     b.frame().await;
 }
@@ -234,7 +234,7 @@ async fn an_idle_connection_stays_open() {
     let stays = async |listen| {
         let (mut a, mut b) = pair(listen).await;
         // The wait is longer than the idle timeouts of QUIC and of the swarm.
-        assert_eq!(connection_events(&a.during(12_000).await), Vec::<&NetEvent>::new());
+        assert_eq!(connection_events(&a.collect_events_for(12_000).await), Vec::<&NetEvent>::new());
         a.network.send(b.id, Lane::Probe, 0, vec![1]).unwrap();
         b.frame().await;
     };

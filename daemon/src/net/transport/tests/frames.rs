@@ -94,7 +94,7 @@ async fn frames_sent_before_close_arrive_before_the_disconnect() {
         assert_eq!(a.network.send(b.id, Lane::Probe, 0, vec![1]), Err(SendError::NotConnected));
         let mut frames = 0;
         let reason = b
-            .until(|event| match event {
+            .wait_for_event(|event| match event {
                 NetEvent::Frame { .. } => {
                     frames += 1;
                     None
@@ -104,12 +104,12 @@ async fn frames_sent_before_close_arrive_before_the_disconnect() {
             })
             .await;
         assert_eq!((frames, reason), (101, DisconnectReason::ClosedByPeer));
-        let reason = a.until(disconnected).await;
+        let reason = a.wait_for_event(disconnect_reason).await;
         assert_eq!(reason, DisconnectReason::ClosedByUs);
     }
 }
 
-fn disconnected(event: &NetEvent) -> Option<DisconnectReason> {
+fn disconnect_reason(event: &NetEvent) -> Option<DisconnectReason> {
     match event {
         NetEvent::Disconnected { reason, .. } => Some(reason.clone()),
         _ => None,
@@ -120,18 +120,20 @@ fn disconnected(event: &NetEvent) -> Option<DisconnectReason> {
 async fn assert_disconnected_for_violation(listen: &str, bytes: &[u8], close: bool, expected: &'static str) {
     for lane in Lane::ALL {
         let mut node = Node::start(1, &[listen]).await;
-        let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
+        let mut raw = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
         let mut lanes = raw.lanes().await;
         node.until_connected(key(2).id()).await;
         raw.write(&mut lanes[lane as usize], bytes).await;
         if close {
             use futures::AsyncWriteExt;
             let stream = &mut lanes[lane as usize];
-            let _closed =
-                crate::net::transport::exchange::drive(&mut raw.muxer, async { stream.close().await }).await;
+            let _closed = crate::net::transport::exchange::run_with_muxer(&mut raw.muxer, async {
+                stream.close().await
+            })
+            .await;
         }
         let reason = tokio::select! {
-            reason = node.until(disconnected) => reason,
+            reason = node.wait_for_event(disconnect_reason) => reason,
             () = async { crate::net::transport::exchange::linger(raw.muxer).await; std::future::pending().await } => unreachable!(),
         };
         assert_eq!(reason, DisconnectReason::Misbehaved(expected), "{lane:?} over {listen}");
@@ -158,11 +160,11 @@ async fn an_oversized_or_truncated_frame_ends_the_connection() {
 #[tokio::test]
 async fn a_second_substream_of_a_lane_ends_the_connection() {
     let mut node = Node::start(1, &[TCP]).await;
-    let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
+    let mut raw = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
     let _lanes = raw.lanes().await;
     node.until_connected(key(2).id()).await;
     let _fourth = raw.negotiate("/chinwag/probe/1").await;
-    let (reason, ()) = tokio::join!(node.until(disconnected), raw.closed());
+    let (reason, ()) = tokio::join!(node.wait_for_event(disconnect_reason), raw.wait_until_closed());
     assert_eq!(reason, DisconnectReason::Misbehaved("it opened a lane twice"));
 }
 
@@ -172,7 +174,7 @@ async fn a_stalled_reader_gets_the_newest_probe_and_the_newest_gossip() {
     const GOSSIP: u32 = 200;
     let mut node = Node::start(1, &[TCP]).await;
     let peer = key(2).id();
-    let mut raw = RawPeer::admitted(2, node.addresses[0]).await;
+    let mut raw = RawPeer::connect_and_authenticate(2, node.addresses[0]).await;
     let mut lanes = raw.lanes().await;
     node.until_connected(peer).await;
     let numbered = |number: u32, len: usize| [number.to_be_bytes().to_vec(), vec![0; len]].concat();

@@ -181,7 +181,7 @@ impl Node {
     }
 
     /// Discards events until `wanted` returns a value.
-    pub(super) async fn until<T>(&mut self, mut wanted: impl FnMut(&NetEvent) -> Option<T>) -> T {
+    pub(super) async fn wait_for_event<T>(&mut self, mut wanted: impl FnMut(&NetEvent) -> Option<T>) -> T {
         let search = async {
             loop {
                 let event = self.inbox.next().await.expect("the network is running");
@@ -194,7 +194,7 @@ impl Node {
     }
 
     pub(super) async fn until_connected(&mut self, other: NodeId) {
-        self.until(|event| match event {
+        self.wait_for_event(|event| match event {
             NetEvent::Connected { peer, .. } if *peer == other => Some(()),
             NetEvent::DialFailed { peer, why } => panic!("dialling {peer:?} failed: {why:?}"),
             _ => None,
@@ -203,7 +203,7 @@ impl Node {
     }
 
     pub(super) async fn frame(&mut self) -> (NodeId, Lane, Vec<u8>) {
-        self.until(|event| match event {
+        self.wait_for_event(|event| match event {
             NetEvent::Frame { peer, lane, bytes } => Some((*peer, *lane, bytes.clone())),
             NetEvent::Disconnected { peer, reason } => panic!("{peer:?} is gone: {reason:?}"),
             _ => None,
@@ -212,7 +212,7 @@ impl Node {
     }
 
     /// Collects all events for `ms` milliseconds.
-    pub(super) async fn during(&mut self, ms: u64) -> Vec<NetEvent> {
+    pub(super) async fn collect_events_for(&mut self, ms: u64) -> Vec<NetEvent> {
         let mut all = Vec::new();
         let collect = async {
             while let Some(event) = self.inbox.next().await {
@@ -285,7 +285,7 @@ impl RawPeer {
     }
 
     /// Connects, and passes admission with a valid grant.
-    pub(super) async fn admitted(seed: u8, address: Address) -> RawPeer {
+    pub(super) async fn connect_and_authenticate(seed: u8, address: Address) -> RawPeer {
         let mut raw = RawPeer::connect(seed, address).await;
         let grant = grant_for(key(seed).id());
         let hello = Hello::new(grant.overlay(), u64::from(seed), Proof::Grant(grant));
@@ -320,7 +320,8 @@ impl RawPeer {
             }
             Ok(last)
         };
-        let agreed = timeout(TIMEOUT, exchange::drive(&mut self.muxer, read)).await.expect("in time").ok();
+        let agreed =
+            timeout(TIMEOUT, exchange::run_with_muxer(&mut self.muxer, read)).await.expect("in time").ok();
         (stream, agreed.filter(|agreed| agreed == name))
     }
 
@@ -340,7 +341,7 @@ impl RawPeer {
             stream.write_all(bytes).await?;
             stream.flush().await
         };
-        exchange::drive(&mut self.muxer, write).await.unwrap();
+        exchange::run_with_muxer(&mut self.muxer, write).await.unwrap();
     }
 
     pub(super) async fn read_frame(&mut self, stream: &mut SubstreamBox) -> Vec<u8> {
@@ -351,11 +352,11 @@ impl RawPeer {
             stream.read_exact(&mut body).await?;
             Ok(body)
         };
-        timeout(TIMEOUT, exchange::drive(&mut self.muxer, read)).await.expect("in time").unwrap()
+        timeout(TIMEOUT, exchange::run_with_muxer(&mut self.muxer, read)).await.expect("in time").unwrap()
     }
 
     /// Waits until the other side closes the connection.
-    pub(super) async fn closed(self) {
+    pub(super) async fn wait_until_closed(self) {
         timeout(TIMEOUT, exchange::linger(self.muxer)).await.expect("the other side closes");
     }
 }

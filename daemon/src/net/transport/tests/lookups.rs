@@ -43,5 +43,5 @@ async fn a_lookup_finds_a_blob_of_a_connected_member() {
     assert_eq!(found(&bob, b"ada's").await.as_deref(), Some(&b"ada's"[..]));
     // Bob has learned eve's address from ada, but a lookup never dials.
     assert_eq!(found(&bob, b"missing").await, None);
-    assert!(bob.during(300).await.is_empty(), "no peer was dialled");
+    assert!(bob.collect_events_for(300).await.is_empty(), "no peer was dialled");
 }

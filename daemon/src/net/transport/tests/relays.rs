@@ -15,7 +15,7 @@ async fn pair_with_relay(listen: &str) -> (Node, Node, Node) {
     let (mut a, mut relay) = pair(listen).await;
     let mut b = Node::start(3, &[listen]).await;
     connect(&mut b, &mut relay).await;
-    assert_eq!(a.during(1).await, []);
+    assert_eq!(a.collect_events_for(1).await, []);
     (a, b, relay)
 }
 
@@ -23,7 +23,7 @@ async fn pair_with_relay(listen: &str) -> (Node, Node, Node) {
 async fn connect_through(a: &mut Node, b: &mut Node, relays: &[&Node]) {
     a.network.dial_through(b.id, relays.iter().map(|relay| relay.id).collect());
     for node in [a, b] {
-        let route = node.until(|event| match event {
+        let route = node.wait_for_event(|event| match event {
             NetEvent::Connected { path, .. } => Some(path.route),
             _ => None,
         });
@@ -49,7 +49,7 @@ async fn receive(node: &mut Node, count: u16) {
 }
 
 /// Waits until the node has `count` connections, without reading its inbox.
-async fn until_connections(node: &Node, count: usize) {
+async fn wait_for_connection_count(node: &Node, count: usize) {
     let reached = async {
         while node.network.shared.connections() != count {
             sleep(Duration::from_millis(10)).await;
@@ -69,10 +69,12 @@ async fn a_relay_carries_frames_and_its_shutdown_disconnects_the_relayed_peers()
             "relayed over {listen}: {:.0} MiB/s",
             f64::from(count / 16) / start_time.elapsed().as_secs_f64()
         );
-        assert_eq!(relay.during(10).await, [], "the relay sees no frame");
+        assert_eq!(relay.collect_events_for(10).await, [], "the relay sees no frame");
         relay.network.shutdown().await;
-        a.until(|event| matches!(event, NetEvent::Disconnected { peer, .. } if *peer == b.id).then_some(()))
-            .await;
+        a.wait_for_event(|event| {
+            matches!(event, NetEvent::Disconnected { peer, .. } if *peer == b.id).then_some(())
+        })
+        .await;
     }
 }
 
@@ -86,11 +88,11 @@ async fn a_direct_connection_takes_over_without_losing_a_frame() {
         fast_forward(500).await;
         a.dial(&b);
         // `a` now has three connections: one to the relay, one to `b` through the relay, and one directly to `b`.
-        until_connections(&a, 3).await;
+        wait_for_connection_count(&a, 3).await;
         fast_forward(3_000).await;
         assert!(matches!(a.next().await, NetEvent::Rerouted { path, .. } if path.is_direct()));
         tokio::join!(receive(&mut a, 100), receive(&mut b, 100));
-        until_connections(&a, 2).await;
+        wait_for_connection_count(&a, 2).await;
     };
     takes_over(TCP).await;
     takes_over(QUIC).await;
@@ -118,7 +120,7 @@ async fn the_ends_of_a_circuit_check_each_others_grants() {
     b.admission.evicted.lock().unwrap().push(a.id);
     a.network.dial_through(b.id, vec![relay.id]);
     assert!(matches!(b.next().await, NetEvent::Refused { peer, .. } if peer == Some(a.id)));
-    assert_eq!(a.during(200).await, []);
+    assert_eq!(a.collect_events_for(200).await, []);
 }
 
 #[tokio::test]
@@ -130,7 +132,7 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
 
     let (mut target, mut relay) = (target, Node::start(3, &[TCP]).await);
     connect(&mut relay, &mut target).await;
-    let mut member = RawPeer::admitted(8, relay.addresses[0]).await;
+    let mut member = RawPeer::connect_and_authenticate(8, relay.addresses[0]).await;
     let _lanes = member.lanes().await;
     let mut relay_streams = Vec::new();
     for _ in 0..CIRCUITS_PER_TCP_MAX + 3 {
@@ -140,7 +142,7 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
             stream.flush().await?;
             stream.read_exact(&mut [0]).await
         };
-        if exchange::drive(&mut member.muxer, ask).await.is_ok() {
+        if exchange::run_with_muxer(&mut member.muxer, ask).await.is_ok() {
             relay_streams.push(stream);
         }
     }
@@ -150,11 +152,11 @@ async fn circuits_need_admission_and_are_limited_per_connection() {
 #[tokio::test]
 async fn a_replaced_connection_to_a_relay_stays_open_until_its_circuit_ends() {
     let (target, relay) = pair(TCP).await;
-    let mut first = RawPeer::admitted(8, relay.addresses[0]).await;
+    let mut first = RawPeer::connect_and_authenticate(8, relay.addresses[0]).await;
     let mut lanes = first.lanes().await;
     let (mut stream, _) = first.negotiate("/chinwag/relay/1").await;
     first.write(&mut stream, target.id.as_bytes()).await;
-    let mut second = RawPeer::admitted(8, relay.addresses[0]).await;
+    let mut second = RawPeer::connect_and_authenticate(8, relay.addresses[0]).await;
     let _lanes = second.lanes().await;
     let goodbye = timeout(Duration::from_millis(2_500), first.read_frame(&mut lanes[0]));
     assert!(tokio::join!(goodbye, fast_forward(2_500)).0.is_err(), "no goodbye yet");

@@ -61,7 +61,7 @@ async fn a_plain_libp2p_program_is_refused_before_it_negotiates_any_protocol() {
             }
         };
         let (why, ()) =
-            timeout(TIMEOUT, async { tokio::join!(node.until(refusal), outsider) }).await.unwrap();
+            timeout(TIMEOUT, async { tokio::join!(node.wait_for_event(refusal), outsider) }).await.unwrap();
         assert_eq!(why, RefusalReason::Malformed, "over {listen}");
         assert_eq!(node.network.shared.connections(), 0);
     }
@@ -91,8 +91,8 @@ async fn a_malformed_hello_is_refused_without_an_answer() {
         let mut stream = raw.open_with(&bytes).await;
         let mut answer = Vec::new();
         let read = async { stream.read_to_end(&mut answer).await };
-        let read = timeout(TIMEOUT, exchange::drive(&mut raw.muxer, read));
-        let (why, reset) = tokio::join!(node.until(refusal), read);
+        let read = timeout(TIMEOUT, exchange::run_with_muxer(&mut raw.muxer, read));
+        let (why, reset) = tokio::join!(node.wait_for_event(refusal), read);
         assert_eq!(why, RefusalReason::Malformed);
         assert!(reset.is_ok() && answer.is_empty());
     }
@@ -113,7 +113,7 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
         max: chinwag_base::PROTOCOL_VERSION,
     };
     assert_eq!(reported.err(), Some(DialFailure::Denied(ours)));
-    assert_eq!(node.until(refusal).await, RefusalReason::Version { min: 40, max: 42 });
+    assert_eq!(node.wait_for_event(refusal).await, RefusalReason::Version { min: 40, max: 42 });
 
     // A newer version of the exchange itself gets the same refusal.
     let mut raw = RawPeer::connect(3, node.addresses[0]).await;
@@ -121,8 +121,8 @@ async fn a_version_mismatch_is_reported_on_both_sides() {
     bytes[11] = 9;
     let mut stream = raw.open_with(&bytes).await;
     let mut head = [0; 4];
-    exchange::drive(&mut raw.muxer, async { stream.read_exact(&mut head).await }).await.unwrap();
-    assert!(matches!(node.until(refusal).await, RefusalReason::Version { .. }));
+    exchange::run_with_muxer(&mut raw.muxer, async { stream.read_exact(&mut head).await }).await.unwrap();
+    assert!(matches!(node.wait_for_event(refusal).await, RefusalReason::Version { .. }));
 }
 
 #[tokio::test]
@@ -134,9 +134,13 @@ async fn silent_connections_are_closed_after_the_admission_timeout() {
     let mut half = RawPeer::connect(3, node.addresses[0]).await;
     let _stream = half.open_with(&[0, 0, 1, 0, b'c', b'h']).await;
     let mut plain = tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap();
-    let both = async { (node.until(refusal).await, node.until(refusal).await) };
-    let (refusals, ..) =
-        tokio::join!(both, raw.closed(), half.closed(), fast_forward(ADMISSION_MS_MAX - 500));
+    let both = async { (node.wait_for_event(refusal).await, node.wait_for_event(refusal).await) };
+    let (refusals, ..) = tokio::join!(
+        both,
+        raw.wait_until_closed(),
+        half.wait_until_closed(),
+        fast_forward(ADMISSION_MS_MAX - 500)
+    );
     assert_eq!(refusals, (RefusalReason::TooSlow, RefusalReason::TooSlow));
     let mut rest = Vec::new();
     let _reset = timeout(TIMEOUT, plain.read_to_end(&mut rest)).await.expect("closed");
@@ -178,7 +182,7 @@ async fn a_full_admission_queue_refuses_connections_until_slots_are_freed() {
     for _ in 0..ADMISSIONS_MAX + 4 {
         waiting.push(tokio::net::TcpStream::connect(node.addresses[0].socket).await.unwrap());
     }
-    assert_eq!(node.until(refusal).await, RefusalReason::Busy);
+    assert_eq!(node.wait_for_event(refusal).await, RefusalReason::Busy);
     // Closed connections free their slots.
     drop(waiting);
     tokio::time::sleep(Duration::from_millis(200)).await;
