@@ -34,12 +34,12 @@ pub fn mdns_question(overlay: OverlayId) -> Vec<u8> {
     packet::question(&Service::of(overlay))
 }
 
-/// Decodes a row of the log, and encodes it again.
+/// Decodes a row of the store's log of writes, and encodes it again.
 pub fn log_row(row: &[u8]) -> Option<Vec<u8>> {
     <(u64, chinwag_crdt::Row)>::from_row(row).ok().map(|row| row.to_row())
 }
 
-/// Decodes a row with a piece of a cell, and encodes it again.
+/// Decodes a store row that holds a chunk of an encoded cell, and encodes it again.
 pub fn cell_row(row: &[u8]) -> Option<Vec<u8>> {
     <(chinwag_base::Key, u32, Vec<chinwag_crdt::Part>)>::from_row(row).ok().map(|piece| piece.to_row())
 }

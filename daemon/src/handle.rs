@@ -144,7 +144,7 @@ impl Handle {
     /// timeout, it waits for up to ten seconds, and only as long as enough members are online.
     ///
     /// # Errors
-    /// If the write is refused, for example on a reader or a former member. Nothing is written then.
+    /// If the write is refused, for example on a node with the role `reader` or a former member. Nothing is written then.
     pub async fn write(
         &self,
         ops: Vec<Op>,
@@ -316,7 +316,7 @@ impl Handle {
     /// Stops the tasks and the engine. It fails only if the daemon has left its overlay and its data can't be archived.
     pub(crate) async fn shut_down(self, ending: StopMode) -> Result<(), Failure> {
         self.tasks.shutdown().await;
-        // Unlist the daemon first: its API has already stopped, and closing the engine takes a moment.
+        // Remove the runtime directory entry first: its API has already stopped, and closing the engine takes a moment.
         self.state.registration().withdraw();
         let engine = self.state.take_engine().await;
         let mut left = None;

@@ -8,7 +8,7 @@ use crate::store::state::{self, ExaminedStore};
 use chinwag_api::{Check, CheckQuery, CheckStatus, CheckedRecords, CheckedStore, Failure, Finding, Kind};
 use std::path::Path;
 
-/// The most damaged rows or faults that one finding lists.
+/// The maximum number of damaged rows or faults that one finding lists.
 const LISTED_ITEMS_MAX: usize = 4;
 
 const RESTART_HINT: &str =
@@ -92,7 +92,7 @@ fn build_report(
     Check::new(name, dir.to_owned(), Some(examined.counts), records, findings)
 }
 
-/// Reports on the DHT's records. Damaged records are recoverable, because the other owners have copies.
+/// Reports on the DHT's records. Damaged records are recoverable, because each record's other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
         "chinwag restart: a start sets damaged rows aside, and the other owners send the records again";
@@ -153,6 +153,7 @@ fn list_first(items: &[String], more: usize) -> String {
     }
 }
 
+/// Reports the store's damaged rows.
 fn rows_finding(examined: &ExaminedStore) -> Finding {
     let rows = &examined.counts;
     let all = rows.log_rows + rows.cell_rows + rows.checkpoint_rows + rows.invite_rows;
@@ -200,6 +201,7 @@ fn plural(n: u64, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 
+/// Warns of damaged cells (values of keys) that another member has yet to repair.
 fn unrepaired_finding(examined: &ExaminedStore) -> Option<Finding> {
     let unrepaired = examined.counts.unrepaired;
     (unrepaired > 0).then(|| {

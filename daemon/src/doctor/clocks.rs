@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// A clock offset above this is an error instead of a warning, because leases and invites expire at noticeably wrong times.
 const SEVERE_OFFSET_MS: u64 = 5 * 60 * 1_000;
-/// The most members that one finding names.
+/// The maximum number of members that one finding names.
 const LISTED_MEMBERS_MAX: usize = 4;
 
 /// Compares the local clock with the clocks of connected members. `readings` has each member's name and offset.
@@ -70,11 +70,12 @@ pub(crate) fn is_local_clock_off(offsets: &[ClockOffset]) -> bool {
     offsets.len() > 1 && (ahead == 0 || ahead == offsets.len()) && offsets.iter().all(is_clock_off)
 }
 
-/// The offset minus the measurement's error.
+/// The absolute clock offset minus the measurement's error.
 fn min_offset_ms(offset: &ClockOffset) -> u64 {
     offset.ahead_ms.unsigned_abs().saturating_sub(offset.error_ms.unwrap_or(0))
 }
 
+/// Whether a member's clock differs from ours by more than the tolerance, even allowing for the measurement's error.
 fn is_clock_off(offset: &ClockOffset) -> bool {
     min_offset_ms(offset) > CLOCK_AHEAD_MS_MAX
 }

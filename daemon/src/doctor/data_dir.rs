@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const FREE_BYTES_BAD: u64 = 16 * 1024 * 1024;
 /// Less free space than this is a warning, because a busy daemon can fill it within weeks.
 const FREE_BYTES_WARNING: u64 = 256 * 1024 * 1024;
-/// A slower fsync is a warning, because every write waits for one or two.
+/// A slower fsync is a warning, because every write waits for one or two fsyncs.
 const FSYNC_SLOW: Duration = Duration::from_millis(100);
 /// Number of fsyncs that are timed. The finding reports their median.
 const FSYNC_SAMPLES: usize = 5;
@@ -179,7 +179,7 @@ fn disk_findings(dir: &Path) -> Vec<Finding> {
     findings
 }
 
-/// The median time that a page needs to be durable in `dir`.
+/// The median time to write and fsync one page in `dir`.
 fn fsync_median(dir: &Path) -> std::io::Result<Duration> {
     let path = dir.join(format!("doctor-{}.tmp", std::process::id()));
     let measure = || -> std::io::Result<Duration> {

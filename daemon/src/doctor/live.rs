@@ -18,10 +18,10 @@ use std::time::Duration;
 
 /// Age at which an mDNS announcement is stale. Members repeat it every five minutes, and one may be lost.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(660);
-/// The most peers that one finding names.
+/// The maximum number of peers that one finding names.
 const LISTED_PEERS_MAX: usize = 3;
 
-/// Another member, copied from the node's view.
+/// A copy of what this node knows about another member.
 struct Peer {
     id: NodeId,
     name: String,

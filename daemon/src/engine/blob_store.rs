@@ -1,4 +1,4 @@
-//! The [`BlobStore`] behind Kademlia: this daemon's records, and a small cache.
+//! The [`BlobStore`] behind Kademlia: this daemon's DHT records, and a small cache.
 //!
 //! A Kademlia lookup asks each peer only once, so `get` reads the disk synchronously, although that blocks the swarm's task. Such
 //! reads are limited to [`KAD_READS_PER_SECOND_MAX`], and never happen while the database is being reopened. Other reads, and

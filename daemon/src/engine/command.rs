@@ -22,7 +22,7 @@ pub(crate) enum Command {
     Snapshot(oneshot::Sender<Result<(Snapshot, ReplicaSummary), String>>),
     /// Write a checkpoint, and compact the store's file.
     Compact(oneshot::Sender<Result<Compacted, String>>),
-    /// Say goodbye to the peers, and stop.
+    /// Announce the shutdown to the peers, and stop.
     Stop(StopMode),
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct ReplicaSummary {
     pub(crate) keys: usize,
 }
 
-/// A read of the node, which runs on the driver's task.
+/// A closure that reads the node's state, and runs on the driver's task.
 pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
 
 /// The kind of a requested shutdown. In each case the daemon notifies its peers.

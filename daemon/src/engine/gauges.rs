@@ -11,7 +11,7 @@ pub(crate) struct Gauges {
     pub(crate) rounds: u64,
     pub(crate) in_bytes: u64,
     pub(crate) out_bytes: u64,
-    /// The error of the last write, until one succeeds.
+    /// The error of the last write to the replicated state's store, until one succeeds.
     pub(crate) storage_fault: Option<String>,
     /// The time and error of the last state transfer that was refused because the replaced values couldn't be saved.
     pub(crate) transfer_fault: Option<(Moment, String)>,
@@ -23,7 +23,7 @@ pub(crate) struct Gauges {
     pub(crate) members_fault: Option<String>,
     /// Per second over the last few seconds: rounds, bytes in, bytes out.
     pub(crate) rates: Option<[f64; 3]>,
-    /// The path of each peer's connection.
+    /// The route and address of each peer's connection.
     pub(crate) connections: BTreeMap<NodeId, Path>,
     /// Anti-entropy exchanges that timed out since the last complete one, by peer. Bounded by the number of members.
     pub(crate) stuck_exchanges: BTreeMap<NodeId, u32>,

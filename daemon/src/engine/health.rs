@@ -21,7 +21,7 @@ pub(crate) const CHECK_DISK_HINT: &str =
     "dmesg    shows errors of the disk; a network disk may have lost its server";
 /// The hint for a full disk.
 pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon needs no restart";
-/// The hint for a bug.
+/// The hint for a problem that only a bug in the daemon can cause.
 pub(super) const RESTART_HINT: &str = "restart the daemon, and report this with its log";
 
 /// How long a refused state transfer counts as a problem. Transfers are retried within seconds, so a lasting cause renews it.
@@ -52,7 +52,7 @@ pub(crate) enum ProblemKind {
 }
 
 impl ProblemKind {
-    /// The stable name in the API.
+    /// The kind's stable name in the API.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Config => "config",
@@ -82,7 +82,7 @@ pub(crate) struct Problem {
     kind: ProblemKind,
     message: String,
     hint: String,
-    /// Whether a step has timed out, as opposed to failed.
+    /// Whether a task's current step has timed out, as opposed to failed.
     is_stuck: bool,
 }
 

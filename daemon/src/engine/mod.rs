@@ -75,7 +75,7 @@ pub(crate) struct Engine {
     records: RecordStorage,
     commands: mpsc::Sender<Command>,
     stopped: watch::Receiver<Option<StopReason>>,
-    /// The driver, the port mapper and the gateway.
+    /// The tasks of the driver, the port mapper and the gateway.
     tasks: Supervisor,
     /// The storage threads.
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -84,7 +84,7 @@ pub(crate) struct Engine {
 
 impl Engine {
     /// Opens the stores, binds the sockets and starts the driver, from which point the node takes part in membership.
-    /// Returns once the replicated state is loaded, so that no client sees an empty one.
+    /// Returns once the replicated state is loaded, so that no client sees an empty state.
     async fn start(
         state: &State,
         config: &Config,

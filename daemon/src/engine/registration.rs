@@ -10,7 +10,7 @@ pub(crate) struct Registration(Mutex<Option<ClaimedName>>);
 
 struct ClaimedName {
     claim: Claim,
-    /// The entry that was written last.
+    /// The runtime directory entry that was written last.
     published: Option<Entry>,
 }
 

@@ -54,7 +54,7 @@ pub(crate) struct State {
 pub(crate) struct OperationLocks {
     /// Held while an overlay is founded or joined.
     pub(crate) join: tokio::sync::Mutex<()>,
-    /// Held while the store is checked, which needs as much memory as the state.
+    /// Held while the store is checked, which needs as much memory as the replicated state.
     pub(crate) check: Arc<tokio::sync::Mutex<()>>,
     /// Held while the data directory is examined.
     pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
@@ -103,7 +103,7 @@ impl State {
         Ok(Arc::new(state))
     }
 
-    /// The settings at the start.
+    /// The settings with which the daemon started.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }

@@ -1,4 +1,4 @@
-//! Past events, for `chinwag logs`.
+//! The backlog: past events, for `chinwag logs`.
 //!
 //! The log itself goes to standard error, which may be a terminal, a pipe or a service manager's journal. So the daemon keeps
 //! the latest events on its own, and those from `info` up also in a file with one JSON object a line. The file is never synced,

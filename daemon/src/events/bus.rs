@@ -1,4 +1,4 @@
-//! Fan-out of changes and events to clients. Each item is encoded once and stored once.
+//! Fan-out of key changes and log events to clients. Each item is encoded once and stored once.
 //!
 //! A [`Ring`] holds the latest items, bounded in number and in bytes. A [`Subscription`] is an offset into it, so a client
 //! that doesn't read costs no memory. If the ring overtakes a subscription, the subscription returns the number of missed items.
@@ -51,7 +51,7 @@ impl EncodedEvent {
         self.frame.clone()
     }
 
-    /// The server-sent event of a change, without its position.
+    /// The server-sent event of a change, without its watch position.
     pub(crate) fn frame_without_position(&self) -> Bytes {
         match from_json::<Change>(self.json().as_bytes()) {
             Ok(change) => encode(CHANGE, &Change { position: None, ..change }, None).into(),
@@ -243,7 +243,7 @@ impl EventBus {
         }
     }
 
-    /// Assigns each change its position, and publishes it.
+    /// Assigns each change its watch position, and publishes it.
     pub(crate) fn publish_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
@@ -297,7 +297,7 @@ impl EventBus {
         })
     }
 
-    /// The position after `count` changes.
+    /// The watch position, from which a client can resume, after `count` changes.
     pub(crate) fn position(&self, count: u64) -> Position {
         Position(format!("{:016x}.{count}", self.run_id))
     }

@@ -20,7 +20,7 @@ const WARNINGS_PER_SECOND: u64 = 5;
 pub(crate) struct EventSink {
     bus: EventBus,
     inner: Arc<Mutex<Inner>>,
-    /// The backlog's file. It has a lock of its own, because a write to the disk may hang.
+    /// The file of the backlog (past events). It has a lock of its own, because a write to the disk may hang.
     file: Option<Arc<Mutex<BacklogFile>>>,
 }
 

@@ -48,7 +48,7 @@ impl AsRef<[u8]> for ChargedBytes {
     }
 }
 
-/// Ties `permit` to `bytes`. The permit is released with the last clone of the bytes, so once a client has read a response.
+/// Ties `permit` to `bytes`. The permit is released with the last clone of the bytes, that is, once a client has read a response.
 pub(super) fn with_permit(bytes: Bytes, permit: Permit) -> Bytes {
     Bytes::from_owner(ChargedBytes { bytes, _permit: permit })
 }

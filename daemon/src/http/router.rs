@@ -164,7 +164,7 @@ async fn get_blob(daemon: Daemon, Segment(hash): Segment, Query(query): Query<Dh
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
-/// Middleware that charges each response to the budget, and logs the call.
+/// Middleware that charges each response to the byte budget for responses, and logs the call.
 async fn budget_and_log(State(api): State<Api>, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = budget::charge(&api.responses, next.run(request).await).await;

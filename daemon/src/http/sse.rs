@@ -39,7 +39,7 @@ pub(super) async fn watch(
     Query(query): Query<WatchQuery>,
 ) -> ApiResult {
     let pattern = parse_pattern(query.pattern.as_deref())?;
-    // A reconnecting client sends the last position that it has read: in the query, or as a browser in `Last-Event-ID`.
+    // A reconnecting client sends the last watch position that it has read: in the query, or as a browser in `Last-Event-ID`.
     let header = headers.get("last-event-id").and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty());
     let after = query.after.or_else(|| header.map(|id| Position(id.to_owned())));
     let live = read::changes(&api.state).await?;
@@ -103,7 +103,7 @@ enum Phase {
 }
 
 impl Watcher {
-    /// The next frame; `None` when the daemon stops or is no longer a member.
+    /// The next server-sent event; `None` when the daemon stops or is no longer a member.
     async fn frame(&mut self) -> Option<Bytes> {
         let keep_alive_at = Instant::now() + KEEP_ALIVE_INTERVAL;
         loop {

@@ -23,7 +23,7 @@ use request::{ask_owners, no_such_record};
 /// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
 const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
 
-/// Changes a cell, and returns once a quorum of its owners has stored the change.
+/// Changes a cell (a key's CRDT value), and returns once a quorum of its owners has stored the change.
 pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten, Failure> {
     let engine = state.member_engine().await?;
     let key = parse_key(&request.key)?;
@@ -86,7 +86,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     })
 }
 
-/// The error for a missing cell. It suggests a similar key among the local records.
+/// The error for a missing DHT cell. It suggests a similar key among the local records.
 async fn no_such_cell(engine: &Engine, key: &Key) -> Result<Failure, Failure> {
     let candidates: Vec<Key> = engine
         .query(|node, _, _| {

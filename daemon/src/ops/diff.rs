@@ -1,4 +1,4 @@
-//! Compares this node's clock with a connected member's, and lists the writes that each side lacks.
+//! Compares this node's vector clock with a connected member's, and lists the writes that each side lacks.
 
 use super::member_name::resolve;
 use crate::engine::State;
@@ -7,7 +7,7 @@ use chinwag_api::{Diff, DiffKey, DiffWriter, Failure, Kind, ReachMember};
 use chinwag_base::Moment;
 use chinwag_node::Node;
 
-/// The most keys that a reply lists. Further keys are only counted.
+/// The maximum number of keys that a reply lists. Further keys are only counted.
 const KEYS_MAX: usize = 1_000;
 
 /// Compares this node with the member `name`.
@@ -45,7 +45,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
     state.member_engine().await?.query(compare).await?
 }
 
-/// The error for a member that is not connected. A node knows a peer's clock only while that peer is connected.
+/// The error for a member that is not connected. A node knows a peer's vector clock only while that peer is connected.
 fn not_connected_failure(member: &ReachMember) -> Failure {
     Failure::new(
         Kind::Refused,

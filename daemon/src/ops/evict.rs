@@ -24,7 +24,8 @@ use tokio::time::{Instant, sleep};
 const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Signs, broadcasts and stores an eviction. With the root code, even a node that is no longer a member can evict.
+/// Signs, broadcasts and stores an eviction. With the root code (the overlay's recovery secret), even a node that is no longer a
+/// member can evict.
 pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicted, Failure> {
     let EvictRequest { member, root, renew, readmit, dry_run } = request;
     let engine = state.engine().await?;

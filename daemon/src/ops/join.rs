@@ -148,8 +148,8 @@ impl Join<'_> {
 /// Returns `None` if the data directory already belongs to an overlay, so that the same command line can restart the daemon.
 ///
 /// # Errors
-/// If the invite is for another overlay or can't be redeemed, or if the node has keys but no overlay. A member's invite file
-/// isn't checked here, because it may still change.
+/// If the invite is for another overlay or can't be redeemed, or if the node's store has keys but no overlay. A member's invite
+/// file isn't checked here, because it may still change.
 pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
     join: &InviteSource,
@@ -219,7 +219,7 @@ pub(crate) fn wrong_overlay_failure(
     .hint(format!("abandon {own} on this machine, then join again: chinwag stop && mv {dir} {dir}-old"))
 }
 
-/// The error for a joining daemon that has keys: they could overwrite the overlay's values on all members.
+/// The error for a joining daemon whose store has keys: they could overwrite the overlay's values on all members.
 fn has_keys_failure(data_dir: &DataDir, keys: usize) -> Failure {
     Failure::new(
         Kind::HasKeys,

@@ -5,7 +5,8 @@ use chinwag_base::key::KeyError;
 use chinwag_base::{Key, PatternError};
 use chinwag_node::Node;
 
-/// The most keys that are compared for a suggestion. The limit keeps the cost of a miss independent of the number of keys.
+/// The maximum number of keys that are compared for a suggestion. The limit keeps the cost of a miss independent of the number of
+/// keys.
 const CANDIDATES_MAX: usize = 10_000;
 /// The lowest Jaro-Winkler similarity at which a key is suggested.
 const SIMILARITY_MIN: f64 = 0.8;

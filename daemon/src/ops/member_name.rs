@@ -38,7 +38,7 @@ async fn resolve_exact(engine: &Engine, member: String, command: &str) -> Result
             Err(Failure::new(Kind::BadRequest, message).hint(format!("chinwag {command} {}", found.name)))
         }
         (Ok(ReachMember { name, id, .. }), _) => Ok(NamedNode { name, id }),
-        // A node may have a grant although its record hasn't arrived here.
+        // A node may have a grant although its member record hasn't arrived here.
         (Err(failure), Ok(id)) if failure.kind == Kind::NoSuchMember => Ok(NamedNode { name: member, id }),
         (Err(failure), _) => Err(failure),
     }

@@ -6,7 +6,7 @@ use chinwag_api::{Failure, InitReply, InitRequest, Kind, Overlay, StopReply, Sto
 use chinwag_os::clock;
 use std::sync::Arc;
 
-/// Creates an overlay with this node as its first admin. The node keeps its keys.
+/// Creates an overlay with this node as its first admin. The keys and values in the node's store are kept.
 pub(crate) async fn init(state: &Arc<State>, request: InitRequest) -> Result<InitReply, Failure> {
     let _guard = state.locks().join.lock().await;
     let (credentials, root) =

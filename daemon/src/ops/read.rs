@@ -1,4 +1,4 @@
-//! Reads from the local replica: one cell, pages of cells or keys, and changes.
+//! Reads from the local replica: one cell (the value of a key or field), pages of cells or keys, and changes.
 
 use super::key::{most_similar, parse_field, parse_pattern, suggestion_candidates};
 use super::token::wait_until_visible;

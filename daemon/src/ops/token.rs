@@ -1,6 +1,6 @@
 //! Write tokens, which give a client read-your-writes consistency on any member.
 //!
-//! A write returns a token that names its dots. A read with that token waits until the local clock covers them.
+//! A write returns a token that names its dots. A read with that token waits until the local vector clock covers them.
 
 use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Token};
@@ -16,7 +16,7 @@ use std::time::Duration;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Size limit of a decoded token, which holds one [`DotRange`].
 const TOKEN_BYTES_MAX: usize = 64;
-/// The most missing writes that a timeout error lists.
+/// The maximum number of missing writes that a timeout error lists.
 const LISTED_WRITES_MAX: usize = 4;
 
 /// The dots of one write: its replica, and the first and last counter.

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-/// The time that the new daemon has to publish its runtime entry.
+/// The time that the new daemon has to publish its entry in the runtime directory.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time that a daemon may lock its data directory without a runtime entry. That happens during its start, and for up to
 /// five seconds after its runtime directory was deleted.

@@ -1,4 +1,4 @@
-//! Runs mDNS discovery, and passes the members that it finds to membership.
+//! Runs mDNS discovery, and passes the members that it finds to the membership protocol.
 //!
 //! Discovery runs only with `--mdns` on, in an overlay, and with a listener beyond loopback. Otherwise it has no socket.
 

@@ -25,7 +25,7 @@ pub(super) async fn watch(state: Arc<State>) {
             Err(_) => return,
         }
         if matches!(reason, StopReason::Superseded | StopReason::Outdated(_)) {
-            // If the marker file can't be written, `Handle::stopped` reports that.
+            // If the file that marks the node as superseded can't be written, `Handle::stopped` reports that.
             let _ = state.data_dir().mark_superseded();
         }
         return state.stop(reason);

@@ -27,14 +27,14 @@ const DIAL_INTERVAL_MS: u64 = 10_000;
 /// Seconds before each lookup of one member; the last interval repeats. The second interval is short, because two members that
 /// start together both do their first lookup before the other member's item is stored.
 const LOOKUP_INTERVALS_S: [u64; 6] = [15, 15, 60, 120, 300, 600];
-/// The most members that are looked up in one round.
+/// The maximum number of members that are looked up in one round.
 const MEMBERS_PER_ROUND_MAX: usize = 8;
 /// Timeout of a round, including the bootstrap.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(45);
-/// The interval at which an item is published again. The BitTorrent DHT keeps an item for two hours.
+/// The interval at which a rendezvous item is published again. The BitTorrent DHT keeps an item for two hours.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// The search for one member.
+/// The search for one missing member's addresses in the BitTorrent DHT.
 #[derive(Default)]
 struct Search {
     name: String,
@@ -151,7 +151,8 @@ impl Rendezvous {
         join_all(exchanges.collect::<Vec<_>>()).await.into_iter().collect()
     }
 
-    /// Publishes this node's item for `peer` unless that item is current, and looks up the peer's item.
+    /// Publishes this node's rendezvous item (its encrypted addresses) for `peer` unless that item is current, and looks up the
+    /// peer's item.
     async fn publish_and_look_up(
         &self,
         dht: &AsyncDht,

@@ -9,10 +9,11 @@ use chinwag_base::address::Transport;
 use chinwag_base::{Address, NodeId};
 use std::collections::BTreeMap;
 
-/// The consecutive anti-entropy timeouts with a peer that make a finding. A single timeout may just be a pause of the peer.
+/// The consecutive anti-entropy timeouts with one peer from which the doctor reports that peer. A single timeout may just be a
+/// pause of the peer.
 const EXCHANGE_TIMEOUTS_MIN: u32 = 2;
 
-/// Converts the problem that no member on another machine responds to a finding with a hint.
+/// Builds the finding, with a hint, for the problem that no member on another machine responds.
 pub(super) fn isolation_finding(isolation: Problem) -> Finding {
     if isolation.kind == OFFLINE_PROBLEM {
         return Finding::bad(

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The most peers whose UDP port is probed: enough to distinguish a local firewall from a remote firewall.
+/// The maximum number of peers whose UDP port is probed: enough to distinguish a local firewall from a remote firewall.
 const PROBED_PEERS_MAX: usize = 8;
 /// Timeout for a connection from this machine to itself.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);

@@ -1,4 +1,5 @@
-//! Limits the driver's time for each peer's requests for entries and cells, and for duplicate entries that the peer sends.
+//! Limits the driver's time for each peer's requests for log entries and cells (values of keys), and for duplicate entries that
+//! the peer sends.
 //!
 //! Such frames are cheap for the peer to send, but take up to a millisecond to handle. So each lane of a peer has a token bucket
 //! of time, with a capacity of [`ANSWER_BURST_MS_MAX`] and a refill rate of [`ANSWER_TIME_PERCENT_MAX`] of real time. While a
@@ -9,10 +10,10 @@ use chinwag_base::{Lane, Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The most time that one frame is charged. A longer handling time means that this process was paused.
+/// The maximum handling time that is charged for one frame. A longer handling time means that this process was paused.
 const CHARGE_MAX: Duration = Duration::from_millis(20);
 
-/// A lane of a peer.
+/// A peer and one of its lanes (probe, gossip or bulk stream).
 type PeerLane = (NodeId, Lane);
 
 #[derive(Debug, Default)]

@@ -23,7 +23,7 @@ pub(in crate::engine) struct Disks {
     records: RecordStorage,
     record_results: UnboundedReceiver<RecordStorageEvent>,
     ages: AgesFile,
-    /// Stores the clocks that members have acknowledged; `None` until the node has its replicated state.
+    /// Stores the vector clocks that members have acknowledged; `None` until the node has its replicated state.
     acknowledged: Option<AcknowledgedClocks>,
     snapshots: VecDeque<ReplySender<(Snapshot, ReplicaSummary)>>,
     /// Compactions that wait for a checkpoint.
@@ -158,7 +158,7 @@ impl Disks {
         }
     }
 
-    /// Starts tracking the members' acknowledged clocks. Call it once the node has received its replicated state.
+    /// Starts tracking the members' acknowledged vector clocks. Call it once the node has received its replicated state.
     pub(super) fn on_recovered(&mut self, now: Moment, node: &Node) {
         self.acknowledged = Some(AcknowledgedClocks::new(node.gossip(), now));
     }
@@ -181,7 +181,7 @@ impl Disks {
         }
     }
 
-    /// Stores the members' acknowledged clocks and the ages of expiring values, if they are due.
+    /// Stores the members' acknowledged vector clocks and the ages of expiring values, if they are due.
     pub(super) async fn store_if_due(&mut self, now: Moment, node: &mut Node) {
         if let Some(acknowledged) = &mut self.acknowledged {
             acknowledged.store_if_due(node.gossip(), &self.state, now);
@@ -191,7 +191,7 @@ impl Disks {
         }
     }
 
-    /// Stores the acknowledged clocks and the ages of expiring values a last time, and closes both stores.
+    /// Stores the acknowledged vector clocks and the ages of expiring values a last time, and closes both stores.
     pub(super) async fn close(mut self, node: Node) {
         if let Some(acknowledged) = &mut self.acknowledged {
             acknowledged.store(node.gossip(), &self.state);

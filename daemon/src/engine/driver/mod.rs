@@ -1,4 +1,5 @@
-//! The one task that owns the node. It passes inputs in, drains the outputs, and sleeps until the next input or deadline.
+//! The driver: the one task that owns the node. It passes inputs in, drains the outputs, and sleeps until the next input or
+//! deadline.
 //!
 //! The order matters after a stall: the node first learns how long it didn't run, then gets the queued frames, and only then
 //! do its timers fire. Otherwise a laptop that wakes up would suspect all members.
@@ -32,9 +33,10 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The shortest pause that counts as a stall: well above a scheduler's delay, well below a probe's timeout.
 const STALL_MIN: Duration = Duration::from_millis(100);
-/// The most frames, and the most commands, that one turn of the driver's loop handles.
+/// The maximum number of frames, and of commands, that one turn of the driver's loop handles.
 const BATCH_MAX: usize = 256;
-/// A turn's time slice for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes are exempt.
+/// The time slice in each loop iteration for gossip and bulk frames, so that a flood hardly delays clients and commits. Probes
+/// are exempt.
 const FRAME_TIME_SLICE: Duration = Duration::from_micros(100);
 /// Time for the node to announce its shutdown to its peers.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -252,7 +254,7 @@ impl Driver {
         };
         tokio::select! {
             biased;
-            // Results of the members file are rare, and polled first so that a flood of frames can't delay them.
+            // Results of writing the members file are rare, and polled first so that a flood of frames can't delay them.
             result = members => Wakeup::Members(result),
             event = self.connections.next() => Wakeup::Network(event),
             event = self.disks.next() => Wakeup::Disk(event),
@@ -375,7 +377,7 @@ impl Driver {
         }
     }
 
-    /// Makes the node say goodbye to its peers. Only the first call counts.
+    /// Makes the node announce its shutdown to its peers. Only the first call counts.
     fn begin_stop(&mut self, mode: StopMode) {
         if self.exit.requested.is_none() {
             let now = clock::now();

@@ -23,7 +23,7 @@ const HEADER_BYTES: usize = FORMAT.len() + ID_BYTES + 2 + HISTORY_ROWS_MAX * ID_
 const COLUMN_BYTES: usize = 8 + HISTORY_ROWS_MAX + 2 + CHECKSUM_BYTES;
 pub(crate) const FILE_BYTES: usize = HEADER_BYTES + MINUTES * COLUMN_BYTES;
 
-/// The content of the file.
+/// The content of the history file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct HistoryFileContent {
     pub(crate) members: Vec<NodeId>,
@@ -33,12 +33,12 @@ pub(crate) struct HistoryFileContent {
     pub(crate) damaged: usize,
 }
 
-/// Bytes to write, copied from the ring so that its lock isn't held meanwhile.
+/// Bytes to write to the history file, copied from the ring buffer so that its lock isn't held meanwhile.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Update {
     /// The header, if the whole file is rewritten.
     header: Option<Vec<u8>>,
-    /// Minutes with their marks, in file order.
+    /// Minutes with their health marks, in file order.
     minutes: Vec<(u64, Vec<u8>)>,
 }
 

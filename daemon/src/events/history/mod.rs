@@ -2,7 +2,7 @@
 //!
 //! The history is recorded whether or not a client reads it, so a page that is opened after an incident shows the incident. All
 //! members are sampled once a second, and the node's events mark faults that end between two samples. While the process is
-//! stalled, its columns stay empty.
+//! stalled, the history for that time stays empty.
 
 mod file;
 mod ring;
@@ -81,7 +81,7 @@ impl History {
         lock(&self.inner.ring)
     }
 
-    /// Writes the whole file.
+    /// Writes the whole history file.
     pub(crate) fn save(&self) {
         self.write(None);
     }
@@ -109,7 +109,7 @@ impl History {
         };
     }
 
-    /// Writes each minute when it is complete. Never returns.
+    /// Writes each minute's history to the file when that minute ends. Never returns.
     pub(crate) async fn persist(self) {
         loop {
             let into_minute = Duration::from_millis(clock::wall().unix_ms() % 60_000);

@@ -26,7 +26,7 @@ pub(crate) struct Sample {
     pub(crate) connected: bool,
 }
 
-/// One byte for each second and minute. The index is the Unix time modulo the length.
+/// One byte (a health mark, or a count of writes) for each second and minute. The index is the Unix time modulo the length.
 #[derive(Clone)]
 struct MarkSeries {
     seconds: [u8; SECONDS],
@@ -56,7 +56,7 @@ enum Priority {
 
 pub(crate) struct Ring {
     me: NodeId,
-    /// In the order of the members' ids.
+    /// One row per member, in the order of the members' ids.
     rows: Vec<Row>,
     others: MarkSeries,
     writes: MarkSeries,
@@ -69,12 +69,14 @@ pub(crate) struct Ring {
 impl MarkSeries {
     const BLANK: MarkSeries = MarkSeries { seconds: [0; SECONDS], minutes: [0; MINUTES] };
 
+    /// Records `mark` in `second` and in its minute, unless they already have a worse health mark.
     fn raise(&mut self, second: u64, mark: MemberHealth) {
         let (s, m) = second_and_minute_indices(second);
         self.seconds[s] = self.seconds[s].max(mark.byte());
         self.minutes[m] = self.minutes[m].max(mark.byte());
     }
 
+    /// Counts one write in `second` and in its minute.
     fn count(&mut self, second: u64) {
         let (s, m) = second_and_minute_indices(second);
         self.seconds[s] = self.seconds[s].saturating_add(1);
@@ -270,14 +272,14 @@ impl Ring {
         self.rows_rev
     }
 
-    /// The marks of all completed seconds in the ring.
+    /// The health marks of all completed seconds in the ring.
     pub(crate) fn seconds(&self) -> HistoryRows {
         let first = self.oldest_second();
         let row = |track: &MarkSeries| copy_marks(&track.seconds, first, self.second);
         self.rows_of(first, row)
     }
 
-    /// The marks of all completed minutes in the ring.
+    /// The health marks of all completed minutes in the ring.
     pub(crate) fn minutes(&self) -> HistoryRows {
         let minute = self.second / 60;
         let first = minute.saturating_sub(MINUTES as u64 - 1);
@@ -298,8 +300,8 @@ impl Ring {
         self.second.saturating_sub(SECONDS as u64 - 1)
     }
 
-    /// The complete seconds after `after`; `None` if the client needs the full history, because the rows have changed or
-    /// `after` is too old.
+    /// The history of the completed seconds after the Unix time `after`; `None` if the client needs the full history, because the
+    /// rows have changed or `after` is too old.
     pub(crate) fn since(&self, after: u64, rows_rev: u64) -> Option<HistorySince> {
         let first = after.saturating_add(1);
         if rows_rev != self.rows_rev || first < self.oldest_second() {

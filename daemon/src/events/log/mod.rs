@@ -72,7 +72,7 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
             .hint("--log info    or: --log debug    or: --log chinwag=debug,libp2p_swarm=info")
     };
     let parts: Vec<&str> = filter.split(',').map(str::trim).collect();
-    // The library takes a misspelt level for a target, and would log nothing.
+    // `tracing_subscriber` takes a misspelt level for a target, and would log nothing.
     if let Some(part) = parts.iter().find(|p| !p.contains('=') && p.parse::<LevelFilter>().is_err()) {
         return Err(refused(format!("{part:?} is not a level: off, error, warn, info, debug or trace")));
     }

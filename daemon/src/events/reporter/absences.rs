@@ -91,6 +91,7 @@ impl Absences {
         silent + now.since(at)
     }
 
+    /// Marks a member as no longer missing, and adds the length of its absence to `line`.
     fn end_absence(&mut self, now: Moment, id: &NodeId, line: LogEvent) -> LogEvent {
         self.unreachable.remove(id);
         line.with_some("away_ms", self.since.remove(id).map(|(at, silent)| millis(&(silent + now.since(at)))))

@@ -15,7 +15,7 @@ pub(super) struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// Converts an applied entry or a transferred cell to the changes that watching clients receive.
+    /// Converts an applied log entry, or a cell from a state transfer, to the changes that watching clients receive.
     pub(super) fn on_applied(
         &mut self,
         at: WallTime,
@@ -30,8 +30,8 @@ impl ChangeFeed {
         visible.iter().flat_map(|change| convert(at, change, path, age_ms, replica, names)).collect()
     }
 
-    /// The changes that watching clients receive when a lease hides a key's values or shows them again. Each member
-    /// evaluates leases locally, so this member is named as the origin.
+    /// The changes that watching clients receive when the lease of a key's values expires, which hides them, or becomes valid
+    /// again. Each member evaluates leases locally, so this member is named as the origin.
     pub(super) fn on_visibility_changed(
         &mut self,
         at: WallTime,

@@ -21,7 +21,7 @@ struct SentContent {
 }
 
 impl HiddenCells {
-    /// The changes to send to watching clients instead of `change`; `None` if the cell has no hidden values.
+    /// The changes to send to watching clients instead of `change`; `None` if the cell has no values with an expired lease.
     pub(super) fn on_applied(&mut self, change: &Change, replica: &Replica) -> Option<Vec<Change>> {
         // Counters have no leases.
         if matches!(change.what, ChangeKind::Incremented { .. } | ChangeKind::Reset { .. }) {
@@ -34,7 +34,7 @@ impl HiddenCells {
         Some(visible.map(|one| Change { key: one.key, what: one.what, ..*change }).collect())
     }
 
-    /// The changes when values of a cell are hidden or shown again.
+    /// The changes when values of a cell are hidden by an expired lease, or shown again.
     /// `stored` is from [`Replica::take_keys_hidden_or_shown_by_leases`].
     pub(super) fn on_visibility_changed(
         &mut self,

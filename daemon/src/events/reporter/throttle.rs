@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The number of ordinary lines per second that are logged without delay. The rest of the limit is for [`Priority::Urgent`] ones.
 const BURST_LINES_MAX: usize = LOG_LINES_PER_SECOND_MAX - 2;
 
-/// The treatment of a line under load.
+/// How a log line is treated when the rate limit is reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
     /// A line about the end of a partition, which is deferred only once `LOG_LINES_PER_SECOND_MAX` is reached.
@@ -33,7 +33,7 @@ pub(super) struct Throttle {
     deferred: Option<DeferredLines>,
 }
 
-/// The deferred lines of one second.
+/// The log lines that the rate limit has deferred during one second.
 #[derive(Debug, Default)]
 struct DeferredLines {
     until: Moment,

@@ -1,6 +1,6 @@
 //! The default log's lines about the replicated state: writes, catch-ups, conflicts and convergence.
 //!
-//! Each write appears once: in its own line, in the sum of a second under load, or in the counts of a catch-up.
+//! Each write appears once: in its own line, in a one-second summary under load, or in the counts of a catch-up.
 
 use super::LogEvent;
 use super::throttle::{Priority, Throttle};

@@ -1,4 +1,4 @@
-//! The interface through which Kademlia reads this daemon's records.
+//! The interface through which Kademlia reads this daemon's DHT records.
 
 use chinwag_dht::{BlobHash, Record, RecordKey};
 

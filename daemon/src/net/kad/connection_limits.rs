@@ -1,4 +1,4 @@
-//! Connection limits of the gateway.
+//! Connection limits of the Kademlia gateway.
 //!
 //! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer and per IP
 //! address, and denies all dials.

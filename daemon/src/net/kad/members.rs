@@ -24,7 +24,7 @@ pub(crate) type LookupReply = oneshot::Sender<Option<Vec<u8>>>;
 pub(crate) struct Lookups(HashMap<QueryId, (BlobHash, LookupReply)>);
 
 impl Lookups {
-    /// Looks for a blob locally, then at the nearest members. At the limit of lookups it drops the reply channel.
+    /// Looks for a blob locally, then at the nearest members. If too many lookups are running, it drops the reply channel.
     pub(crate) fn start(&mut self, kad: &mut NoDialKad, hash: BlobHash, reply: LookupReply) {
         if self.0.len() < KAD_LOOKUPS_MAX {
             let key = RecordKey::from(DhtKey::Blob(hash).to_bytes());

@@ -1,4 +1,4 @@
-//! Tests of the gateway, with rust-libp2p as the external client.
+//! Tests of the Kademlia gateway, with rust-libp2p as the external client.
 
 use super::PROTOCOL;
 use super::blob_store::BlobStore;

@@ -1,4 +1,4 @@
-//! Back-off for dials to announced peers.
+//! Back-off for dials to peers that announce themselves by mDNS.
 //!
 //! An announced peer that isn't connected is passed to membership, which dials it. If it still isn't connected at a
 //! later announcement, the back-off doubles. So a node that announces our service but doesn't admit us (a non-member,
@@ -18,7 +18,7 @@ const BACKOFF_UNKNOWN_MAX: Duration = Duration::from_secs(3_600);
 const BACKOFF_MEMBER_MAX: Duration = Duration::from_secs(60);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Membership's view of an announced peer.
+/// The membership protocol's view of an announced peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PeerStatus {
     /// A connected member.

@@ -20,10 +20,10 @@ use tokio::time::{Instant, sleep_until};
 
 const QUERY_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const QUERY_INTERVAL_MAX: Duration = Duration::from_secs(300);
-/// Interval at which failed links are opened again.
+/// Interval at which failed links (mDNS sockets) are opened again.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Announces this node on all links, and receives the announcements of other members.
+/// Announces this node on all links (one mDNS socket per IP address), and receives the announcements of other members.
 pub(crate) struct Discovery<'a> {
     service: Service,
     me: NodeId,

@@ -43,7 +43,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Joins the group on the interface that has `ip`, and schedules the first announcement.
+    /// Joins the mDNS multicast group on the interface that has `ip`, and schedules the first announcement.
     pub(super) fn open(ip: IpAddr, addresses: Vec<Address>, now: Instant) -> io::Result<Self> {
         let (socket, group) = match ip {
             IpAddr::V4(ip) => open_v4(ip)?,

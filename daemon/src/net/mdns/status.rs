@@ -30,7 +30,7 @@ impl MdnsStatus {
         MdnsStatus { links, unreachable }
     }
 
-    /// All links, usable or not. Empty while discovery isn't running.
+    /// All mDNS sockets, usable or not. Empty while discovery isn't running.
     pub(crate) fn links(&self) -> &[LinkStatus] {
         &self.links
     }

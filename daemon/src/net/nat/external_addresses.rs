@@ -109,7 +109,8 @@ impl ExternalAddresses {
         }
     }
 
-    /// The IP addresses that most peers observe, each with its most observed port. Without such a port, the listening one is a guess.
+    /// The IP addresses that most peers observe, each with its most observed port. If peers don't agree on a port, the listening
+    /// port is used as a guess.
     fn choose_observed_addresses(&self, is_v4: bool) -> Vec<Address> {
         let Some(own_port) = self.quic_port(is_v4) else { return Vec::new() };
         let ips = self.translated_addresses().map(|at| at.socket.ip()).filter(|ip| ip.is_ipv4() == is_v4);

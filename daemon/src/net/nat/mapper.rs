@@ -21,7 +21,8 @@ use tokio::time::timeout;
 
 /// Time without a direct connection before a mapping is requested: enough for hole punching.
 const REQUEST_DELAY: Duration = Duration::from_secs(3);
-/// Longest interval of requests, after a refusal and between renewals. A router forgets its mappings when it restarts.
+/// Longest interval of port mapping requests, after a refusal and between renewals. A router forgets its mappings when it
+/// restarts.
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// Shortest interval of renewals (RFC 6887, section 11.2.1).
 const RENEW_INTERVAL_MIN: Duration = Duration::from_secs(4);
@@ -71,7 +72,7 @@ impl Mapper {
         self.wanted.send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
     }
 
-    /// Renews or requests the mapping now, because a move may have changed the router.
+    /// Renews or requests the mapping now, because a change of network may have changed the router.
     pub(crate) fn on_moved(&self) {
         self.moved.notify_one();
     }

@@ -17,7 +17,7 @@ const NONCE_BYTES: usize = 24;
 /// An item is padded to a random length, so that its size reveals neither that chinwag wrote it nor the number of addresses.
 const PADDED_BYTES: std::ops::Range<usize> = 460..900;
 
-/// The keys of the items from one member to another on one day.
+/// The signing and encryption keys of the rendezvous items from one member to another on one day.
 pub(crate) struct ItemKeys {
     item: SigningKey,
     cipher: XChaCha20Poly1305,

@@ -40,7 +40,7 @@ pub(crate) fn from_multiaddr(multiaddr: &Multiaddr) -> Option<Address> {
     }
 }
 
-/// The multiaddr of circuits through `relay`.
+/// The multiaddr of circuits (relayed connections) through `relay`.
 pub(super) fn circuit_multiaddr(relay: &NodeId) -> Multiaddr {
     to_peer(relay).map(Protocol::P2p).into_iter().chain([Protocol::P2pCircuit]).collect()
 }

@@ -38,7 +38,7 @@ pub enum Admitted {
     Joiner(Box<Issued>),
 }
 
-/// The inviter's answer to an invite.
+/// The inviter's answer to a joiner that redeems an invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
     /// The joiner's grant.
@@ -58,7 +58,7 @@ pub enum RefusalReason {
     /// The grant was a guest's temporary grant, and has expired.
     #[error("the grant has ended")]
     Expired,
-    /// The node has been evicted, or an admin in the chain of signers of its grant has.
+    /// The node has been evicted, or an admin in its grant's chain of signers has been evicted.
     #[error("the node was evicted from the overlay")]
     Revoked,
     /// The grant names another node, or its signature is not valid in this overlay.

@@ -61,7 +61,7 @@ impl From<io::Error> for DialFailure {
     }
 }
 
-/// State that the transport shares with the behaviour and the handle.
+/// State that the transport shares with the swarm behaviour and the `Network` handle.
 pub(super) struct Shared {
     admission: Arc<dyn Admission>,
     /// The random instance number that this process sends to a new peer, see [`Hello`](super::exchange::Hello).

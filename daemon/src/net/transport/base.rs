@@ -1,4 +1,4 @@
-//! The base transports: TCP, QUIC and circuits, encrypted and multiplexed, but without admission.
+//! The base transports: TCP, QUIC and relay circuits, encrypted and multiplexed, but without admission.
 
 use super::relay::Circuits;
 use super::segments::SmallSegmentTcp;

@@ -18,7 +18,7 @@ pub(super) enum CloseMode {
     Open,
     /// Another connection to the same peer replaces this one, which closes once both ends have had time to open the replacement.
     Retired,
-    /// The connection closes as soon as all queued frames and a goodbye are written.
+    /// The connection closes as soon as all queued frames and a goodbye (an empty frame) are written.
     Now,
 }
 
@@ -48,7 +48,7 @@ impl Connection {
         })
     }
 
-    /// The next frame to write. A retired connection leaves the frames to its successor.
+    /// The next frame to write. A retired (replaced) connection leaves the frames to its replacement.
     pub(super) fn pop(&self, lane: Lane) -> Option<Vec<u8>> {
         let peer = self.peer.get()?;
         let is_used = lock(&peer.connections).first().is_some_and(|used| std::ptr::eq(&**used, self));

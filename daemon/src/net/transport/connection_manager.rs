@@ -1,8 +1,8 @@
 //! The swarm behaviour: dials, tracks connections, and reports peers to the driver.
 //!
 //! A peer is reported as connected when its first connection has all lanes open, and as disconnected when its last such
-//! connection is gone. A peer that has restarted or moved shows another `instance`, and is reported as disconnected and connected
-//! again.
+//! connection is gone. A peer that has restarted or moved sends another `instance` number during admission, and is reported as
+//! disconnected and connected again.
 
 use super::address::{circuit_multiaddr, from_multiaddr, relay_of, to_multiaddr, to_node, to_peer};
 use super::auth::Shared;
@@ -227,6 +227,7 @@ impl ConnectionManager {
         self.report_dial_failure(peer);
     }
 
+    /// Selects the connection that carries frames to `peer`, and reports a changed route to the driver.
     fn choose(&mut self, peer: NodeId) {
         if let Some(rerouted) = self.peers.get_mut(&peer).and_then(|links| links.choose(self.me)) {
             self.emit((rerouted, None));
@@ -242,7 +243,8 @@ impl ConnectionManager {
         }
     }
 
-    /// Closes the connections to `peer` that match `is_dead`, without a goodbye, and reports a resulting disconnect at once.
+    /// Closes the connections to `peer` that match `is_dead`, without a goodbye frame, and reports a resulting disconnect at
+    /// once.
     fn abandon_connections(
         &mut self,
         peer: NodeId,

@@ -1,9 +1,10 @@
 //! The order and timing of dials to a peer's addresses.
 //!
 //! TCP first between addresses of one machine, one LAN or one VPN, because it shows refusals and resets at once, which QUIC
-//! hides; QUIC first elsewhere. Among these the order of [`address::sort`] decides. Each next address starts when all earlier ones have failed, or a quarter of a second
-//! after the one before it (Happy Eyeballs, RFC 8305; later on loopback), and the first connection wins. Where TCP was refused or
-//! cut off, QUIC at the same IP address is not waited for: the process is gone, or overloaded.
+//! hides; QUIC first elsewhere. Within each transport the order of [`address::sort`] decides. Each next address starts when all
+//! earlier ones have failed, or a quarter of a second after the one before it (Happy Eyeballs, RFC 8305; later on loopback), and
+//! the first connection wins. Where TCP was refused or cut off, QUIC at the same IP address is not waited for: the process is
+//! gone, or overloaded.
 
 use super::address::{from_multiaddr, to_node, without_peer};
 use super::auth::AuthTransportError;
@@ -123,7 +124,7 @@ pub(super) struct DialSlot {
     progress: Arc<watch::Sender<DialProgress>>,
 }
 
-/// The slots of pending dials, by the address that the swarm will pass to the transport.
+/// The `DialSlot` (rank in the dial order) of each pending attempt, by the address that the swarm will pass to the transport.
 #[derive(Default)]
 pub(super) struct DialPlans {
     slots: Mutex<BTreeMap<(PeerId, Multiaddr), DialSlot>>,

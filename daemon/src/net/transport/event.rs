@@ -7,10 +7,10 @@ use chinwag_membership::Route;
 /// Why a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DisconnectReason {
-    /// The connection ended without a goodbye: the peer's process died, or the network cut the connection.
+    /// The connection ended without a goodbye frame: the peer's process died, or the network cut the connection.
     #[error("reset")]
     Reset,
-    /// The peer sent a goodbye.
+    /// The peer sent a goodbye frame, which closes the connection gracefully.
     #[error("closed by peer")]
     ClosedByPeer,
     /// This node closed the connection, see [`Network::close`](super::Network::close).
@@ -88,7 +88,8 @@ pub enum NetEvent {
     Listening(Vec<Address>),
     /// A listener has failed, for this reason.
     ListenerFailed(String),
-    /// The lanes to a peer are open. Not sent again for that peer before a [`NetEvent::Disconnected`].
+    /// The lanes (probe, gossip and bulk streams) to a peer are open. Not sent again for that peer before a
+    /// [`NetEvent::Disconnected`].
     Connected {
         /// The peer.
         peer: NodeId,
@@ -101,7 +102,7 @@ pub enum NetEvent {
     Rerouted {
         /// The peer.
         peer: NodeId,
-        /// The new path.
+        /// The route and address of the new connection.
         path: Path,
     },
     /// A peer across the internet has reported the address from which our packets reach it.

@@ -23,7 +23,7 @@ const MAGIC: &[u8; 7] = b"chinwag";
 /// The version of the framing and of the messages below, independent of [`PROTOCOL_VERSION`].
 const EXCHANGE_VERSION: u8 = 1;
 
-/// The dialler's message.
+/// The dialler's message in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) version_min: u16,
@@ -44,7 +44,7 @@ impl Hello {
     }
 }
 
-/// The listener's answer.
+/// The listener's answer in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) enum Answer {
     Welcome { version: u16, instance: u64, grant: Box<Grant>, issued: Option<Box<Issued>>, wall: WallTime },
@@ -287,6 +287,7 @@ async fn refuse(
     Ok(Outcome::Refused(reported))
 }
 
+/// Decides whether to admit the peer that sent `hello`. `full` means that no more connections fit.
 async fn decide_admission(
     hello: &Hello,
     peer: NodeId,

@@ -1,5 +1,5 @@
 //! Frames on a lane: four bytes of length, big-endian, and that many bytes. A length of zero is a goodbye: no frame follows
-//! on this lane. On a retired connection a second goodbye confirms that all frames of the other end have arrived.
+//! on this lane. On a retired (replaced) connection a second goodbye confirms that all frames of the other end have arrived.
 
 use super::DisconnectReason;
 use super::base::innermost_io_error;

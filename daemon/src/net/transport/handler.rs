@@ -1,4 +1,4 @@
-//! A connection's task: opens the lanes, writes queued frames and reads incoming ones.
+//! A connection's task: opens the lanes (probe, gossip and bulk streams), writes queued frames and reads incoming ones.
 
 use super::connection::{CloseMode, Connection, Peer};
 use super::frame::{Reader, Writer, is_timeout};
@@ -99,7 +99,7 @@ struct OpenLane {
     stream: Stream,
     reader: Reader,
     writer: Writer,
-    /// Whether the peer has sent a goodbye.
+    /// Whether the peer has sent a goodbye (an empty frame) on this lane.
     ended: bool,
 }
 
@@ -112,7 +112,8 @@ enum Stage {
     /// Another connection replaces this one. This connection takes no more frames, and waits until the peer has retired it
     /// too and its circuits have ended.
     Retiring(Pin<Box<Sleep>>),
-    /// The connection is retired and a goodbye is sent. It closes when both ends have read all frames, or when the timer ends.
+    /// The connection is retired (replaced) and a goodbye frame is sent. It closes when both ends have read all frames, or when
+    /// the timer ends.
     Draining(Pin<Box<Sleep>>),
     /// A goodbye is sent. The connection closes when the peer does or when the timer ends.
     Closing(Pin<Box<Sleep>>),
@@ -197,6 +198,7 @@ impl Handler {
             Some(OpenLane { stream, reader, writer: Writer::default(), ended: false });
     }
 
+    /// Records why the connection ends, and returns the event that asks the behaviour to close it.
     fn finish_with_reason(&mut self, reason: DisconnectReason) -> Event {
         self.connection.set_close_reason(reason);
         self.stage = Stage::Done;

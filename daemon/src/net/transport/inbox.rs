@@ -115,7 +115,7 @@ impl FrameSender {
 
 impl Queues {
     /// Removes the next frame to deliver. Frames of the peer `first` come first, then probes (or other frames, if `probes`
-    /// is false); ties go to the peer that has cost the driver least time.
+    /// is false); ties go to the peer whose frames have taken the driver least time.
     fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(NodeId, Lane, Vec<u8>)> {
         let urgency = |id: &NodeId| {
             let queue = &self.peers[id];
@@ -144,6 +144,7 @@ impl Queues {
         Some((id, lane, bytes))
     }
 
+    /// Subtracts `bytes` from the size of the queued frames, and wakes the waiting connections if the inbox is no longer full.
     fn free(&mut self, bytes: usize) {
         let was_full = self.bytes >= INBOX_BYTES_MAX;
         self.bytes -= bytes;

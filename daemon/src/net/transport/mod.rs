@@ -80,7 +80,7 @@ const DIAL_STAGGER_MS: u64 = 250;
 const OPEN_LANES_MS_MAX: u64 = 5_000;
 /// Delay before a replaced connection closes, so that the other end can finish opening the new one.
 const RETIRE_DELAY_MS: u64 = 1_000;
-/// Timeout for a retired connection to deliver its last frames: a few megabytes on a slow line.
+/// Timeout for a retired (replaced) connection to deliver its last frames: a few megabytes on a slow line.
 const DRAIN_MS_MAX: u64 = 30_000;
 /// Timeout for a graceful close: queued frames are written, and the peer reads them and closes.
 const CLOSE_MS_MAX: u64 = 500;
@@ -92,7 +92,7 @@ const QUIC_IDLE_MS_MAX: u32 = 8_000;
 const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
 /// QUIC's receive window per stream: two of the largest frames, so that one can be read while the next arrives.
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// QUIC's receive window per connection: the most data that a peer, admitted or not, can make this node buffer.
+/// QUIC's receive window per connection: the maximum amount of data that a peer, admitted or not, can make this node buffer.
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for a
 /// bootstrap in either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256

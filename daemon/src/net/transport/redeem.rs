@@ -117,8 +117,8 @@ async fn close(mut muxer: StreamMuxerBox) {
 }
 
 /// Connects to the addresses, each a little later than the one before it, and returns the first answer to `request`. Another node
-/// may have taken over an address of the inviter. A refusal proves the inviter only if it shows that the node knows the invite;
-/// after any other refusal the remaining addresses are still tried.
+/// may have taken over an address of the inviter. A refusal is known to come from the inviter only if it shows that the node
+/// knows the invite; after any other refusal the remaining addresses are still tried.
 async fn first_answer_from_addresses<'a, T>(
     keypair: &Keypair,
     addresses: &[Address],

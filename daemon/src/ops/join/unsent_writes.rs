@@ -1,9 +1,9 @@
 //! The writes of a removed member that never reached the overlay.
 //!
-//! A machine that joins again starts from the overlay's state, because a thief may have made its last writes. The keys that
-//! contain such writes are saved in the format of `chinwag export`, for a person to review and import. Which writes the overlay
-//! lacks is known only after the join, when the old store is closed. So all keys that this node wrote are saved first, and the
-//! file is reduced afterwards.
+//! A machine that joins again starts from the overlay's state, because its last writes may have been made with a stolen key. The
+//! keys that contain such writes are saved in the format of `chinwag export`, for a person to review and import. Which writes the
+//! overlay lacks is known only after the join, when the old store is closed. So all keys that this node wrote are saved first,
+//! and the file is reduced afterwards.
 
 use crate::engine::Engine;
 use crate::events::Reporter;
@@ -62,7 +62,7 @@ impl UnsentWrites {
         let overlay_clock = |node: &Node, _: &Reporter, _| {
             let replica = node.gossip().replica();
             let mut clock = replica.clock().clone();
-            // A state transfer may still be running, but it sends its clock first.
+            // A state transfer may still be running, but it sends its vector clock first.
             replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
             clock
         };

@@ -1,4 +1,4 @@
-//! Converts the gossip core's write errors to the API's.
+//! Converts the gossip protocol's write errors to the API's.
 
 use crate::events::names::key_as_arguments;
 use chinwag_api::{Bytes, Failure, Kind};

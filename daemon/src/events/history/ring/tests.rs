@@ -26,7 +26,7 @@ fn sample(n: u64, mark: MemberHealth) -> Sample {
     Sample { id: id(n), mark, connected: true }
 }
 
-/// The marks of a member in the complete seconds since [`START`].
+/// The health marks of a member in the complete seconds since [`START`].
 fn marks(ring: &Ring, n: u64) -> Vec<HealthKind> {
     let row = ring.members().position(|member| member == id(n)).unwrap();
     let HistoryRows { from_unix_s, rows, .. } = ring.seconds();

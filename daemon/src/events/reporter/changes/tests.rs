@@ -137,7 +137,7 @@ fn a_set_deleted_and_recreated_in_one_commit_has_only_its_new_elements() {
     ours.assert_mirrors(changes).unwrap();
 }
 
-/// The increment's change doesn't mention the hidden register that it removes.
+/// The increment's change doesn't mention the lease-expired register that it removes.
 #[test]
 fn a_watcher_does_not_keep_a_lease_expired_value_added_and_removed_in_one_commit() {
     let key: Key = "k".parse().unwrap();

@@ -1,4 +1,4 @@
-//! Connections through a relay, and direct ones that take over.
+//! Connections through a relay, and direct connections that replace them.
 
 use super::harness::*;
 use crate::net::transport::{NetEvent, NetworkConfig, SendError, exchange};
