@@ -50,7 +50,7 @@ impl Replica {
             return Err(Refusal::OwnReplicaId);
         }
         // Staged writes haven't left this process, so no peer can have seen them.
-        let seen = entry.has_seen_of(self.me());
+        let seen = entry.highest_seen_counter(self.me());
         if seen > 0 && seen > self.clock().last(self.me()) {
             return Err(Refusal::FromOurFuture { counter: seen });
         }

@@ -117,7 +117,7 @@ impl Audit {
     /// Recomputes the cell digests, the state digest and the sketch, and records each mismatch as a fault.
     pub(crate) fn check_digests_and_sketch(&mut self, cells: &CellStore) {
         let mut sums = Vec::with_capacity(cells.len());
-        let mut all = cells.pending_removals().recount();
+        let mut all = cells.pending_removals().recompute_digest();
         for (key, cell) in cells.range(..) {
             let sum = cell.digest(key);
             if sum != cell.sum {

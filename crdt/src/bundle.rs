@@ -60,11 +60,11 @@ impl Bundle {
     /// # Errors
     /// If the entries aren't consecutive writes of one generation, or too many.
     pub fn new(entries: Vec<Arc<Entry>>, signature: Signature) -> Result<Self, &'static str> {
-        if !entries.is_sorted_by(|one, next| follows(one, next)) {
+        if !entries.is_sorted_by(|one, next| are_consecutive_entries(one, next)) {
             return Err("the entries of a bundle are not consecutive");
         }
         let weight: usize = entries.iter().map(|entry| entry.weight()).sum();
-        if entries.is_empty() || entries.len() > 1 && !fits(entries.len(), weight) {
+        if entries.is_empty() || entries.len() > 1 && !fits_one_bundle(entries.len(), weight) {
             return Err("a bundle has no entries or too many");
         }
         Ok(Bundle { entries, signature })
@@ -113,11 +113,11 @@ impl Bundle {
 }
 
 /// Whether `next` is the write after `one`.
-fn follows(one: &Entry, next: &Entry) -> bool {
+fn are_consecutive_entries(one: &Entry, next: &Entry) -> bool {
     one.dot.replica == next.dot.replica && one.dot.counter.checked_add(1) == Some(next.dot.counter)
 }
 
-fn fits(entries: usize, weight: usize) -> bool {
+fn fits_one_bundle(entries: usize, weight: usize) -> bool {
     entries <= BUNDLE_ENTRIES_MAX && weight <= BUNDLE_BYTES_MAX
 }
 
@@ -164,7 +164,7 @@ impl Signer {
         for entry in entries {
             weight += entry.weight();
             match groups.last_mut() {
-                Some(group) if fits(group.len() + 1, weight) => group.push(entry.clone()),
+                Some(group) if fits_one_bundle(group.len() + 1, weight) => group.push(entry.clone()),
                 _ => {
                     weight = entry.weight();
                     groups.push(vec![entry.clone()]);
@@ -251,10 +251,10 @@ mod tests {
     use crate::{Dots, Effect, Hlc};
     use chinwag_base::{Generation, ReplicaId, Value};
 
-    const HERE: OverlayId = OverlayId::from_bytes([1; 16]);
+    const TEST_OVERLAY: OverlayId = OverlayId::from_bytes([1; 16]);
 
     fn signer(n: u8) -> Signer {
-        Signer::new(Keypair::from_secret([n; 32]), HERE)
+        Signer::new(Keypair::from_secret([n; 32]), TEST_OVERLAY)
     }
 
     /// The first `count` writes of test node `n`.
@@ -271,7 +271,7 @@ mod tests {
     }
 
     fn is_valid(entries: Vec<Arc<Entry>>, signature: Signature) -> bool {
-        Bundle::new(entries, signature).is_ok_and(|bundle| Verifier::default().verify(&bundle, HERE))
+        Bundle::new(entries, signature).is_ok_and(|bundle| Verifier::default().verify(&bundle, TEST_OVERLAY))
     }
 
     #[test]
@@ -300,13 +300,13 @@ mod tests {
     #[test]
     fn a_bundle_signed_by_a_node_other_than_its_author_is_invalid() {
         let forged = signer(2).sign(&writes(1, 1)).remove(0);
-        assert!(!Verifier::default().verify(&forged, HERE));
+        assert!(!Verifier::default().verify(&forged, TEST_OVERLAY));
     }
 
     #[test]
     fn a_bundle_is_valid_in_its_overlay_only() {
         let (verifier, bundle) = (Verifier::default(), signer(1).sign(&writes(1, 1)).remove(0));
-        assert!(verifier.verify(&bundle, HERE));
+        assert!(verifier.verify(&bundle, TEST_OVERLAY));
         assert!(!verifier.verify(&bundle, OverlayId::from_bytes([2; 16])));
     }
 
@@ -314,9 +314,9 @@ mod tests {
     #[test]
     fn a_cached_bundle_is_not_valid_with_another_signature() {
         let (verifier, bundle) = (Verifier::default(), signer(1).sign(&writes(1, 1)).remove(0));
-        assert!(verifier.verify(&bundle, HERE) && verifier.verify(&bundle, HERE));
+        assert!(verifier.verify(&bundle, TEST_OVERLAY) && verifier.verify(&bundle, TEST_OVERLAY));
         let other = Bundle::new(bundle.entries.clone(), Signature::from_bytes([7; 64])).unwrap();
-        assert!(!verifier.verify(&other, HERE));
+        assert!(!verifier.verify(&other, TEST_OVERLAY));
         let mut valid = SignatureCache::default();
         (0..VERIFIED_SIGNATURES_MAX as u64 * 2).for_each(|n| {
             let mut hash = [0; 32];
@@ -330,10 +330,10 @@ mod tests {
     fn a_cached_signature_is_not_valid_for_another_author() {
         let (verifier, signer) = (Verifier::default(), signer(1));
         let signature = signer.sign_content("test", &7);
-        assert!(verifier.verify_content(signer.id(), ("test", &7), &signature, HERE));
+        assert!(verifier.verify_content(signer.id(), ("test", &7), &signature, TEST_OVERLAY));
         let other = Keypair::from_secret([2; 32]).id();
-        assert!(!verifier.verify_content(other, ("test", &7), &signature, HERE));
-        assert!(!verifier.verify_content(signer.id(), ("other", &7), &signature, HERE));
+        assert!(!verifier.verify_content(other, ("test", &7), &signature, TEST_OVERLAY));
+        assert!(!verifier.verify_content(signer.id(), ("other", &7), &signature, TEST_OVERLAY));
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl Cell {
     }
 
     /// The dot of the value if the cell is a register with one value and without a lease.
-    pub(crate) fn only_value(&self) -> Option<Dot> {
+    pub(crate) fn sole_register_dot(&self) -> Option<Dot> {
         match &self.register {
             Register::One(stored) if self.rest.is_none() => Some(stored.dot()),
             _ => None,
@@ -98,8 +98,8 @@ impl Cell {
     }
 
     /// Whether some replica's share of the counter has a floor (a reset) but no run of increments.
-    pub(crate) fn has_lone_floors(&self) -> bool {
-        self.counter().is_some_and(Counter::has_lone_floors)
+    pub(crate) fn has_baselines_without_run(&self) -> bool {
+        self.counter().is_some_and(Counter::has_baselines_without_run)
     }
 
     /// Whether the cell contains an enabled flag.
@@ -115,7 +115,7 @@ impl Cell {
         self.rest.iter().flat_map(|rest| rest.leases.iter())
     }
 
-    fn rest_mut(&mut self) -> &mut OtherKinds {
+    fn other_kinds_mut(&mut self) -> &mut OtherKinds {
         self.rest.get_or_insert_default()
     }
 
@@ -150,7 +150,7 @@ impl Cell {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {
             if !is_removed {
-                self.rest_mut().leases.insert(entry.dot, *lease, delta);
+                self.other_kinds_mut().leases.insert(entry.dot, *lease, delta);
             }
             return self.add_content(&content.effect(), removed, entry, is_removed, delta);
         }
@@ -160,7 +160,7 @@ impl Cell {
     fn add_content(
         &mut self,
         effect: &Effect,
-        removed: Removed,
+        removed: RemovedValues,
         entry: &Entry,
         is_removed: bool,
         delta: &mut CellDelta<'_>,
@@ -177,28 +177,28 @@ impl Cell {
                 }
             }
             Effect::Add { element } if !is_removed => {
-                let is_new = self.rest_mut().set.insert(entry.dot, element.clone(), delta)
+                let is_new = self.other_kinds_mut().set.insert(entry.dot, element.clone(), delta)
                     && !removed.elements.contains(element);
                 if is_new { ChangeKind::Added { element: element.clone() } } else { ChangeKind::NoEffect }
             }
             Effect::Enable if !is_removed => {
-                let flag = &mut self.rest_mut().flag;
+                let flag = &mut self.other_kinds_mut().flag;
                 let was_on = removed.flag || flag.is_live();
                 flag.insert(entry.dot, delta);
                 if was_on { ChangeKind::NoEffect } else { ChangeKind::Enabled }
             }
             Effect::Count { .. } | Effect::Reset { .. } => self.count(entry, delta),
-            Effect::Remove => self.removal_change(removed, true),
+            Effect::Remove => self.change_after_removal(removed, true),
             Effect::Set { .. }
             | Effect::Add { .. }
             | Effect::Enable
             | Effect::Leased { .. }
-            | Effect::Delete => self.removal_change(removed, false),
+            | Effect::Delete => self.change_after_removal(removed, false),
         }
     }
 
-    fn remove(&mut self, dots: &Dots, delta: &mut CellDelta<'_>) -> Removed {
-        let mut removed = Removed::default();
+    fn remove(&mut self, dots: &Dots, delta: &mut CellDelta<'_>) -> RemovedValues {
+        let mut removed = RemovedValues::default();
         // A deleted set is dropped at once, without two searches and a hash per element.
         let is_all = |rest: &mut Box<OtherKinds>| rest.is_only_set() && rest.set.dots().eq(dots.iter());
         if !self.register.is_live()
@@ -206,7 +206,7 @@ impl Cell {
             && let Some(rest) = self.rest.take_if(is_all)
         {
             delta.subtract_all(rest.set.bytes());
-            return Removed { elements: rest.set.into_elements(), ..removed };
+            return RemovedValues { elements: rest.set.into_elements(), ..removed };
         }
         for dot in dots.iter() {
             removed.values.extend(self.register.remove(dot, self.rest.is_none(), delta));
@@ -221,7 +221,7 @@ impl Cell {
     }
 
     fn count(&mut self, entry: &Entry, delta: &mut CellDelta<'_>) -> ChangeKind {
-        let counter = &mut self.rest_mut().counter;
+        let counter = &mut self.other_kinds_mut().counter;
         let (was_live, before) = (counter.is_live(), counter.total());
         let is_reset = match &entry.effect {
             Effect::Count { run } => {
@@ -229,7 +229,9 @@ impl Cell {
                 false
             }
             Effect::Reset { floors } => {
-                floors.iter().for_each(|(&replica, &floor)| counter.join_floor(replica, floor, delta));
+                floors
+                    .iter()
+                    .for_each(|(&replica, &floor)| counter.join_reset_baseline(replica, floor, delta));
                 true
             }
             _ => false,
@@ -246,7 +248,7 @@ impl Cell {
     }
 
     /// The change that readers see after an entry removed dots and added nothing.
-    fn removal_change(&self, removed: Removed, one_element: bool) -> ChangeKind {
+    fn change_after_removal(&self, removed: RemovedValues, one_element: bool) -> ChangeKind {
         if !removed.values.is_empty() {
             return ChangeKind::Deleted {
                 kind: Kind::Register,
@@ -322,12 +324,12 @@ impl Cell {
     pub(crate) fn insert(&mut self, part: Part, delta: &mut CellDelta<'_>) {
         match part {
             Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
-            Part::Element { dot, element } => drop(self.rest_mut().set.insert(dot, element, delta)),
+            Part::Element { dot, element } => drop(self.other_kinds_mut().set.insert(dot, element, delta)),
             Part::Share { replica, run, floor } => {
-                self.rest_mut().counter.join(replica, Share { run, floor }, delta);
+                self.other_kinds_mut().counter.join(replica, Share { run, floor }, delta);
             }
-            Part::Flag { dot } => self.rest_mut().flag.insert(dot, delta),
-            Part::Lease { dot, lease } => self.rest_mut().leases.insert(dot, lease, delta),
+            Part::Flag { dot } => self.other_kinds_mut().flag.insert(dot, delta),
+            Part::Lease { dot, lease } => self.other_kinds_mut().leases.insert(dot, lease, delta),
         }
         self.shrink();
     }
@@ -360,7 +362,7 @@ impl Cell {
 
 /// The values of removed dots.
 #[derive(Default)]
-struct Removed {
+struct RemovedValues {
     values: Vec<Value>,
     elements: Vec<Value>,
     flag: bool,

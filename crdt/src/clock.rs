@@ -38,28 +38,28 @@ use track::Track;
 pub struct Clock {
     /// Copy-on-write: all peers that are in sync share this allocation, and most other peers' clocks share most nodes'
     /// generations.
-    nodes: Arc<Nodes>,
+    nodes: Arc<GenerationsByNode>,
 }
 
 /// Nodes in ascending order, each with at least one generation. A vector, because clocks are often compared and
 /// copied as a whole, while new nodes and generations are rare.
-type Nodes = Vec<(NodeId, Arc<Generations>)>;
+type GenerationsByNode = Vec<(NodeId, Arc<Generations>)>;
 
 /// The generations of a node that wrote, ascending, each with at least one covered dot (except between
 /// [`Clock::reserve`] and [`Clock::drop_empty`]).
 type Generations = Vec<(Generation, Track)>;
 
-fn node_at(nodes: &Nodes, node: NodeId) -> Result<usize, usize> {
+fn search_node(nodes: &GenerationsByNode, node: NodeId) -> Result<usize, usize> {
     nodes.binary_search_by(|(other, _)| other.cmp(&node))
 }
 
-fn generation_at(generations: &Generations, generation: Generation) -> Result<usize, usize> {
+fn search_generation(generations: &Generations, generation: Generation) -> Result<usize, usize> {
     generations.binary_search_by(|(other, _)| other.cmp(&generation))
 }
 
 /// Returns the generations of a node, and inserts an empty list if the node is new.
-fn generations_mut(nodes: &mut Nodes, node: NodeId) -> &mut Generations {
-    let at = node_at(nodes, node).unwrap_or_else(|at| {
+fn generations_mut(nodes: &mut GenerationsByNode, node: NodeId) -> &mut Generations {
+    let at = search_node(nodes, node).unwrap_or_else(|at| {
         nodes.insert(at, (node, Arc::default()));
         at
     });
@@ -67,9 +67,9 @@ fn generations_mut(nodes: &mut Nodes, node: NodeId) -> &mut Generations {
 }
 
 /// The track of a replica, created if missing; the caller must cover a dot in it.
-fn track_mut(nodes: &mut Nodes, replica: ReplicaId) -> &mut Track {
+fn track_mut(nodes: &mut GenerationsByNode, replica: ReplicaId) -> &mut Track {
     let generations = generations_mut(nodes, replica.node);
-    let at = generation_at(generations, replica.generation).unwrap_or_else(|at| {
+    let at = search_generation(generations, replica.generation).unwrap_or_else(|at| {
         generations.insert(at, (replica.generation, Track::default()));
         at
     });
@@ -94,7 +94,7 @@ fn merge_generations(ours: &mut Generations, theirs: &Generations) {
 }
 
 /// Groups ascending tracks by node.
-fn grouped(tracks: Vec<(ReplicaId, Track)>) -> Arc<Nodes> {
+fn group_tracks_by_node(tracks: Vec<(ReplicaId, Track)>) -> Arc<GenerationsByNode> {
     let mut nodes: Vec<(NodeId, Generations)> = Vec::new();
     for (ReplicaId { node, generation }, track) in tracks {
         match nodes.last_mut() {
@@ -150,8 +150,8 @@ impl Clock {
     }
 
     fn track(&self, replica: ReplicaId) -> Option<&Track> {
-        let generations = &self.nodes[node_at(&self.nodes, replica.node).ok()?].1;
-        generation_at(generations, replica.generation).ok().map(|at| &generations[at].1)
+        let generations = &self.nodes[search_node(&self.nodes, replica.node).ok()?].1;
+        search_generation(generations, replica.generation).ok().map(|at| &generations[at].1)
     }
 
     fn tracks(&self) -> impl Iterator<Item = (ReplicaId, &Track)> {
@@ -166,7 +166,7 @@ impl Clock {
     }
 
     /// Whether all entries of a replica's run have been applied, and not only the last one.
-    pub(crate) fn covers_run(&self, replica: ReplicaId, run: Run) -> bool {
+    pub(crate) fn covers_increment_run(&self, replica: ReplicaId, run: Run) -> bool {
         self.track(replica).is_some_and(|track| track.covers_all(run.start, run.last))
     }
 
@@ -196,9 +196,9 @@ impl Clock {
         if Arc::ptr_eq(&self.nodes, &other.nodes) {
             return;
         }
-        let mut new = Nodes::new();
+        let mut new = GenerationsByNode::new();
         for (node, theirs) in &*other.nodes {
-            let Ok(at) = node_at(&self.nodes, *node) else {
+            let Ok(at) = search_node(&self.nodes, *node) else {
                 new.push((*node, theirs.clone()));
                 continue;
             };
@@ -233,7 +233,7 @@ impl Clock {
     ) -> impl Iterator<Item = (ReplicaId, RangeInclusive<u64>)> + 'a {
         // Merge join: in overlays with many writers, clocks are compared constantly.
         let is_same = Arc::ptr_eq(&self.nodes, &other.nodes);
-        let nodes: &Nodes = if is_same { const { &Vec::new() } } else { &self.nodes };
+        let nodes: &GenerationsByNode = if is_same { const { &Vec::new() } } else { &self.nodes };
         let mut others = other.nodes.iter().peekable();
         nodes.iter().flat_map(move |&(node, ref ours)| {
             while others.next_if(|(their_node, _)| *their_node < node).is_some() {}
@@ -271,7 +271,7 @@ impl Clock {
         let mut tracks: Vec<(ReplicaId, Track)> = kept.collect();
         tracks.sort_unstable_by_key(|(replica, _)| *replica);
         tracks.dedup_by_key(|(replica, _)| *replica);
-        Clock { nodes: grouped(tracks) }
+        Clock { nodes: group_tracks_by_node(tracks) }
     }
 
     /// The replicas with at least one covered dot, ascending.
@@ -301,10 +301,10 @@ impl Clock {
         if new.is_empty() {
             return;
         }
-        let new = grouped(new);
+        let new = group_tracks_by_node(new);
         let nodes = Arc::make_mut(&mut self.nodes);
         for (node, generations) in nodes.iter_mut() {
-            if let Ok(at) = node_at(&new, *node) {
+            if let Ok(at) = search_node(&new, *node) {
                 merge_generations(Arc::make_mut(generations), &new[at].1);
             }
         }
@@ -355,29 +355,30 @@ impl Clock {
 
 /// A replica's base, then each island as (counters skipped before it, counters in it). The numbers are small, and the
 /// encoding of a set is unique.
-type Encoded = (ReplicaId, u64, Vec<(u64, u64)>);
+type EncodedTrack = (ReplicaId, u64, Vec<(u64, u64)>);
 
 impl Serialize for Clock {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let tracks = self.tracks().take(CLOCK_REPLICAS_MAX);
-        let encoded = tracks.map(|(replica, track)| (replica, track.base(), track.skips(CLOCK_GAPS_MAX)));
-        encoded.collect::<Vec<Encoded>>().serialize(serializer)
+        let encoded =
+            tracks.map(|(replica, track)| (replica, track.base(), track.encoded_islands(CLOCK_GAPS_MAX)));
+        encoded.collect::<Vec<EncodedTrack>>().serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Clock {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut tracks: Vec<(ReplicaId, Track)> = Vec::new();
-        let encoded = Vec::<Encoded>::deserialize(deserializer)?;
-        for (replica, base, skips) in encoded.into_iter().take(CLOCK_REPLICAS_MAX) {
-            let track = Track::of_skips(base, skips.into_iter().take(CLOCK_GAPS_MAX));
+        let encoded = Vec::<EncodedTrack>::deserialize(deserializer)?;
+        for (replica, base, encoded_islands) in encoded.into_iter().take(CLOCK_REPLICAS_MAX) {
+            let track = Track::from_encoded_islands(base, encoded_islands.into_iter().take(CLOCK_GAPS_MAX));
             let track =
                 track.ok_or_else(|| de::Error::custom("an island of a clock is empty or out of range"))?;
             if track.last() > 0 {
                 tracks.push((replica, track));
             }
         }
-        Ok(Clock { nodes: grouped(sorted(tracks)) })
+        Ok(Clock { nodes: group_tracks_by_node(sorted(tracks)) })
     }
 }
 

@@ -112,12 +112,12 @@ mod tests {
     use crate::Op;
     use crate::tests::world::{World, add, increment, key, set, value};
 
-    fn on(condition: Condition, op: Op) -> Op {
+    fn with_condition(condition: Condition, op: Op) -> Op {
         Op::If { condition, op: Box::new(op) }
     }
 
-    fn found(world: &mut World, at: usize, condition: Condition) -> Option<Found> {
-        match world.write(at, on(condition, set("k", "new"))) {
+    fn content_if_unmet(world: &mut World, at: usize, condition: Condition) -> Option<Found> {
+        match world.write(at, with_condition(condition, set("k", "new"))) {
             Ok(_) => None,
             Err(OpError::Unmet { found, version, .. }) => {
                 assert_eq!(version, world.replicas[at].version(&key("k")));
@@ -131,18 +131,22 @@ mod tests {
     fn conditions_compare_absence_value_and_version() {
         let mut world = World::new(1);
         let register = |v: &str, values| Some(Found::Register { value: value(v), values });
-        assert_eq!(found(&mut world, 0, Condition::Value(value("new"))), Some(Found::Nothing));
-        assert_eq!(found(&mut world, 0, Condition::Version(Digest::EMPTY)), Some(Found::Nothing));
-        assert_eq!(found(&mut world, 0, Condition::Absent), None);
-        assert_eq!(found(&mut world, 0, Condition::Absent), register("new", 1));
-        assert_eq!(found(&mut world, 0, Condition::Value(value("old"))), register("new", 1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("new"))), Some(Found::Nothing));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(Digest::EMPTY)), Some(Found::Nothing));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), None);
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), register("new", 1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("old"))), register("new", 1));
 
         let version = world.replicas[0].version(&key("k")).unwrap();
-        assert_eq!(found(&mut world, 0, Condition::Value(value("new"))), None, "the same value again");
+        assert_eq!(
+            content_if_unmet(&mut world, 0, Condition::Value(value("new"))),
+            None,
+            "the same value again"
+        );
         let later = world.replicas[0].version(&key("k")).unwrap();
         assert_ne!(version, later, "it was written, if only with the same value");
-        assert_eq!(found(&mut world, 0, Condition::Version(version)), register("new", 1));
-        assert_eq!(found(&mut world, 0, Condition::Version(later)), None);
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(version)), register("new", 1));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(later)), None);
     }
 
     #[test]
@@ -155,10 +159,10 @@ mod tests {
         };
         assert_eq!(siblings.len(), 2);
         let two = Some(Found::Register { value: shown.clone(), values: 2 });
-        assert_eq!(found(&mut world, 0, Condition::Value(shown)), two);
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(shown)), two);
         let version = world.replicas[0].version(&key("k")).unwrap();
         assert_eq!(world.replicas[1].version(&key("k")), Some(version), "equal content has equal versions");
-        assert_eq!(found(&mut world, 1, Condition::Version(version)), None);
+        assert_eq!(content_if_unmet(&mut world, 1, Condition::Version(version)), None);
     }
 
     #[test]
@@ -178,12 +182,12 @@ mod tests {
         versions.sort_unstable();
         versions.dedup();
         assert_eq!(versions.len(), count);
-        assert_eq!(found(&mut world, 0, Condition::Absent), Some(Found::Counter(0)));
-        let of_set = world.write(0, on(Condition::Value(value("a")), add("s", "c"))).unwrap_err();
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), Some(Found::Counter(0)));
+        let of_set = world.write(0, with_condition(Condition::Value(value("a")), add("s", "c"))).unwrap_err();
         assert!(matches!(of_set, OpError::Unmet { found: Found::Set(2), .. }), "{of_set}");
         // A satisfied condition doesn't make an invalid operation valid.
         let version = world.replicas[0].version(&key("k")).unwrap();
-        let wrong = world.write(0, on(Condition::Version(version), set("k", "x"))).unwrap_err();
+        let wrong = world.write(0, with_condition(Condition::Version(version), set("k", "x"))).unwrap_err();
         assert!(matches!(wrong, OpError::WrongKind { .. }), "{wrong}");
     }
 }

@@ -62,7 +62,7 @@ mod tests {
     }
 
     /// Two replicas after they have exchanged these concurrent writes.
-    fn merged(writes: Vec<(Op, Op)>) -> World {
+    fn world_after_concurrent_writes(writes: Vec<(Op, Op)>) -> World {
         let mut world = World::new(2);
         for (one, other) in writes {
             world.write(0, one).unwrap();
@@ -72,7 +72,7 @@ mod tests {
         world
     }
 
-    fn listed(world: &World, after: &str) -> Vec<String> {
+    fn conflicting_keys_after(world: &World, after: &str) -> Vec<String> {
         let of = |at: usize| {
             world.replicas[at].conflicts_after(after).map(|key| key.to_string()).collect::<Vec<_>>()
         };
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn concurrent_values_and_kinds_are_conflicts_until_the_next_write() {
-        let mut world = merged(vec![
+        let mut world = world_after_concurrent_writes(vec![
             (set("note", "a"), set("note", "b")),
             (set("same", "v"), set("same", "v")),
             (increment("sum", 1), increment("sum", 2)),
@@ -90,21 +90,21 @@ mod tests {
             (field("x", "a"), field("x", "b")),
             (field("y", "a"), field("y", "b")),
         ]);
-        assert_eq!(listed(&world, ""), ["kinds", "map", "note"]);
-        assert_eq!(listed(&world, "map"), ["note"]);
+        assert_eq!(conflicting_keys_after(&world, ""), ["kinds", "map", "note"]);
+        assert_eq!(conflicting_keys_after(&world, "map"), ["note"]);
         assert!(
             matches!(world.replicas[0].conflict(&key("note")), Some((_, Conflict::Values(v))) if v.len() == 2)
         );
         world.write(0, set("note", "c")).unwrap();
         world.write(1, delete("kinds", Some(Kind::Counter))).unwrap();
         world.converge();
-        assert_eq!(listed(&world, ""), ["map"]);
+        assert_eq!(conflicting_keys_after(&world, ""), ["map"]);
     }
 
     #[test]
     fn a_register_beside_a_map_is_a_conflict_in_either_order_of_arrival() {
-        let mut world = merged(vec![(set("map", "a"), field("x", "b"))]);
-        assert_eq!(listed(&world, ""), ["map"]);
+        let mut world = world_after_concurrent_writes(vec![(set("map", "a"), field("x", "b"))]);
+        assert_eq!(conflicting_keys_after(&world, ""), ["map"]);
         let found = world.replicas[0].conflict(&key("map").field("x").unwrap());
         assert_eq!(found, Some((key("map"), Conflict::Kinds(vec![Kind::Register, Kind::Map]))));
         world.write(0, delete("map", Some(Kind::Register))).unwrap();
@@ -114,7 +114,10 @@ mod tests {
 
     #[test]
     fn conflicts_are_found_again_in_a_checkpoint() {
-        let world = merged(vec![(set("map", "a"), field("x", "b")), (set("note", "a"), set("note", "b"))]);
+        let world = world_after_concurrent_writes(vec![
+            (set("map", "a"), field("x", "b")),
+            (set("note", "a"), set("note", "b")),
+        ]);
         let before = world.replicas[0].store();
         let mut builder = crate::CellStoreBuilder::default();
         before.range(..).for_each(|(key, cell)| builder.put(key.clone(), cell.parts()));

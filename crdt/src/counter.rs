@@ -56,7 +56,7 @@ impl Counter {
 
     /// Returns the writer's run after the write `dot` adds `by`; starts a new run if the previous run was completely reset.
     /// `None` if the sum exceeds 64 bits.
-    pub(crate) fn extended(&self, dot: Dot, by: i64) -> Option<Run> {
+    pub(crate) fn run_after_increment(&self, dot: Dot, by: i64) -> Option<Run> {
         let fresh = Run { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
         let mut run = self.shares.get(&dot.replica).and_then(|share| share.run).unwrap_or(fresh);
         run.last = dot.counter;
@@ -74,7 +74,7 @@ impl Counter {
         self.join(replica, Share { run: Some(run), floor: None }, delta);
     }
 
-    pub(crate) fn join_floor(&mut self, replica: ReplicaId, floor: Run, delta: &mut CellDelta<'_>) {
+    pub(crate) fn join_reset_baseline(&mut self, replica: ReplicaId, floor: Run, delta: &mut CellDelta<'_>) {
         self.join(replica, Share { run: None, floor: Some(floor) }, delta);
     }
 
@@ -84,7 +84,7 @@ impl Counter {
     }
 
     /// Whether some replica's share has a floor (a reset) but no run of increments.
-    pub(crate) fn has_lone_floors(&self) -> bool {
+    pub(crate) fn has_baselines_without_run(&self) -> bool {
         self.shares.values().any(|share| share.run.is_none())
     }
 

@@ -7,27 +7,27 @@ use chinwag_base::Key;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(crate) struct Dirty {
+pub(crate) struct DirtyKeys {
     /// Changed keys, each once, unordered.
     keys: Vec<Key>,
     /// Changed keys whose cell is deleted.
     without_cell: BTreeSet<Key>,
 }
 
-impl Dirty {
+impl DirtyKeys {
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }
 
     /// Marks a key as changed, unless its cell `was_dirty` already.
-    pub(crate) fn touch(&mut self, key: &Key, was_dirty: bool) {
+    pub(crate) fn mark_changed(&mut self, key: &Key, was_dirty: bool) {
         if !was_dirty {
             self.keys.push(key.clone());
         }
     }
 
     /// Records that a key has a cell again. Returns whether the key is already marked as changed.
-    pub(crate) fn recreated(&mut self, key: &Key) -> bool {
+    pub(crate) fn mark_recreated(&mut self, key: &Key) -> bool {
         self.without_cell.remove(key)
     }
 

@@ -17,11 +17,11 @@ pub(crate) const NUMBER_BYTES: usize = 9;
 /// Counters are encoded as differences, so that consecutive ones cost a byte each, and each set has exactly one
 /// encoding.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Dots(Repr);
+pub struct Dots(DotsStorage);
 
 /// Storage of the dots. Most writes replace one value, so a single dot needs no allocation.
 #[derive(Clone, PartialEq, Eq)]
-enum Repr {
+enum DotsStorage {
     One(Dot),
     /// Ascending replicas with their counters. Never exactly one dot, so that equal sets have equal representations.
     Groups(Vec<(ReplicaId, Vec<u64>)>),
@@ -30,22 +30,22 @@ enum Repr {
 impl Dots {
     /// Creates an empty set of dots.
     pub const fn new() -> Self {
-        Dots(Repr::Groups(Vec::new()))
+        Dots(DotsStorage::Groups(Vec::new()))
     }
 
     /// Adds a dot. Returns whether it is new. Fastest in ascending order.
     pub fn insert(&mut self, dot: Dot) -> bool {
         let groups = match &mut self.0 {
-            Repr::One(one) if *one == dot => return false,
-            Repr::One(one) => {
-                self.0 = Repr::Groups(vec![(one.replica, vec![one.counter])]);
+            DotsStorage::One(one) if *one == dot => return false,
+            DotsStorage::One(one) => {
+                self.0 = DotsStorage::Groups(vec![(one.replica, vec![one.counter])]);
                 return self.insert(dot);
             }
-            Repr::Groups(groups) if groups.is_empty() => {
-                self.0 = Repr::One(dot);
+            DotsStorage::Groups(groups) if groups.is_empty() => {
+                self.0 = DotsStorage::One(dot);
                 return true;
             }
-            Repr::Groups(groups) => groups,
+            DotsStorage::Groups(groups) => groups,
         };
         let at = match groups.last() {
             Some((last, _)) if *last == dot.replica => Ok(groups.len() - 1),
@@ -74,14 +74,14 @@ impl Dots {
     #[inline]
     pub(crate) fn groups(&self) -> impl Iterator<Item = (ReplicaId, &[u64])> {
         let (one, groups) = match &self.0 {
-            Repr::One(dot) => (Some((dot.replica, std::slice::from_ref(&dot.counter))), &[][..]),
-            Repr::Groups(groups) => (None, groups.as_slice()),
+            DotsStorage::One(dot) => (Some((dot.replica, std::slice::from_ref(&dot.counter))), &[][..]),
+            DotsStorage::Groups(groups) => (None, groups.as_slice()),
         };
         one.into_iter().chain(groups.iter().map(|(replica, counters)| (*replica, counters.as_slice())))
     }
 
     /// Builds a set from ascending replicas with ascending counters.
-    pub(crate) fn of_groups(groups: Vec<(ReplicaId, Vec<u64>)>) -> Result<Self, &'static str> {
+    pub(crate) fn from_replica_groups(groups: Vec<(ReplicaId, Vec<u64>)>) -> Result<Self, &'static str> {
         if !groups.is_sorted_by(|(one, _), (next, _)| one < next) {
             return Err("the replicas in a set of dots are not ascending");
         }
@@ -94,16 +94,18 @@ impl Dots {
             }
         }
         Ok(match groups.as_slice() {
-            [(replica, counters)] if counters.len() == 1 => Dots(Repr::One(Dot::new(*replica, counters[0]))),
-            _ => Dots(Repr::Groups(groups)),
+            [(replica, counters)] if counters.len() == 1 => {
+                Dots(DotsStorage::One(Dot::new(*replica, counters[0])))
+            }
+            _ => Dots(DotsStorage::Groups(groups)),
         })
     }
 
     fn of(&self, replica: ReplicaId) -> &[u64] {
         match &self.0 {
-            Repr::One(dot) if dot.replica == replica => std::slice::from_ref(&dot.counter),
-            Repr::One(_) => &[],
-            Repr::Groups(groups) => {
+            DotsStorage::One(dot) if dot.replica == replica => std::slice::from_ref(&dot.counter),
+            DotsStorage::One(_) => &[],
+            DotsStorage::Groups(groups) => {
                 let at = groups.binary_search_by_key(&replica, |(replica, _)| *replica);
                 at.map_or(&[], |at| groups[at].1.as_slice())
             }
@@ -128,7 +130,7 @@ impl Dots {
 
     /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
-        matches!(&self.0, Repr::Groups(groups) if groups.is_empty())
+        matches!(&self.0, DotsStorage::Groups(groups) if groups.is_empty())
     }
 
     /// The highest counter of one replica.
@@ -177,9 +179,9 @@ impl Extend<Dot> for Dots {
 }
 
 /// Counters, each encoded as the difference to the previous one.
-struct Steps<'a>(&'a [u64]);
+struct DeltaEncodedCounters<'a>(&'a [u64]);
 
-impl Serialize for Steps<'_> {
+impl Serialize for DeltaEncodedCounters<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let before = std::iter::once(&0).chain(self.0);
         serializer.collect_seq(self.0.iter().zip(before).map(|(counter, before)| counter - before))
@@ -189,8 +191,9 @@ impl Serialize for Steps<'_> {
 impl Serialize for Dots {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut groups = serializer.serialize_seq(Some(self.groups().count()))?;
-        self.groups()
-            .try_for_each(|(replica, counters)| groups.serialize_element(&(replica, Steps(counters))))?;
+        self.groups().try_for_each(|(replica, counters)| {
+            groups.serialize_element(&(replica, DeltaEncodedCounters(counters)))
+        })?;
         groups.end()
     }
 }
@@ -210,7 +213,7 @@ impl<'de> Deserialize<'de> for Dots {
                 *step = counter;
             }
         }
-        Dots::of_groups(groups).map_err(de::Error::custom)
+        Dots::from_replica_groups(groups).map_err(de::Error::custom)
     }
 }
 
@@ -274,7 +277,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_bytes_never_panic(bytes in vec(any::<u8>(), 0..200)) {
+        fn decoding_dots_from_arbitrary_bytes_never_panics(bytes in vec(any::<u8>(), 0..200)) {
             if let Some(dots) = decode(&bytes) {
                 prop_assert_eq!(decode(&encode(&dots)), Some(dots));
             }

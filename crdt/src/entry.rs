@@ -249,7 +249,7 @@ impl Entry {
     }
 
     /// The highest counter of `replica` that this entry claims to have seen.
-    pub(crate) fn has_seen_of(&self, replica: ReplicaId) -> u64 {
+    pub(crate) fn highest_seen_counter(&self, replica: ReplicaId) -> u64 {
         let floor = match &self.effect {
             Effect::Reset { floors } => floors.get(&replica).map(|floor| floor.last),
             _ => None,
@@ -275,7 +275,7 @@ mod tests {
 
     /// With maximum numbers everywhere, where an estimate could be too low.
     #[test]
-    fn an_entrys_weight_is_a_close_upper_bound_of_its_encoded_size() {
+    fn the_size_estimate_of_an_entry_is_a_close_upper_bound_of_its_encoded_size() {
         let replica =
             |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(u64::MAX) };
         let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };

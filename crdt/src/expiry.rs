@@ -82,7 +82,7 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
     let mut longest: BTreeMap<(Kind, Option<&Value>), Option<Lease>> = BTreeMap::new();
     for (part, dot) in value.into_iter().chain(elements).chain(flags) {
         let lease = leases.get(&dot).copied();
-        longest.entry(part).and_modify(|other| *other = longer(*other, lease)).or_insert(lease);
+        longest.entry(part).and_modify(|other| *other = longer_lease(*other, lease)).or_insert(lease);
     }
     let expiry = |((kind, element), lease): ((Kind, Option<&Value>), Option<Lease>)| {
         Some(Expiry { key: key.clone(), kind, element: element.cloned(), lease: lease? })
@@ -91,7 +91,7 @@ pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<E
 }
 
 /// The longer of two leases. `None` is a write without a lease.
-fn longer(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
+fn longer_lease(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
     let end = |lease: &Lease| match lease {
         Lease::Until { unix_ms, .. } => Some(*unix_ms),
         Lease::Ephemeral => None,
@@ -106,7 +106,7 @@ mod tests {
     use crate::{Op, Term};
 
     #[test]
-    fn an_element_lasts_as_long_as_the_longest_of_its_writes() {
+    fn a_set_element_expires_with_the_longest_lease_of_its_concurrent_adds() {
         let mut world = World::new(2);
         let with_lease = |term, element| Op::Leased { term, op: Box::new(add("s", element)) };
         world.write(0, add("s", "lasting")).unwrap();

@@ -29,7 +29,7 @@ pub(crate) use index::{LeaseChange, LeaseIndex};
 use crate::delta::{CellDelta, TermBuilder};
 use crate::{Dot, Dots, Effect};
 use chinwag_base::{Digest, Key, Value};
-use index::End;
+use index::LeaseExpiry;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -110,8 +110,11 @@ impl Lease {
 pub(crate) struct Leases(BTreeMap<Dot, Lease>);
 
 /// Memory of one lease, in its cell and in the [`LeaseIndex`].
-const LEASE_BYTES: usize =
-    4 * size_of::<Dot>() + size_of::<Lease>() + 2 * size_of::<u64>() + size_of::<Key>() + size_of::<End>();
+const LEASE_BYTES: usize = 4 * size_of::<Dot>()
+    + size_of::<Lease>()
+    + 2 * size_of::<u64>()
+    + size_of::<Key>()
+    + size_of::<LeaseExpiry>();
 
 impl Leases {
     pub(crate) fn is_empty(&self) -> bool {
@@ -140,16 +143,20 @@ impl Leases {
 }
 
 /// Hidden dots that one write removes at most, so that its entry stays within the size that peers accept.
-const HIDDEN_REMOVED_MAX: usize = 4_096;
+const LEASE_EXPIRED_DOTS_PER_WRITE_MAX: usize = 4_096;
 
 /// Truncates a set of hidden dots to the number that one write may remove.
-pub(crate) fn cap_hidden_dots(dots: Dots) -> Dots {
-    if dots.len() <= HIDDEN_REMOVED_MAX { dots } else { dots.iter().take(HIDDEN_REMOVED_MAX).collect() }
+pub(crate) fn cap_lease_expired_dots(dots: Dots) -> Dots {
+    if dots.len() <= LEASE_EXPIRED_DOTS_PER_WRITE_MAX {
+        dots
+    } else {
+        dots.iter().take(LEASE_EXPIRED_DOTS_PER_WRITE_MAX).collect()
+    }
 }
 
-/// Like [`cap_hidden_dots`], but always includes `dot`.
-pub(crate) fn cap_hidden_dots_including(dots: Dots, dot: Dot) -> Dots {
-    let mut dots = cap_hidden_dots(dots);
+/// Like [`cap_lease_expired_dots`], but always includes `dot`.
+pub(crate) fn cap_lease_expired_dots_including(dots: Dots, dot: Dot) -> Dots {
+    let mut dots = cap_lease_expired_dots(dots);
     dots.insert(dot);
     dots
 }

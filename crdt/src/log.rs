@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     /// The bundle of each entry.
-    entries: BTreeMap<ReplicaId, ByCounter<Arc<Bundle>>>,
+    entries: BTreeMap<ReplicaId, DotCounterMap<Arc<Bundle>>>,
     /// The bundles in the order in which they were applied, with their positions.
     order: VecDeque<(u64, Arc<Bundle>)>,
     /// The position of the latest row of any kind.
@@ -215,20 +215,20 @@ impl Replica {
 
 /// A map from one writer's counters to items. Entries usually arrive in order, and leave from one of the two ends.
 #[derive(Debug)]
-pub(crate) struct ByCounter<T> {
+pub(crate) struct DotCounterMap<T> {
     /// Items that arrived in ascending order of counter.
     in_order: VecDeque<(u64, T)>,
     /// Items that arrived after an item with a higher counter.
     late: BTreeMap<u64, T>,
 }
 
-impl<T> Default for ByCounter<T> {
+impl<T> Default for DotCounterMap<T> {
     fn default() -> Self {
-        ByCounter { in_order: VecDeque::new(), late: BTreeMap::new() }
+        DotCounterMap { in_order: VecDeque::new(), late: BTreeMap::new() }
     }
 }
 
-impl<T> ByCounter<T> {
+impl<T> DotCounterMap<T> {
     pub(crate) fn len(&self) -> usize {
         self.in_order.len() + self.late.len()
     }

@@ -91,11 +91,11 @@ impl Op {
 
     /// The operation without conditions and lease.
     pub fn bare(&self) -> &Op {
-        self.unfold().2
+        self.split_conditions_and_lease().2
     }
 
     /// Splits the operation into its conditions, its lease duration and the innermost operation.
-    pub(crate) fn unfold(&self) -> (Vec<&Condition>, Option<Term>, &Op) {
+    pub(crate) fn split_conditions_and_lease(&self) -> (Vec<&Condition>, Option<Term>, &Op) {
         let (mut conditions, mut term, mut op) = (Vec::new(), None, self);
         loop {
             op = match op {
@@ -135,7 +135,7 @@ impl Op {
             Op::Increment { key, by } => {
                 expect_kind(key, cell, Kind::Counter)?;
                 let nothing = Default::default();
-                let run = cell.counter().unwrap_or(&nothing).extended(dot, *by);
+                let run = cell.counter().unwrap_or(&nothing).run_after_increment(dot, *by);
                 let run = run.ok_or_else(|| OpError::Overflow { key: key.clone() })?;
                 Ok((Effect::Count { run }, Dots::new()))
             }

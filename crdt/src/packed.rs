@@ -100,15 +100,15 @@ type WireKey<'a> = (u8, Cow<'a, str>);
 
 /// The most recent counters, timestamp and key, against which the next item is delta-encoded.
 #[derive(Debug)]
-struct Previous<K> {
+struct DeltaEncodingBase<K> {
     counters: Vec<u64>,
     millis: u64,
     key: K,
 }
 
-impl<K: Default> Previous<K> {
+impl<K: Default> DeltaEncodingBase<K> {
     fn for_table(table: &ReplicaTable) -> Self {
-        Previous { counters: vec![0; table.0.len()], millis: 0, key: K::default() }
+        DeltaEncodingBase { counters: vec![0; table.0.len()], millis: 0, key: K::default() }
     }
 }
 
@@ -118,12 +118,12 @@ struct Encoder<'a> {
     table: &'a ReplicaTable,
     /// The table index of the replica that was encoded last.
     at: usize,
-    last: Previous<&'a str>,
+    last: DeltaEncodingBase<&'a str>,
 }
 
 impl<'a> Encoder<'a> {
     fn new(table: &'a ReplicaTable) -> Self {
-        Encoder { table, at: 0, last: Previous::for_table(table) }
+        Encoder { table, at: 0, last: DeltaEncodingBase::for_table(table) }
     }
 
     fn replica(&mut self, replica: ReplicaId) -> u32 {
@@ -162,18 +162,18 @@ impl<'a> Encoder<'a> {
 #[derive(Debug)]
 struct Decoder {
     table: ReplicaTable,
-    last: Previous<Option<Key>>,
+    last: DeltaEncodingBase<Option<Key>>,
     remaining: usize,
 }
 
 impl Decoder {
     fn new(table: ReplicaTable) -> Self {
-        let last = Previous::for_table(&table);
+        let last = DeltaEncodingBase::for_table(&table);
         Decoder { table, last, remaining: BULK_FRAME_BYTES_MAX }
     }
 
     /// Charges a decoded item's size to the message. Fails once the total exceeds the size of a bulk frame.
-    fn weigh(&mut self, weight: usize) -> Result<(), &'static str> {
+    fn charge_decoded_bytes(&mut self, weight: usize) -> Result<(), &'static str> {
         self.remaining = self.remaining.checked_sub(weight).ok_or("it is more than a frame may have")?;
         Ok(())
     }

@@ -88,7 +88,7 @@ impl Part {
     }
 
     /// The share's replica, if this part is a counter's share with a run of increments.
-    pub(crate) fn has_run(&self) -> Option<ReplicaId> {
+    pub(crate) fn replica_with_increment_run(&self) -> Option<ReplicaId> {
         match self {
             Part::Share { replica, run: Some(_), .. } => Some(*replica),
             _ => None,

@@ -65,7 +65,7 @@ impl PendingRemovals {
     }
 
     /// Recomputes the digest.
-    pub(crate) fn recount(&self) -> Digest {
+    pub(crate) fn recompute_digest(&self) -> Digest {
         self.iter().fold(Digest::EMPTY, |sum, (dot, key)| sum + term(key, dot))
     }
 }

@@ -1,6 +1,6 @@
 //! Planning local operations against the committed cells and the staged entries.
 
-use crate::lease::cap_hidden_dots;
+use crate::lease::cap_lease_expired_dots;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
@@ -56,7 +56,7 @@ impl<'a> Preview<'a> {
         dot: Dot,
         now: Hlc,
     ) -> Result<(Vec<(Key, Plan)>, Outcome), OpError> {
-        let (conditions, term, bare) = op.unfold();
+        let (conditions, term, bare) = op.split_conditions_and_lease();
         let key = bare.key();
         for condition in conditions {
             condition.check(key, &self.subtree(key))?;
@@ -72,9 +72,9 @@ impl<'a> Preview<'a> {
                 if let Some(term) = term {
                     effect = with_lease(key, &effect, term, now)?;
                 }
-                removed.extend(self.conflicting_hidden_dots(bare).iter());
+                removed.extend(self.conflicting_lease_expired_dots(bare).iter());
                 let mut plans = vec![(key.clone(), (effect, removed))];
-                plans.extend(self.plan_hidden_removals(key));
+                plans.extend(self.plan_lease_expired_removals(key));
                 plans
             }
             _ => return Err(OpError::NotLeasable { key: key.clone() }),
@@ -101,13 +101,13 @@ impl<'a> Preview<'a> {
     }
 
     /// The dots of a key that may be deleted along with `dot`, whose lease is permanently over.
-    pub(crate) fn deletable(&mut self, key: &Key, dot: Dot) -> Dots {
-        self.cells.lease_index().deletable(self.staging.view(key, self.cells), dot)
+    pub(crate) fn deletable_leased_dots(&mut self, key: &Key, dot: Dot) -> Dots {
+        self.cells.lease_index().deletable_leased_dots(self.staging.view(key, self.cells), dot)
     }
 
     /// The dots of a key that will exist after the commit, but are hidden because their lease is over.
-    fn hidden(&mut self, key: &Key) -> Dots {
-        self.cells.lease_index().hidden(self.staging.view(key, self.cells))
+    fn lease_expired_dots(&mut self, key: &Key) -> Dots {
+        self.cells.lease_index().lease_expired_dots(self.staging.view(key, self.cells))
     }
 
     fn keys_beneath(&mut self, key: &Key) -> BTreeSet<Key> {
@@ -166,7 +166,7 @@ impl<'a> Preview<'a> {
             let shown = lease_index.shown(&target, cell);
             for live in shown.kinds().filter(|live| kind == Kind::Map || kind == *live) {
                 let (effect, mut removed) = plan_delete(live, &shown);
-                removed.extend(cap_hidden_dots(lease_index.hidden(cell)).iter());
+                removed.extend(cap_lease_expired_dots(lease_index.lease_expired_dots(cell)).iter());
                 plans.push((target.clone(), (effect, removed)));
             }
         }
@@ -177,30 +177,30 @@ impl<'a> Preview<'a> {
     }
 
     /// The dots with an ended lease that `op` must remove, so that they can't reappear beside its new value.
-    fn conflicting_hidden_dots(&mut self, op: &Op) -> Dots {
+    fn conflicting_lease_expired_dots(&mut self, op: &Op) -> Dots {
         let cell = self.staging.view(op.key(), self.cells);
-        let hidden = self.cells.lease_index().hidden(cell);
+        let hidden = self.cells.lease_index().lease_expired_dots(cell);
         let (Op::Add { element, .. } | Op::Remove { element, .. }) = op else {
-            return cap_hidden_dots(hidden);
+            return cap_lease_expired_dots(hidden);
         };
         match cell.set() {
             // A set keeps its other hidden elements, which may still be visible on other replicas.
             Some(set) if !hidden.is_empty() && set.len() < SET_ELEMENTS_MAX => {
                 let others: BTreeSet<Dot> =
                     set.iter().filter(|(_, other)| *other != element).map(|(dot, _)| dot).collect();
-                cap_hidden_dots(hidden.iter().filter(|dot| !others.contains(dot)).collect())
+                cap_lease_expired_dots(hidden.iter().filter(|dot| !others.contains(dot)).collect())
             }
-            _ => cap_hidden_dots(hidden),
+            _ => cap_lease_expired_dots(hidden),
         }
     }
 
     /// Plans writes that remove values with an ended lease from the parents and fields of `key`. If such a value reappeared,
     /// its kind would conflict.
-    fn plan_hidden_removals(&mut self, key: &Key) -> Vec<(Key, Plan)> {
+    fn plan_lease_expired_removals(&mut self, key: &Key) -> Vec<(Key, Plan)> {
         let mut keys: BTreeSet<Key> = self.keys_beneath(key);
         keys.extend(key.parents());
         let plan = |key: Key| {
-            let hidden = cap_hidden_dots(self.hidden(&key));
+            let hidden = cap_lease_expired_dots(self.lease_expired_dots(&key));
             (!hidden.is_empty()).then_some((key, (Effect::Delete, hidden)))
         };
         keys.into_iter().filter_map(plan).collect()

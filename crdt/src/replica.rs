@@ -11,7 +11,7 @@
 //! Only this file changes a replica. Its parts receive what they need as arguments, and other files read it.
 
 use crate::audit::Audit;
-use crate::lease::{LeaseAges, cap_hidden_dots_including};
+use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
 use crate::log::Log;
 use crate::op::Plan;
 use crate::preview::Preview;
@@ -212,11 +212,11 @@ impl Replica {
     /// Stages the deletion of a leased write whose ttl has elapsed or whose writer's generation has ended. Returns `None` if
     /// the write isn't deletable yet, is already removed, or has a staged removal.
     pub fn stage_expiry(&mut self, key: &Key, dot: Dot, wall: WallTime) -> Result<Option<Dot>, OpError> {
-        let over = self.preview().deletable(key, dot);
+        let over = self.preview().deletable_leased_dots(key, dot);
         if !over.contains(dot) {
             return Ok(None);
         }
-        let over = cap_hidden_dots_including(over, dot);
+        let over = cap_lease_expired_dots_including(over, dot);
         if self.staging.entries().len() >= STAGED_ENTRIES_MAX {
             return Err(OpError::Busy);
         }
@@ -355,7 +355,7 @@ impl Replica {
     /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
-        self.unsettled |= piece.has_removals_or_floors();
+        self.unsettled |= piece.has_removals_or_reset_baselines();
         if let Some(session) = &mut self.session {
             session.clock.merge(&piece.clock);
         }
@@ -457,8 +457,8 @@ impl Replica {
     /// Drops the counter floors of replicas for which `is_over` returns true, and returns the number dropped. `is_over` must
     /// ensure that the local *clock* covers everything that the replica ever wrote, and that the replica can't extend a reset
     /// run, because it has seen the resets or is gone. Both conditions are necessary (the model has a mutant for each).
-    pub fn drop_floors(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
-        self.cells.drop_floors(is_over)
+    pub fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
+        self.cells.drop_reset_baselines(is_over)
     }
 }
 
@@ -681,8 +681,8 @@ impl Replica {
     }
 
     /// Whether any counter has a floor without a run.
-    pub fn has_floors(&self) -> bool {
-        self.cells.lone_floors().next().is_some()
+    pub fn has_baselines_without_increments(&self) -> bool {
+        self.cells.baselines_without_run().next().is_some()
     }
 
     /// Number of pending removals: removed dots that haven't arrived. Zero once this replica has all writes that its peers

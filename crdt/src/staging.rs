@@ -1,7 +1,7 @@
 //! Staged entries, which readers don't see until the commit, and a preview of the cells that they will produce.
 
 use crate::delta::CellDelta;
-use crate::log::ByCounter;
+use crate::log::DotCounterMap;
 use crate::pending_removals::PendingRemovals;
 use crate::store::CellStore;
 use crate::{Bundle, Cell, Dot, Entry, Signer};
@@ -23,7 +23,7 @@ pub(crate) struct Staging {
     bytes: usize,
     /// Total number of dots that the staged entries remove.
     removed: usize,
-    by_writer: BTreeMap<ReplicaId, ByCounter<()>>,
+    by_writer: BTreeMap<ReplicaId, DotCounterMap<()>>,
     /// Number of entries, from the oldest, that are included in `by_key` and the views.
     sorted: usize,
     by_key: BTreeMap<Key, KeyEntries>,
@@ -36,18 +36,18 @@ pub(crate) struct Staging {
 struct KeyEntries {
     entries: Vec<Arc<Entry>>,
     /// The key's cell with these entries applied, computed on first use.
-    view: Option<View>,
+    view: Option<StagedCell>,
 }
 
 /// A copy of a cell with all staged entries applied.
 #[derive(Debug)]
-struct View {
+struct StagedCell {
     cell: Cell,
     /// Dots that staged entries remove. An entry with such a dot that is staged later adds no content.
     removed: BTreeSet<Dot>,
 }
 
-impl View {
+impl StagedCell {
     fn apply(&mut self, entry: &Entry, pending_removals: &PendingRemovals) {
         let is_removed =
             pending_removals.contains(entry.dot, &entry.key) || self.removed.contains(&entry.dot);
@@ -86,7 +86,7 @@ impl Staging {
 
     /// Number of staged entries of one replica.
     pub(crate) fn count_of(&self, replica: ReplicaId) -> usize {
-        self.by_writer.get(&replica).map_or(0, ByCounter::len)
+        self.by_writer.get(&replica).map_or(0, DotCounterMap::len)
     }
 
     /// The staged keys beneath a key, as of the last [`Staging::sort`].
@@ -154,7 +154,7 @@ impl Staging {
         self.sort(cells.pending_removals());
         let Some(KeyEntries { entries, view }) = self.by_key.get_mut(key) else { return cells.cell(key) };
         let view = view.get_or_insert_with(|| {
-            let mut view = View { cell: cells.cell(key).clone(), removed: BTreeSet::new() };
+            let mut view = StagedCell { cell: cells.cell(key).clone(), removed: BTreeSet::new() };
             entries.iter().for_each(|entry| view.apply(entry, cells.pending_removals()));
             view
         });

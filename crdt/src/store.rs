@@ -1,6 +1,6 @@
 //! The committed cells, with everything that is derived from them: digests, indexes and sums.
 //!
-//! Derived data is updated with each change, so its cost doesn't depend on the size of the state. `Derived::alter` is the
+//! Derived data is updated with each change, so its cost doesn't depend on the size of the state. `DerivedCellData::alter` is the
 //! only function that changes a cell, so none of it can be forgotten.
 
 mod builder;
@@ -9,7 +9,7 @@ pub use builder::CellStoreBuilder;
 
 use crate::compact_dot::Writers;
 use crate::delta::CellDelta;
-use crate::dirty::Dirty;
+use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::LeaseIndex;
 use crate::pending_removals::PendingRemovals;
@@ -28,7 +28,7 @@ const LAZY_SKETCH_CELLS_MAX: usize = 2_048;
 #[derive(Debug, Default)]
 pub(crate) struct CellStore {
     cells: BTreeMap<Key, Cell>,
-    derived: Derived,
+    derived: DerivedCellData,
     /// Number of root keys with live content, in their own cell or in a field.
     live: usize,
     /// Dots that were removed before they arrived. They belong to keys, but are stored outside the cells.
@@ -36,14 +36,14 @@ pub(crate) struct CellStore {
     /// Keys whose cells were damaged on disk.
     damaged: BTreeSet<Key>,
     /// Keys whose cells have changed since the last checkpoint.
-    dirty: Dirty,
+    dirty: DirtyKeys,
     /// Keys with several values or kinds, including values whose lease is over. Live fields beneath a key count as a kind.
     conflicts: BTreeSet<Key>,
 }
 
 /// Digests, sizes and indexes that are derived from the cells.
 #[derive(Debug, Clone, Default)]
-struct Derived {
+struct DerivedCellData {
     digest: Digest,
     bytes: usize,
     /// Number of cells that are fields.
@@ -63,7 +63,7 @@ fn overhead_bytes(key: &Key) -> usize {
     160 + key.as_str().len()
 }
 
-impl Derived {
+impl DerivedCellData {
     /// Changes a cell, and updates everything that is derived from it.
     fn alter<T>(
         &mut self,
@@ -71,7 +71,7 @@ impl Derived {
         cell: &mut Cell,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
     ) -> T {
-        let (before, was_empty, had_floors) = (cell.sum, cell.is_empty(), cell.has_lone_floors());
+        let (before, was_empty, had_floors) = (cell.sum, cell.is_empty(), cell.has_baselines_without_run());
         let mut delta = CellDelta::new(key, before, &mut self.writers);
         let result = change(cell, &mut delta);
         let CellDelta { digest, bytes_more, bytes_less, leases, .. } = delta;
@@ -89,7 +89,7 @@ impl Derived {
             }
             _ => {}
         }
-        match (had_floors, cell.has_lone_floors()) {
+        match (had_floors, cell.has_baselines_without_run()) {
             (false, true) => drop(self.floors.insert(key.clone())),
             (true, false) => drop(self.floors.remove(key)),
             _ => {}
@@ -100,9 +100,9 @@ impl Derived {
     }
 
     /// Adds the digests, sizes and indexes of another set of cells.
-    fn append(&mut self, mut other: Derived) {
+    fn append(&mut self, mut other: DerivedCellData) {
         other.index.settle();
-        let Derived { digest, bytes, fields, floors, lease_index, index, writers } = other;
+        let DerivedCellData { digest, bytes, fields, floors, lease_index, index, writers } = other;
         self.digest += digest;
         self.bytes += bytes;
         self.fields += fields;
@@ -162,7 +162,7 @@ impl CellStore {
     }
 
     /// The floors without a run, each with its key and replica.
-    pub(crate) fn lone_floors(&self) -> impl Iterator<Item = (&Key, ReplicaId, Run)> {
+    pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, Run)> {
         let shares = |key| self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
         let shares =
             self.derived.floors.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));
@@ -224,7 +224,7 @@ impl CellStore {
         let mut fresh = Cell::EMPTY;
         let cell = match &mut slot {
             Entry::Vacant(_) => {
-                fresh.is_dirty = self.dirty.recreated(key);
+                fresh.is_dirty = self.dirty.mark_recreated(key);
                 &mut fresh
             }
             Entry::Occupied(found) => found.get_mut(),
@@ -232,7 +232,7 @@ impl CellStore {
         let (was_live, had_conflict) = (cell.is_live(), cell.has_conflict());
         let result = self.derived.alter(key, cell, change);
         let (is_live, is_empty, has_conflict) = (cell.is_live(), cell.is_empty(), cell.has_conflict());
-        self.dirty.touch(key, std::mem::replace(&mut cell.is_dirty, true));
+        self.dirty.mark_changed(key, std::mem::replace(&mut cell.is_dirty, true));
         match slot {
             Entry::Vacant(vacant) if !is_empty => {
                 vacant.insert(fresh);
@@ -302,7 +302,7 @@ impl CellStore {
             Some(cell) => std::mem::replace(&mut cell.is_dirty, true),
             None => !self.dirty.deleted(key),
         };
-        self.dirty.touch(key, was_dirty);
+        self.dirty.mark_changed(key, was_dirty);
     }
 
     /// Takes all changed keys, sorted, each with the parts of its cell.
@@ -331,7 +331,7 @@ impl CellStore {
         // Building a map from a sorted list needs no search per element.
         self.cells = cells.collect();
         self.derived.append(derived);
-        self.live = if self.derived.fields == 0 { live } else { self.live_roots() };
+        self.live = if self.derived.fields == 0 { live } else { self.count_live_root_keys() };
         self.conflicts = self.find_conflicts();
         pending_removals.iter().for_each(|(dot, key)| self.pending_removals.insert(*dot, key));
         self.damaged = damaged;
@@ -354,7 +354,7 @@ impl CellStore {
     }
 
     /// Counts the live root keys. Fields directly follow their root.
-    fn live_roots(&self) -> usize {
+    fn count_live_root_keys(&self) -> usize {
         let live = self.cells.iter().filter(|(_, cell)| cell.is_live());
         let mut last = None;
         live.filter(|(key, _)| last.replace(key.root_str()) != Some(key.root_str())).count()
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_faults_are_listed() {
+    fn the_audit_lists_only_the_first_faults() {
         let one = Digest::of("test", b"1");
         let audit = audit(|store| store.cells.values_mut().for_each(|cell| cell.sum += one));
         assert_eq!((audit.faults.len(), audit.more), (16, 24));

@@ -439,7 +439,7 @@ impl State {
         let covered = self.log_position_covered_by_all();
         self.replica.cut_log(covered);
         self.replica.cut_log_to(bytes_max);
-        self.drop_floors();
+        self.drop_reset_baselines();
     }
 
     /// The log position up to which every member is known to have all entries. An unconnected member counts as having none,
@@ -466,17 +466,18 @@ impl State {
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }
 
-    /// Drops the counter-reset markers (floors) of replicas that can't deliver an increment from before the reset any more: this
+    /// Drops the counter-reset baselines of replicas that can't deliver an increment from before the reset any more: this
     /// node, or the current generation of a peer that is in sync. Markers of earlier generations stay, because a long-absent
     /// member may still have writes of those generations.
-    fn drop_floors(&mut self) {
-        if !self.replica.has_floors() {
+    fn drop_reset_baselines(&mut self) {
+        if !self.replica.has_baselines_without_increments() {
             return;
         }
         let in_sync = self.peers.iter().filter(|(_, peer)| self.is_in_sync(peer));
         let over: BTreeSet<_> = in_sync.filter_map(|(id, peer)| Some((*id, peer.generation()?))).collect();
         let me = self.replica.me();
-        self.replica
-            .drop_floors(|replica| replica == me || over.contains(&(replica.node, replica.generation)));
+        self.replica.drop_reset_baselines(|replica| {
+            replica == me || over.contains(&(replica.node, replica.generation))
+        });
     }
 }

@@ -2,7 +2,7 @@
 //! takes about 13 bytes instead of 45.
 
 use super::track::Track;
-use super::{Clock, grouped, sorted};
+use super::{Clock, group_tracks_by_node, sorted};
 use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX};
 use chinwag_base::{Generation, NodeId, ReplicaId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -19,7 +19,7 @@ pub fn serialize<S: Serializer>(clock: &Clock, serializer: S) -> Result<S::Ok, S
             nodes.push((node, Vec::new()));
             before = 0;
         }
-        let item = (generation.get() - before, track.base(), track.skips(CLOCK_GAPS_MAX));
+        let item = (generation.get() - before, track.base(), track.encoded_islands(CLOCK_GAPS_MAX));
         before = generation.get();
         nodes.last_mut().expect("a node, because one was put there").1.push(item);
     }
@@ -31,8 +31,8 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Clock, 
     let mut tracks = Vec::new();
     for (node, generations) in Vec::<(NodeId, Vec<WireTrack>)>::deserialize(deserializer)? {
         let mut before = 0_u64;
-        for (more, base, skips) in generations.into_iter().take(CLOCK_REPLICAS_MAX - tracks.len()) {
-            let track = Track::of_skips(base, skips.into_iter().take(CLOCK_GAPS_MAX));
+        for (more, base, encoded_islands) in generations.into_iter().take(CLOCK_REPLICAS_MAX - tracks.len()) {
+            let track = Track::from_encoded_islands(base, encoded_islands.into_iter().take(CLOCK_GAPS_MAX));
             let (Some(track), Some(generation)) = (track, before.checked_add(more)) else {
                 return Err(de::Error::custom("an island or a generation of a clock is out of range"));
             };
@@ -42,5 +42,5 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Clock, 
             }
         }
     }
-    Ok(Clock { nodes: grouped(sorted(tracks)) })
+    Ok(Clock { nodes: group_tracks_by_node(sorted(tracks)) })
 }

@@ -69,7 +69,7 @@ fn a_clock_tracks_gaps_until_the_missing_dots_arrive() {
 }
 
 #[test]
-fn finished_generations_take_few_bytes() {
+fn finished_generations_take_few_bytes_in_a_clock() {
     assert_eq!(size_of::<(Generation, Track)>(), 24);
     let mut clock = Clock::new();
     let of =
@@ -88,7 +88,7 @@ fn finished_generations_take_few_bytes() {
 }
 
 #[test]
-fn an_insert_copies_only_the_writers_part_of_a_shared_clock() {
+fn inserting_a_dot_into_a_shared_clock_copies_only_its_nodes_generations() {
     let mut clock = clock_of(&[(1, 1), (2, 1), (3, 1)]);
     let peer = clock.clone();
     clock.insert(Dot::new(replica_id(2), 2));
@@ -188,7 +188,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_never_panic(bytes in vec(any::<u8>(), 0..200)) {
+    fn decoding_a_clock_from_arbitrary_bytes_never_panics(bytes in vec(any::<u8>(), 0..200)) {
         if let Some(clock) = decode(&bytes) {
             prop_assert_eq!(decode(&encode(&clock)), Some(clock));
         }
@@ -212,9 +212,11 @@ fn clock_of_generations(dots: &[(u8, u64)]) -> Clock {
 }
 
 /// Whether the clock is in canonical form: nodes and generations ascending, and none of them empty.
-fn is_normal(clock: &Clock) -> bool {
+fn is_canonical(clock: &Clock) -> bool {
     let is_track = |track: &Track| {
-        track.last() > 0 && Track::of_skips(track.base(), track.skips(usize::MAX)).as_ref() == Some(track)
+        track.last() > 0
+            && Track::from_encoded_islands(track.base(), track.encoded_islands(usize::MAX)).as_ref()
+                == Some(track)
     };
     clock.nodes.is_sorted_by(|(one, _), (next, _)| one < next)
         && clock.nodes.iter().all(|(_, generations)| {
@@ -234,10 +236,10 @@ proptest! {
     ) {
         let (clock, other) = (clock_of_generations(&dots), clock_of_generations(&others));
         let (here, there) = (all(&clock), all(&other));
-        prop_assert!(is_normal(&clock));
+        prop_assert!(is_canonical(&clock));
         let mut merged = clock.clone();
         merged.merge(&other);
-        prop_assert!(is_normal(&merged));
+        prop_assert!(is_canonical(&merged));
         prop_assert_eq!(all(&merged), here.union(&there).copied().collect::<BTreeSet<_>>());
         let lacking: BTreeSet<_> = clock.minus(&other).flat_map(|(r, range)| range.map(move |c| (r, c))).collect();
         prop_assert_eq!(lacking, here.difference(&there).copied().collect());
@@ -245,7 +247,7 @@ proptest! {
         let picked: BTreeSet<ReplicaId> = picks.iter().map(|&pick| nth_replica(pick)).collect();
         let others = clock.replicas().filter(|replica| !picked.contains(replica));
         let (only, rest) = (clock.only(picked.iter().copied()), clock.only(others));
-        prop_assert!(is_normal(&only) && is_normal(&rest));
+        prop_assert!(is_canonical(&only) && is_canonical(&rest));
         let (in_only, in_rest): (BTreeSet<_>, BTreeSet<_>) = here.iter().partition(|(r, _)| picked.contains(r));
         prop_assert_eq!((all(&only), all(&rest)), (in_only, in_rest));
         prop_assert_eq!(only.digest() + rest.digest(), clock.digest());
@@ -259,7 +261,7 @@ proptest! {
         }
         expected.drop_empty();
         one_by_one.drop_empty();
-        prop_assert!(is_normal(&expected) && expected == one_by_one && expected.digest() == one_by_one.digest());
+        prop_assert!(is_canonical(&expected) && expected == one_by_one && expected.digest() == one_by_one.digest());
         let may_be: BTreeSet<_> = here.into_iter().chain(there.into_iter().filter(|(r, _)| picked.contains(r))).collect();
         prop_assert!(all(&expected).is_subset(&may_be) && (!is_complete || all(&expected) == may_be));
         prop_assert!(picked.iter().all(|r| expected.gaps_of(*r) <= gaps_max || other.last(*r) == 0));

@@ -136,7 +136,7 @@ impl Track {
     }
 
     /// The first `max` islands, each as (counters skipped before it, counters in it).
-    pub(super) fn skips(&self, max: usize) -> Vec<(u64, u64)> {
+    pub(super) fn encoded_islands(&self, max: usize) -> Vec<(u64, u64)> {
         let mut last = self.base;
         let skip = |(start, end)| {
             let skip = (start - last - 1, end - start + 1);
@@ -148,10 +148,13 @@ impl Track {
 
     /// Builds a track from a base and islands, each as (counters skipped before it, counters in it). `None` if an
     /// island is empty or exceeds the highest counter.
-    pub(super) fn of_skips(base: u64, skips: impl IntoIterator<Item = (u64, u64)>) -> Option<Self> {
+    pub(super) fn from_encoded_islands(
+        base: u64,
+        encoded_islands: impl IntoIterator<Item = (u64, u64)>,
+    ) -> Option<Self> {
         let mut track = Track { base, islands: None };
         let mut last = base;
-        for (skipped, length) in skips {
+        for (skipped, length) in encoded_islands {
             let start = last.checked_add(skipped)?.checked_add(1)?;
             let end = start.checked_add(length.checked_sub(1)?)?;
             track.insert(start, end);

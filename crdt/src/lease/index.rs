@@ -28,7 +28,7 @@ pub(crate) struct LeaseIndex {
     /// The generation of each node that is a member.
     present: BTreeMap<NodeId, Generation>,
     /// The leases that end at a point in time (all but the ephemeral leases).
-    ends: BTreeMap<Dot, End>,
+    ends: BTreeMap<Dot, LeaseExpiry>,
     /// The leases of `ends`, sorted by their wall-clock end.
     until: BTreeSet<(u64, Dot)>,
     /// The leases of `ends` with their keys, sorted by when their ttl elapses.
@@ -44,14 +44,14 @@ pub(crate) struct LeaseIndex {
 
 /// When a lease is over at this replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct End {
+pub(super) struct LeaseExpiry {
     /// The lease's end in milliseconds since 1970, by the writer's wall clock.
     until: u64,
     arrived: Uptime,
     ttl_ms: u64,
 }
 
-impl End {
+impl LeaseExpiry {
     fn due(&self) -> Uptime {
         self.arrived.plus_ms(self.ttl_ms)
     }
@@ -63,22 +63,22 @@ const CLOCK_JITTER_MS: u64 = 1_000;
 impl LeaseIndex {
     pub(crate) fn record(&mut self, key: &Key, changes: &[LeaseChange]) {
         for &LeaseChange { dot, lease, is_added } in changes {
-            let was_over = self.is_over(dot, lease);
+            let was_over = self.is_lease_over(dot, lease);
             match (lease, is_added) {
                 (Lease::Until { unix_ms: until, ttl_ms }, true) => {
-                    self.insert(dot, key.clone(), End { until, arrived: self.uptime, ttl_ms });
+                    self.insert(dot, key.clone(), LeaseExpiry { until, arrived: self.uptime, ttl_ms });
                 }
                 (Lease::Until { .. }, false) => self.remove(dot),
                 (Lease::Ephemeral, true) => drop(self.ephemeral.insert(dot, key.clone())),
                 (Lease::Ephemeral, false) => drop(self.ephemeral.remove(&dot)),
             }
-            if was_over || self.is_over(dot, lease) {
+            if was_over || self.is_lease_over(dot, lease) {
                 self.mark_hidden_or_shown(key);
             }
         }
     }
 
-    fn insert(&mut self, dot: Dot, key: Key, end: End) {
+    fn insert(&mut self, dot: Dot, key: Key, end: LeaseExpiry) {
         // A malicious member may use one dot for several keys.
         self.remove(dot);
         self.ends.insert(dot, end);
@@ -110,7 +110,8 @@ impl LeaseIndex {
     /// Sets the wall-clock time to `now`, and records the keys whose leases thereby end or become valid again.
     pub(crate) fn pass_time(&mut self, now: u64) {
         if now > self.now || self.now - now > CLOCK_JITTER_MS {
-            let [from, to] = [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), FIRST));
+            let [from, to] =
+                [self.now.min(now), self.now.max(now)].map(|at| (at.saturating_add(1), LOWEST_DOT));
             for (_, dot) in self.until.range(from..to) {
                 if let Some(key) = self.ends.get(dot).and_then(|end| self.due.get(&(end.due(), *dot))) {
                     self.hidden_or_shown.entry(key.clone()).or_default();
@@ -122,7 +123,8 @@ impl LeaseIndex {
 
     pub(crate) fn pass_uptime(&mut self, uptime: Uptime) {
         if uptime > self.uptime {
-            let elapsed = self.due.range((self.uptime, FIRST)..).take_while(|((due, _), _)| *due <= uptime);
+            let elapsed =
+                self.due.range((self.uptime, LOWEST_DOT)..).take_while(|((due, _), _)| *due <= uptime);
             for ((_, dot), key) in elapsed {
                 if self.elapsed.insert(*dot) {
                     self.hidden_or_shown.entry(key.clone()).or_default();
@@ -160,7 +162,7 @@ impl LeaseIndex {
         self.present.get(&writer.node) == Some(&writer.generation)
     }
 
-    fn is_over(&self, dot: Dot, lease: Lease) -> bool {
+    fn is_lease_over(&self, dot: Dot, lease: Lease) -> bool {
         match lease {
             Lease::Until { unix_ms, .. } => unix_ms <= self.now || self.elapsed.contains(&dot),
             Lease::Ephemeral => !self.is_present(dot.replica),
@@ -168,13 +170,13 @@ impl LeaseIndex {
     }
 
     /// The dots of a cell that readers don't see because their lease is over.
-    pub(crate) fn hidden(&self, cell: &Cell) -> Dots {
-        cell.leases().filter(|(dot, lease)| self.is_over(*dot, *lease)).map(|(dot, _)| dot).collect()
+    pub(crate) fn lease_expired_dots(&self, cell: &Cell) -> Dots {
+        cell.leases().filter(|(dot, lease)| self.is_lease_over(*dot, *lease)).map(|(dot, _)| dot).collect()
     }
 
     /// The dots of a cell that one write may delete together with `dot`, whose lease is permanently over. These are all dots
     /// with an elapsed ttl and, if `dot` is ephemeral and its writer is gone, that writer's other ephemeral dots.
-    pub(crate) fn deletable(&self, cell: &Cell, dot: Dot) -> Dots {
+    pub(crate) fn deletable_leased_dots(&self, cell: &Cell, dot: Dot) -> Dots {
         let writer = self
             .ephemeral
             .contains_key(&dot)
@@ -188,7 +190,7 @@ impl LeaseIndex {
     }
 
     /// When the value of `dot` will be hidden, by this replica's wall clock: at `until`, or earlier if its ttl elapses first.
-    fn hidden_at(&self, dot: Dot, until: u64) -> u64 {
+    fn local_expiry_ms(&self, dot: Dot, until: u64) -> u64 {
         let left = self.ends.get(&dot).filter(|_| self.now > 0).map(|end| end.due().since(self.uptime));
         let due = left.map(|left| self.now.saturating_add(left.as_millis() as u64));
         due.filter(|due| due.saturating_add(CLOCK_JITTER_MS) < until).unwrap_or(until)
@@ -196,31 +198,31 @@ impl LeaseIndex {
 
     /// A cell as readers see it: without the dots whose lease is over.
     pub(crate) fn shown<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
-        without_leased(key, cell, |dot, lease| self.is_over(dot, lease))
+        without_leased(key, cell, |dot, lease| self.is_lease_over(dot, lease))
     }
 
     /// A cell without its ephemeral values, and without the dots whose lease is over.
     pub(crate) fn shown_without_ephemeral<'a>(&self, key: &Key, cell: &'a Cell) -> Cow<'a, Cell> {
-        without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_over(dot, lease))
+        without_leased(key, cell, |dot, lease| lease == Lease::Ephemeral || self.is_lease_over(dot, lease))
     }
 
     /// Returns `lease` with its end set to the time at which this replica will hide the value.
     pub(crate) fn by_local_clock(&self, dot: Dot, lease: Lease) -> Lease {
         match lease {
             Lease::Until { unix_ms, ttl_ms } => {
-                Lease::Until { unix_ms: self.hidden_at(dot, unix_ms), ttl_ms }
+                Lease::Until { unix_ms: self.local_expiry_ms(dot, unix_ms), ttl_ms }
             }
             Lease::Ephemeral => Lease::Ephemeral,
         }
     }
 
     pub(crate) fn next_expiry(&self) -> Option<WallTime> {
-        let from = (self.now.saturating_add(1), FIRST);
+        let from = (self.now.saturating_add(1), LOWEST_DOT);
         self.until.range(from..).next().map(|(unix_ms, _)| WallTime::from_unix_ms(*unix_ms))
     }
 
     pub(crate) fn next_due(&self) -> Option<Uptime> {
-        let from = (self.uptime + Duration::from_nanos(1), FIRST);
+        let from = (self.uptime + Duration::from_nanos(1), LOWEST_DOT);
         self.due.range(from..).next().map(|((due, _), _)| *due)
     }
 
@@ -242,7 +244,7 @@ impl LeaseIndex {
             match lease {
                 Lease::Until { unix_ms: until, ttl_ms } => {
                     let arrived = self.ends.get(&dot).map_or(Uptime::ZERO, |end| end.arrived);
-                    rebuilt.insert(dot, key.clone(), End { until, arrived, ttl_ms });
+                    rebuilt.insert(dot, key.clone(), LeaseExpiry { until, arrived, ttl_ms });
                 }
                 Lease::Ephemeral => drop(rebuilt.ephemeral.insert(dot, key.clone())),
             }
@@ -260,4 +262,4 @@ fn without_leased<'a>(key: &Key, cell: &'a Cell, is_out: impl Fn(Dot, Lease) -> 
 }
 
 /// Sorts before every valid dot.
-const FIRST: Dot = Dot::new(ReplicaId::ZERO, 0);
+const LOWEST_DOT: Dot = Dot::new(ReplicaId::ZERO, 0);

@@ -63,7 +63,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Arc
     let mut entries = Vec::new();
     let heads: Vec<WireHeader> = super::read(deserializer, |decoder, wire: WireEntry<'_>| {
         let entry = decoder.entry(wire)?;
-        decoder.weigh(entry.weight())?;
+        decoder.charge_decoded_bytes(entry.weight())?;
         if entries.len() == CHUNK_ENTRIES_MAX {
             // Each entry may have its own signature, which takes some fifty microseconds to check.
             return Err("it has more entries than a chunk");
@@ -184,7 +184,7 @@ impl Decoder {
             removed.push((replica, counters.collect::<Result<_, &'static str>>()?));
             wire = after;
         }
-        Dots::of_groups(removed)
+        Dots::from_replica_groups(removed)
     }
 }
 
@@ -192,11 +192,11 @@ impl Decoder {
 /// the rest of the list.
 #[expect(clippy::type_complexity, reason = "it is taken apart at once")]
 fn split_first_group(wire: &[i64]) -> Result<Option<((u32, &[i64]), &[i64])>, &'static str> {
-    const SHORT: &str = "a set of dots ends too soon";
+    const TRUNCATED_DOTS_ERROR: &str = "a set of dots ends too soon";
     let [index, count, rest @ ..] = wire else {
-        return if wire.is_empty() { Ok(None) } else { Err(SHORT) };
+        return if wire.is_empty() { Ok(None) } else { Err(TRUNCATED_DOTS_ERROR) };
     };
     let index = u32::try_from(*index).map_err(|_| "a replica that was not named")?;
     let steps = usize::try_from(*count).ok().and_then(|count| rest.split_at_checked(count));
-    steps.map(|(steps, after)| Some(((index, steps), after))).ok_or(SHORT)
+    steps.map(|(steps, after)| Some(((index, steps), after))).ok_or(TRUNCATED_DOTS_ERROR)
 }

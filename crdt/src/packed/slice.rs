@@ -44,13 +44,13 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Slice, 
         match wire {
             WirePart::Cell { key } => {
                 let key = decoder.key(key)?;
-                decoder.weigh(CELL_HEAD_BYTES + key.as_str().len())?;
+                decoder.charge_decoded_bytes(CELL_HEAD_BYTES + key.as_str().len())?;
                 finish_cell(&mut cells, &mut parts);
                 cells.push((key, Vec::new()));
             }
             part => {
                 let part = decoder.part(part)?;
-                decoder.weigh(part.weight())?;
+                decoder.charge_decoded_bytes(part.weight())?;
                 if cells.is_empty() {
                     return Err("a part of no cell");
                 }

@@ -56,7 +56,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     vec(any::<u8>(), 0..20).prop_map(|bytes| Value::new(bytes).unwrap())
 }
 
-fn any_run() -> impl Strategy<Value = Run> {
+fn any_increment_run() -> impl Strategy<Value = Run> {
     [any_number(), any_number(), any_number(), any_number()].prop_map(|[start, last, plus, minus]| Run {
         start,
         last,
@@ -84,8 +84,8 @@ fn any_effect() -> impl Strategy<Value = Effect> {
         Just(Effect::Enable),
         any_value().prop_map(|value| Effect::Set { value }),
         any_value().prop_map(|element| Effect::Add { element }),
-        any_run().prop_map(|run| Effect::Count { run }),
-        btree_map(any_replica(), any_run(), 0..4).prop_map(|floors| Effect::Reset { floors }),
+        any_increment_run().prop_map(|run| Effect::Count { run }),
+        btree_map(any_replica(), any_increment_run(), 0..4).prop_map(|floors| Effect::Reset { floors }),
         (content, any_lease()).prop_map(|(content, lease)| Effect::Leased { content, lease }),
     ]
 }
@@ -109,20 +109,20 @@ fn any_bundle() -> impl Strategy<Value = Arc<Bundle>> {
 }
 
 /// Consecutive entries in full bundles.
-fn bundled(entries: Vec<Entry>) -> Bundles {
+fn into_full_bundles(entries: Vec<Entry>) -> Bundles {
     let entries: Vec<Arc<Entry>> = entries.into_iter().map(Arc::new).collect();
     let bundle = |some: &[Arc<Entry>]| Bundle::new(some.to_vec(), Signature::from_bytes([7; 64])).unwrap();
     Bundles(entries.chunks(BUNDLE_ENTRIES_MAX).map(|some| Arc::new(bundle(some))).collect())
 }
 
 /// The headers of bundles that contain `entries` entries in total, at most `of_each` per bundle.
-fn heads(entries: usize, of_each: usize) -> Vec<(u8, Signature)> {
+fn bundle_headers(entries: usize, of_each: usize) -> Vec<(u8, Signature)> {
     let len = |from: usize| (entries - from).min(of_each) as u8;
     (0..entries).step_by(of_each).map(|from| (len(from), Signature::from_bytes([7; 64]))).collect()
 }
 
 fn any_part() -> impl Strategy<Value = Part> {
-    let run = || prop::option::of(any_run());
+    let run = || prop::option::of(any_increment_run());
     prop_oneof![
         (any_dot(), any_hlc(), any_value()).prop_map(|(dot, hlc, value)| Part::Sibling { dot, hlc, value }),
         (any_dot(), any_value()).prop_map(|(dot, element)| Part::Element { dot, element }),
@@ -138,7 +138,7 @@ fn any_slice() -> impl Strategy<Value = Slice> {
 
 /// Truncates the encoding of `value`, and separately changes one of its bytes. The truncated input must be refused; the
 /// changed input must be refused or round-trip without growing.
-fn damaged<T>(value: &T, at: prop::sample::Index, to: u8) -> Result<(), TestCaseError>
+fn check_damaged_encodings<T>(value: &T, at: prop::sample::Index, to: u8) -> Result<(), TestCaseError>
 where
     T: Serialize + serde::de::DeserializeOwned + PartialEq + fmt::Debug,
 {
@@ -164,7 +164,7 @@ proptest! {
         // The 9 extra bytes are the lengths of the replica table, the list of bundles and the list of entries.
         prop_assert!(bytes.len() <= weight + 9, "{} {weight}", bytes.len());
         prop_assert_eq!(decode::<Bundles>(&bytes), Ok(all.clone()));
-        damaged(&all, at, to)?;
+        check_damaged_encodings(&all, at, to)?;
     }
 
     #[test]
@@ -173,7 +173,7 @@ proptest! {
         let bytes = codec::encode(&slice);
         prop_assert!(bytes.len() <= weight, "{} {weight}", bytes.len());
         prop_assert_eq!(decode::<Cells>(&bytes), Ok(slice.clone()));
-        damaged(&slice, at, to)?;
+        check_damaged_encodings(&slice, at, to)?;
     }
 
     #[test]
@@ -192,7 +192,7 @@ proptest! {
 
     #[test]
     fn hostile_bytes_are_refused_or_round_trip(bytes in vec(prop_oneof![any::<u8>(), 0..4_u8], 0..80)) {
-        fn try_as<T: Serialize + serde::de::DeserializeOwned + PartialEq + fmt::Debug>(
+        fn check_round_trip_if_decodable<T: Serialize + serde::de::DeserializeOwned + PartialEq + fmt::Debug>(
             bytes: &[u8],
         ) -> Result<(), TestCaseError> {
             if let Ok(value) = decode::<T>(bytes) {
@@ -202,15 +202,15 @@ proptest! {
             }
             Ok(())
         }
-        try_as::<Bundles>(&bytes)?;
-        try_as::<Cells>(&bytes)?;
-        try_as::<Ids>(&bytes)?;
+        check_round_trip_if_decodable::<Bundles>(&bytes)?;
+        check_round_trip_if_decodable::<Cells>(&bytes)?;
+        check_round_trip_if_decodable::<Ids>(&bytes)?;
     }
 }
 
 /// The worst case: every number has its maximum value, and the replica table is large.
 #[test]
-fn weight_bounds_the_encoded_size_even_with_maximal_numbers() {
+fn the_size_estimate_bounds_the_encoded_size_even_with_maximal_numbers() {
     let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
     let names = |from: u64| (from..from + 300).map(|n| replica((n % 256) as u8, u64::MAX - n * n));
     let entry = |n: u64, effect| Entry {
@@ -257,7 +257,7 @@ fn replica_ids_and_key_prefixes_are_encoded_once_per_message() {
         effect: Effect::Set { value: Value::new(*b"hello").unwrap() },
         removed: Dots::from_iter([Dot::new(replica(2, 1 << 60), 7 + n)]),
     };
-    let bytes = |count| codec::encode(&bundled((0..count).map(entry).collect())).len();
+    let bytes = |count| codec::encode(&into_full_bundles((0..count).map(entry).collect())).len();
     // The first entry pays for a signature, two replica ids and a whole key.
     assert!(bytes(1) < 66 + 45 + 45 + 45, "{}", bytes(1));
     // Bytes per further entry: dot 2, time 2, key 3, value 7, removed dot 4. The 65 bytes are a second signature.
@@ -282,7 +282,8 @@ fn a_small_frame_does_not_decode_into_a_large_message() {
 
     let enable = [0, 2, 0, 0, 0, 1, b'k', 6, 0];
     let entries = |count: usize| {
-        let mut bytes = codec::encode(&(table.clone(), heads(count, BUNDLE_ENTRIES_MAX), count as u64));
+        let mut bytes =
+            codec::encode(&(table.clone(), bundle_headers(count, BUNDLE_ENTRIES_MAX), count as u64));
         bytes.extend(enable.repeat(count));
         bytes
     };
@@ -300,7 +301,7 @@ fn invalid_encodings_are_refused() {
     type WireEntry = (WireDot, WireHlc, (u8, &'static str), u32, Vec<i64>);
     let entry = |dot, hlc, key, removed| -> WireEntry { (dot, hlc, key, 0, removed) };
     let read = |names: WireTable, entries: Vec<WireEntry>| {
-        decode::<Bundles>(&codec::encode(&(names, heads(entries.len(), 1), entries)))
+        decode::<Bundles>(&codec::encode(&(names, bundle_headers(entries.len(), 1), entries)))
     };
     let one = || vec![(id, vec![1_u64])];
     let good = || entry(first, (5, 0), (0, "k"), vec![0, 1, 1]);
@@ -336,18 +337,24 @@ fn invalid_encodings_are_refused() {
     // A reset's floors must be ascending and name replicas of the table.
     let reset = |floors: Vec<(u32, [u64; 4])>| {
         let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, floors), Vec::<i64>::new());
-        decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], heads(1, 1), vec![wire])))
+        decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], bundle_headers(1, 1), vec![wire])))
     };
     assert!(reset(vec![(0, [1; 4]), (1, [1; 4])]).is_ok());
     assert!(reset(vec![(1, [1; 4]), (0, [1; 4])]).is_err() && reset(vec![(2, [1; 4])]).is_err());
     // Bundle headers must match the number of entries that follow, and a bundle's entries must be consecutive.
     let next = |step| entry((0, step), (0, 0), (0, "k"), vec![]);
-    let with = |heads: Vec<(u8, Signature)>, entries: Vec<WireEntry>| {
-        decode::<Bundles>(&codec::encode(&(one(), heads, entries))).is_ok()
+    let with = |bundle_headers: Vec<(u8, Signature)>, entries: Vec<WireEntry>| {
+        decode::<Bundles>(&codec::encode(&(one(), bundle_headers, entries))).is_ok()
     };
-    assert!(with(heads(2, 2), vec![next(1), next(1)]) && !with(heads(2, 2), vec![next(1), next(2)]));
-    assert!(!with(heads(1, 1), vec![next(1), next(1)]) && !with(heads(3, 1), vec![next(1), next(1)]));
-    assert!(!with(heads(3, 3), vec![next(1), next(1)]), "one entry is missing");
+    assert!(
+        with(bundle_headers(2, 2), vec![next(1), next(1)])
+            && !with(bundle_headers(2, 2), vec![next(1), next(2)])
+    );
+    assert!(
+        !with(bundle_headers(1, 1), vec![next(1), next(1)])
+            && !with(bundle_headers(3, 1), vec![next(1), next(1)])
+    );
+    assert!(!with(bundle_headers(3, 3), vec![next(1), next(1)]), "one entry is missing");
     let flag = codec::encode(&(one(), Extent::Keys, vec![(4_u32, first)]));
     assert!(decode::<Cells>(&flag).is_err());
     assert!(decode::<Ids>(&codec::encode(&vec![[2_u8; 8], [1; 8]])).is_err());

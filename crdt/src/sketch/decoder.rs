@@ -130,7 +130,7 @@ impl Decoder {
         let mut suspects = vec![first];
         while let Some(found_at) = suspects.pop() {
             let found = self.symbols[found_at];
-            let Some((item, hash)) = self.single(found) else { continue };
+            let Some((item, hash)) = self.sole_item_of(found) else { continue };
             for index in indices(hash, self.symbols.len()) {
                 let symbol = &mut self.symbols[index];
                 let is_received = index < self.received;
@@ -155,7 +155,7 @@ impl Decoder {
 
     /// The item and its hash, if a symbol of the difference contains a single one. The hash of a sum of several items
     /// equals the sum of their hashes by chance once in 2^64.
-    fn single(&self, symbol: Symbol) -> Option<(u64, u64)> {
+    fn sole_item_of(&self, symbol: Symbol) -> Option<(u64, u64)> {
         let (item, hash) = match symbol.truncated().count {
             1 => (symbol.sum, symbol.check),
             -1 => (symbol.sum.wrapping_neg(), symbol.check.wrapping_neg()),

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn items_map_to_symbols_with_the_papers_probabilities() {
+    fn items_map_to_symbols_with_the_probabilities_of_the_rateless_iblt_paper() {
         const ITEMS: u32 = 4_000;
         const LEN: usize = 2_000;
         let keyed = KeyedHasher::new([1; 16]);

@@ -4,7 +4,7 @@
 //! builds one [`CellStoreBuilder`] per range of keys, on all processors, and appends them; the replica takes over the result at
 //! once ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
 
-use super::Derived;
+use super::DerivedCellData;
 use crate::{Cell, Hlc, Part};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use std::fmt;
 pub struct CellStoreBuilder {
     /// Ascending, non-empty runs of cells.
     runs: Vec<Vec<(Key, Cell)>>,
-    derived: Derived,
+    derived: DerivedCellData,
     /// The latest timestamp of a register's value.
     newest: Hlc,
 }
@@ -26,7 +26,7 @@ fn key_of((key, _): &(Key, Cell)) -> &Key {
 
 impl CellStoreBuilder {
     /// The cells in key order, their derived data, and the latest timestamp of a value.
-    pub(super) fn finish(mut self) -> (impl Iterator<Item = (Key, Cell)>, Derived, Hlc) {
+    pub(super) fn finish(mut self) -> (impl Iterator<Item = (Key, Cell)>, DerivedCellData, Hlc) {
         self.runs.sort_unstable_by(|one, other| one.first().map(key_of).cmp(&other.first().map(key_of)));
         (self.runs.into_iter().flatten(), self.derived, self.newest)
     }

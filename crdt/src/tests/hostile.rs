@@ -64,7 +64,7 @@ fn refusal(entry: Entry) -> Refusal {
 }
 
 #[test]
-fn impossible_entries_are_refused() {
+fn malformed_entries_are_refused() {
     let text = Effect::Set { value: value("x") };
     assert_eq!(refusal(entry(0, text.clone())), Refusal::CounterZero);
     let removing = |dots: Vec<Dot>| Entry { removed: dots.into_iter().collect(), ..entry(5, text.clone()) };
@@ -138,7 +138,10 @@ fn a_replica_covers_its_skipped_dots_and_writes_after_them() {
 }
 
 /// Offers entries to a replica, then commits. Returns the number accepted, and the last refusal.
-fn offer(replica: &mut Replica, entries: impl IntoIterator<Item = Entry>) -> (usize, Option<Refusal>) {
+fn stage_and_commit(
+    replica: &mut Replica,
+    entries: impl IntoIterator<Item = Entry>,
+) -> (usize, Option<Refusal>) {
     let (mut taken, mut why) = (0, None);
     for entry in entries {
         match replica.stage_remote(entry, NOON) {
@@ -156,19 +159,19 @@ fn at_the_gap_limit_only_entries_adjacent_to_covered_dots_are_accepted() {
     let mut replica = Replica::new(replica_id(2));
     let half = CLOCK_GAPS_MAX as u64 / 2;
     let islands = |from: u64, to: u64| (from..to).map(|n| entry(2 * n, Effect::Delete));
-    assert_eq!(offer(&mut replica, islands(1, half)), (half as usize - 1, None));
+    assert_eq!(stage_and_commit(&mut replica, islands(1, half)), (half as usize - 1, None));
     // Staged entries count towards the limit on gaps too.
-    let more = offer(&mut replica, islands(half, 3 * half));
+    let more = stage_and_commit(&mut replica, islands(half, 3 * half));
     assert_eq!(more, (CLOCK_GAPS_MAX + 1 - half as usize, Some(Refusal::TooManyGaps)));
     assert_eq!(replica.clock().gaps(), CLOCK_GAPS_MAX);
     assert!(!replica.can_accept(Dot::new(replica_id(1), u64::MAX)));
-    assert!(matches!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (0, Some(_))));
+    assert!(matches!(stage_and_commit(&mut replica, [entry(u64::MAX, Effect::Delete)]), (0, Some(_))));
     // Each of these entries closes a gap or is adjacent to a covered dot, which makes room for a new gap.
-    assert_eq!(offer(&mut replica, [1, 5, 3].map(|n| entry(n, Effect::Delete))), (3, None));
-    assert_eq!(offer(&mut replica, [entry(u64::MAX, Effect::Delete)]), (1, None));
+    assert_eq!(stage_and_commit(&mut replica, [1, 5, 3].map(|n| entry(n, Effect::Delete))), (3, None));
+    assert_eq!(stage_and_commit(&mut replica, [entry(u64::MAX, Effect::Delete)]), (1, None));
     // Other writers aren't affected.
     let other = Entry { dot: Dot::new(replica_id(3), 9), ..entry(1, Effect::Delete) };
-    assert_eq!(offer(&mut replica, [other]), (1, None));
+    assert_eq!(stage_and_commit(&mut replica, [other]), (1, None));
 }
 
 #[test]
@@ -183,20 +186,20 @@ fn pending_removals_are_bounded_and_further_entries_wait() {
     let mut replica = Replica::new(replica_id(2));
     let why = Some(Refusal::TooManyPendingRemovals { count: 1_000 });
     assert_eq!(
-        offer(&mut replica, (1..fit + 3).map(delete)),
+        stage_and_commit(&mut replica, (1..fit + 3).map(delete)),
         (fit as usize, why.clone()),
         "staged ones count"
     );
-    assert_eq!(offer(&mut replica, [delete(fit + 1)]), (0, why), "and committed ones");
+    assert_eq!(stage_and_commit(&mut replica, [delete(fit + 1)]), (0, why), "and committed ones");
     // Removing these dots from another key needs additional pending removals.
     let elsewhere = Entry { key: key("elsewhere"), dot: Dot::new(replica_id(4), 1), ..delete(1) };
-    assert!(matches!(offer(&mut replica, [elsewhere]), (0, Some(_))));
+    assert!(matches!(stage_and_commit(&mut replica, [elsewhere]), (0, Some(_))));
     // An entry that removes no missing dots is accepted. The refused entries are accepted once they fit the limit.
-    assert_eq!(offer(&mut replica, adds()), (1_000, None));
-    assert_eq!(offer(&mut replica, [delete(fit + 1)]), (1, None));
+    assert_eq!(stage_and_commit(&mut replica, adds()), (1_000, None));
+    assert_eq!(stage_and_commit(&mut replica, [delete(fit + 1)]), (1, None));
     let mut in_order = Replica::new(replica_id(5));
-    offer(&mut in_order, adds().chain((1..=fit).map(delete)));
-    offer(&mut in_order, [delete(fit + 1)]);
+    stage_and_commit(&mut in_order, adds().chain((1..=fit).map(delete)));
+    stage_and_commit(&mut in_order, [delete(fit + 1)]);
     assert_eq!(in_order.digest(), replica.digest());
     assert!(replica.pending_removals() <= PENDING_REMOVALS_MAX);
 }

@@ -25,45 +25,45 @@ fn steps(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..40)
 }
 
-fn a_key() -> impl Strategy<Value = &'static str> {
+fn any_test_key() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just("app/a"), Just("app/b"), Just("c")]
 }
 
-fn a_word() -> impl Strategy<Value = &'static str> {
+fn any_word() -> impl Strategy<Value = &'static str> {
     prop_oneof![Just("x"), Just("y"), Just("z")]
 }
 
 pub(super) fn register() -> BoxedStrategy<Op> {
-    let write = (a_key(), a_word()).prop_map(|(k, v)| set(k, v));
-    prop_oneof![3 => write, 1 => a_key().prop_map(|k| delete(k, None))].boxed()
+    let write = (any_test_key(), any_word()).prop_map(|(k, v)| set(k, v));
+    prop_oneof![3 => write, 1 => any_test_key().prop_map(|k| delete(k, None))].boxed()
 }
 
 pub(super) fn counter() -> BoxedStrategy<Op> {
-    let count = (a_key(), prop_oneof![-5_i64..5, Just(i64::MIN), Just(i64::MAX)]);
-    prop_oneof![4 => count.prop_map(|(k, by)| increment(k, by)), 1 => a_key().prop_map(|k| delete(k, None))]
+    let count = (any_test_key(), prop_oneof![-5_i64..5, Just(i64::MIN), Just(i64::MAX)]);
+    prop_oneof![4 => count.prop_map(|(k, by)| increment(k, by)), 1 => any_test_key().prop_map(|k| delete(k, None))]
         .boxed()
 }
 
 pub(super) fn elements() -> BoxedStrategy<Op> {
     prop_oneof![
-        4 => (a_key(), a_word()).prop_map(|(k, e)| add(k, e)),
-        2 => (a_key(), a_word()).prop_map(|(k, e)| remove(k, e)),
-        1 => a_key().prop_map(|k| delete(k, None)),
+        4 => (any_test_key(), any_word()).prop_map(|(k, e)| add(k, e)),
+        2 => (any_test_key(), any_word()).prop_map(|(k, e)| remove(k, e)),
+        1 => any_test_key().prop_map(|k| delete(k, None)),
     ]
     .boxed()
 }
 
 pub(super) fn flag() -> BoxedStrategy<Op> {
-    prop_oneof![3 => a_key().prop_map(enable), 2 => a_key().prop_map(disable), 1 => a_key().prop_map(|k| delete(k, None))]
+    prop_oneof![3 => any_test_key().prop_map(enable), 2 => any_test_key().prop_map(disable), 1 => any_test_key().prop_map(|k| delete(k, None))]
         .boxed()
 }
 
 /// Leased values merge like others: no time passes in these tests.
 pub(crate) fn leased() -> BoxedStrategy<Op> {
     let op = prop_oneof![
-        2 => (a_key(), a_word()).prop_map(|(k, v)| set(k, v)),
-        1 => (a_key(), a_word()).prop_map(|(k, e)| add(k, e)),
-        1 => a_key().prop_map(enable),
+        2 => (any_test_key(), any_word()).prop_map(|(k, v)| set(k, v)),
+        1 => (any_test_key(), any_word()).prop_map(|(k, e)| add(k, e)),
+        1 => any_test_key().prop_map(enable),
     ];
     let leased = (1..5_u64, op).prop_map(|(ms, op)| with_lease(Term::Ms(ms), op));
     prop_oneof![3 => leased, 2 => register(), 1 => elements(), 1 => flag()].boxed()
@@ -73,8 +73,8 @@ pub(crate) fn leased() -> BoxedStrategy<Op> {
 pub(crate) fn fields() -> BoxedStrategy<Op> {
     let place = || prop::sample::select(&["m", "m.f", "m.g", "m.g.h", "n.f"][..]);
     prop_oneof![
-        3 => (place(), a_word()).prop_map(|(k, v)| set(k, v)),
-        1 => (place(), a_word()).prop_map(|(k, e)| add(k, e)),
+        3 => (place(), any_word()).prop_map(|(k, v)| set(k, v)),
+        1 => (place(), any_word()).prop_map(|(k, e)| add(k, e)),
         1 => place().prop_map(|k| increment(k, 1)),
         1 => place().prop_map(enable),
         2 => place().prop_map(|k| delete(k, None)),
@@ -85,7 +85,7 @@ pub(crate) fn fields() -> BoxedStrategy<Op> {
 
 pub(crate) fn every_kind() -> BoxedStrategy<Op> {
     let kind = prop::sample::select(&Kind::ALL[..]);
-    let resolve = (a_key(), kind).prop_map(|(k, kind)| delete(k, Some(kind)));
+    let resolve = (any_test_key(), kind).prop_map(|(k, kind)| delete(k, Some(kind)));
     prop_oneof![register(), counter(), elements(), flag(), fields(), resolve].boxed()
 }
 
@@ -134,7 +134,7 @@ fn replica_receiving(entries: &[Arc<Entry>], batch: usize) -> Replica {
 
 /// Any subset of the entries (with gaps, and removals before the removed writes), in any two orders, with repetitions,
 /// in batches of any size.
-fn order_does_not_matter(
+fn delivery_order_does_not_affect_the_state(
     steps: Vec<Step>,
     orders: [Vec<prop::sample::Index>; 2],
     batch: usize,
@@ -212,23 +212,23 @@ fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Res
     prop_assert_eq!(at_once.commit().len(), first + rest);
     prop_assert_eq!(one_by_one.clock(), at_once.clock());
     for key in ["app/a", "app/b", "c", "m", "n"].map(key) {
-        let plain = |r: &Replica| r.get(&key).map(|read| without_time(&read));
+        let plain = |r: &Replica| r.get(&key).map(|read| format_without_timestamps(&read));
         prop_assert_eq!(plain(one_by_one), plain(at_once));
     }
     Ok(())
 }
 
 /// Formats a read without timestamps, which may differ between two runs of the same operations.
-fn without_time(read: &crate::Read) -> String {
+fn format_without_timestamps(read: &crate::Read) -> String {
     match read {
         crate::Read::Register { value, siblings } => {
             let mut dots: Vec<_> = siblings.iter().map(|s| (s.dot, s.value.clone())).collect();
             dots.sort();
             format!("{value:?} {dots:?}")
         }
-        crate::Read::Conflict(reads) => reads.iter().map(without_time).collect(),
+        crate::Read::Conflict(reads) => reads.iter().map(format_without_timestamps).collect(),
         crate::Read::Map(fields) => {
-            fields.iter().map(|(name, read)| format!("{name} {}", without_time(read))).collect()
+            fields.iter().map(|(name, read)| format!("{name} {}", format_without_timestamps(read))).collect()
         }
         other => format!("{other:?}"),
     }
@@ -247,13 +247,13 @@ macro_rules! laws {
                 }
                 #[test]
                 $(#[$attribute])*
-                fn order_does_not_matter(
+                fn delivery_order_does_not_affect_the_state(
                     steps in steps($op),
                     first in vec(any::<prop::sample::Index>(), 1..30),
                     second in vec(any::<prop::sample::Index>(), 1..30),
                     batch in 1_usize..8,
                 ) {
-                    super::order_does_not_matter(steps, [first, second], batch)?;
+                    super::delivery_order_does_not_affect_the_state(steps, [first, second], batch)?;
                 }
                 #[test]
                 $(#[$attribute])*

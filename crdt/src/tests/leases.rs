@@ -6,7 +6,7 @@ use chinwag_base::limits::{ENTRY_BYTES_MAX, REMOVED_DOTS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Uptime, WallTime};
 use proptest::prelude::*;
 
-fn up(ms: u64) -> Uptime {
+fn uptime_from_ms(ms: u64) -> Uptime {
     Uptime::ZERO.plus_ms(ms)
 }
 
@@ -57,7 +57,7 @@ fn expired_elements_do_not_count_towards_a_sets_size_limit() {
     }
     let later = NOON.plus_ms(2_000);
     replica.pass_time(later);
-    replica.pass_uptime(up(2_000));
+    replica.pass_uptime(uptime_from_ms(2_000));
     let (dots, _) = replica.stage_local(&[add("s", "more")], later).unwrap();
     replica.commit();
     let gone = replica.entry(dots[0]).unwrap().removed.len();
@@ -117,7 +117,7 @@ fn expiry_deletes_only_elements_whose_ttl_has_elapsed() {
     entries.iter().for_each(|entry| assert!(world.deliver(entry, 1)));
     let replica = &mut world.replicas[1];
     replica.pass_time(NOON.plus_ms(3_600_000));
-    replica.pass_uptime(up(1_000));
+    replica.pass_uptime(uptime_from_ms(1_000));
     replica.stage_expiry(&key("s"), entries[0].dot, NOON).unwrap().unwrap();
     assert_eq!(replica.staged()[0].removed.iter().collect::<Vec<_>>(), [entries[0].dot]);
 }
@@ -135,7 +135,7 @@ proptest! {
             replica.commit();
             written.push(now);
             now += gap;
-            replica.pass_uptime(up(now));
+            replica.pass_uptime(uptime_from_ms(now));
             replica.recover_lease_ages(&replica.lease_ages());
             let older_than = |ms: u64| written.iter().filter(|at| now - **at >= ms).count();
             let elapsed = replica.expired().count();
@@ -174,12 +174,12 @@ proptest! {
         prop_assert_eq!(reader.digest(), writer.digest());
         let is_shown = |replica: &Replica| replica.get(&key("k")).is_some();
         prop_assert_eq!(is_shown(&reader), arrived < written + length);
-        reader.pass_uptime(up(length - 1));
+        reader.pass_uptime(uptime_from_ms(length - 1));
         reader.pass_time(ms(arrived.max(written + length) + step));
         prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 0));
         reader.pass_time(ms(written - step));
         prop_assert!(is_shown(&reader));
-        reader.pass_uptime(up(length));
+        reader.pass_uptime(uptime_from_ms(length));
         prop_assert_eq!((is_shown(&reader), reader.expired().count()), (false, 1));
         prop_assert!(reader.store().lease_index().matches_cells(reader.store().range(..)));
     }

@@ -17,7 +17,7 @@ fn replica(ops: &[Op]) -> Replica {
 /// no fields. Returns the values reported as replaced.
 fn replaced_by_transfer(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> Vec<Part>) -> Vec<Replaced> {
     let mut clock = replica.clock().clone();
-    clock.insert(later());
+    clock.insert(unreceived_dot());
     replica.begin_transfer(TransferContext { clock, ..TransferContext::default() });
     let parts = parts(replica.store().parts_of(&key("k")).collect());
     let slice = Slice { extent: Extent::Range { after: None, until: None }, cells: vec![(key("k"), parts)] };
@@ -28,15 +28,15 @@ fn replaced_by_transfer(replica: &mut Replica, parts: impl FnOnce(Vec<Part>) -> 
 }
 
 /// A write that the replica hasn't received.
-fn later() -> Dot {
+fn unreceived_dot() -> Dot {
     Dot::new(replica_id(9), 1)
 }
 
 #[test]
-fn a_value_overwritten_by_a_forged_one_is_saved() {
+fn a_value_overwritten_by_a_forged_transfer_is_reported_as_replaced() {
     for hlc in [Hlc::new(NOON.unix_ms() + 2, 0), Hlc::new(u64::MAX, 0)] {
         let mut replica = replica(&[set("k", "v")]);
-        let junk = Part::Sibling { dot: later(), hlc, value: value("junk") };
+        let junk = Part::Sibling { dot: unreceived_dot(), hlc, value: value("junk") };
         let replaced = replaced_by_transfer(&mut replica, |_| vec![junk]);
         let [Replaced { was: Read::Register { value: was, .. }, is_overwritten: true, .. }] = &replaced[..]
         else {
@@ -50,7 +50,7 @@ fn a_value_overwritten_by_a_forged_one_is_saved() {
 }
 
 #[test]
-fn a_counter_is_saved_before_a_transfer_removes_one_replicas_increments() {
+fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_increments() {
     let counter = || replica(&[increment("k", 5), increment("k", 7)]);
     let saved = |replaced: &[Replaced], is_overwritten| {
         assert!(
@@ -71,13 +71,13 @@ fn a_counter_is_saved_before_a_transfer_removes_one_replicas_increments() {
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.iter().map(again).collect()), false);
     // The peer invents a share for another replica.
     let run = Some(Run { start: 1, last: 1, plus: 0, minus: 12 });
-    let invented = Part::Share { replica: later().replica, run, floor: None };
+    let invented = Part::Share { replica: unreceived_dot().replica, run, floor: None };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.into_iter().chain([invented]).collect()), true);
     assert_eq!(replaced_by_transfer(&mut counter(), |parts| parts), []);
 }
 
 #[test]
-fn values_removed_by_a_transfer_are_saved_unless_ephemeral() {
+fn values_removed_by_a_transfer_are_reported_as_replaced_unless_ephemeral() {
     let ephemeral = with_lease(Term::Ephemeral, add("k", "passing"));
     let mut set_of_two = replica(&[add("k", "stays"), ephemeral.clone()]);
     let present = set_of_two.clock().replicas().collect::<Vec<_>>();
@@ -94,7 +94,7 @@ fn values_removed_by_a_transfer_are_saved_unless_ephemeral() {
 }
 
 #[test]
-fn a_value_removed_by_a_transfer_is_saved_with_its_lease() {
+fn a_value_removed_by_a_transfer_is_reported_with_its_lease() {
     let mut replica = replica(&[with_lease(Term::Ms(5_000), set("k", "v"))]);
     let replaced = replaced_by_transfer(&mut replica, |_| Vec::new());
     assert_eq!(

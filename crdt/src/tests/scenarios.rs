@@ -280,7 +280,7 @@ fn a_maps_field_limit_includes_staged_fields() {
 }
 
 #[test]
-fn an_oversized_map_is_deleted_in_parts() {
+fn a_map_over_the_field_limit_is_deleted_in_several_batches() {
     let mut world = World::new(2);
     for (at, name) in ["a", "b"].into_iter().enumerate() {
         let ops: Vec<_> = (0..700).map(|n| set(&format!("m.{name}{n}"), "x")).collect();
@@ -300,7 +300,7 @@ fn an_oversized_map_is_deleted_in_parts() {
 }
 
 /// The value of register `k` on a replica.
-fn at(world: &World, at: usize) -> Option<String> {
+fn value_of_k(world: &World, at: usize) -> Option<String> {
     shown(world, at, "k")
 }
 
@@ -314,9 +314,13 @@ fn an_expired_value_is_hidden_by_local_time_and_then_deleted_by_one_write() {
     assert_eq!(leases_of(&world.replicas[1], &key("k")), (Some(until), false));
     let digest = world.replicas[1].digest();
     world.replicas[1].pass_time(NOON.plus_ms(5_000));
-    assert_eq!(at(&world, 1).as_deref(), Some("lent"));
+    assert_eq!(value_of_k(&world, 1).as_deref(), Some("lent"));
     world.replicas[1].pass_time(until);
-    assert_eq!((at(&world, 1), at(&world, 0).as_deref()), (None, Some("lent")), "clocks differ");
+    assert_eq!(
+        (value_of_k(&world, 1), value_of_k(&world, 0).as_deref()),
+        (None, Some("lent")),
+        "clocks differ"
+    );
     assert_eq!((world.replicas[1].digest(), world.replicas[1].next_expiry()), (digest, None));
     assert!(world.replicas[1].kinds(&key("k")).is_empty() && world.replicas[1].keys().next().is_none());
     assert!(matches!(world.write(1, delete("k", None)), Err(OpError::NoSuchKey { .. })));
@@ -365,20 +369,20 @@ fn an_ephemeral_value_is_visible_while_its_writer_is_a_member() {
     let mut world = World::new(2);
     let entry = world.write(0, with_lease(Term::Ephemeral, set("k", "here"))).unwrap();
     let generation = entry.dot.replica.generation;
-    assert_eq!(at(&world, 0).as_deref(), Some("here"), "a writer is there for itself");
+    assert_eq!(value_of_k(&world, 0).as_deref(), Some("here"), "a writer is there for itself");
     world.deliver(&entry, 1);
-    assert_eq!(at(&world, 1), None, "not known to be a member");
+    assert_eq!(value_of_k(&world, 1), None, "not known to be a member");
     world.replicas[1].set_present(entry.dot.replica.node, Some(generation));
-    assert_eq!(at(&world, 1).as_deref(), Some("here"));
+    assert_eq!(value_of_k(&world, 1).as_deref(), Some("here"));
     assert_eq!(leases_of(&world.replicas[1], &key("k")), (None, true));
     world.replicas[1].set_present(entry.dot.replica.node, None);
-    assert_eq!(at(&world, 1), None);
+    assert_eq!(value_of_k(&world, 1), None);
     let next = chinwag_base::Generation::new(generation.get() + 1);
     world.replicas[1].set_present(entry.dot.replica.node, Some(next));
-    assert_eq!(at(&world, 1), None, "another generation of the same node");
+    assert_eq!(value_of_k(&world, 1), None, "another generation of the same node");
     let own = entry.dot.replica.node;
     world.replicas[0].set_present(own, None);
-    assert_eq!(at(&world, 0).as_deref(), Some("here"), "this node is always present");
+    assert_eq!(value_of_k(&world, 0).as_deref(), Some("here"), "this node is always present");
 }
 
 #[test]
@@ -620,7 +624,7 @@ fn a_failed_batch_keeps_earlier_staged_entries() {
 }
 
 #[test]
-fn memory_depends_on_the_length_of_keys() {
+fn the_memory_estimate_includes_the_length_of_keys() {
     let remaining = |name: &str| {
         let mut world = World::new(1);
         world.write(0, set(name, "v")).unwrap();

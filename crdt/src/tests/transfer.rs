@@ -24,7 +24,7 @@ enum Step {
     Checkpoint(usize),
     /// Restarts a replica. The flag says whether its log is truncated at the checkpoint.
     Restart(usize, bool),
-    DropFloors(usize),
+    DropResetBaselines(usize),
 }
 
 fn steps(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Vec<Step>> {
@@ -37,7 +37,7 @@ fn steps(op: impl Strategy<Value = Op>) -> impl Strategy<Value = Vec<Step>> {
         1 => replica().prop_map(Step::Break),
         2 => replica().prop_map(Step::Checkpoint),
         2 => (replica(), any::<bool>()).prop_map(|(at, cut)| Step::Restart(at, cut)),
-        2 => replica().prop_map(Step::DropFloors),
+        2 => replica().prop_map(Step::DropResetBaselines),
     ];
     vec(step, 1..60)
 }
@@ -155,11 +155,11 @@ impl Cluster {
     }
 
     /// Drops the floors of replicas whose clock equals the clock of replica `at`, and which therefore have no unknown writes.
-    fn drop_floors(&mut self, at: usize) {
+    fn drop_reset_baselines(&mut self, at: usize) {
         let clocks: BTreeMap<_, Clock> =
             self.world.replicas.iter().map(|replica| (replica.me(), replica.clock().clone())).collect();
         let ours = self.world.replicas[at].clock().clone();
-        self.world.replicas[at].drop_floors(|replica| clocks.get(&replica) == Some(&ours));
+        self.world.replicas[at].drop_reset_baselines(|replica| clocks.get(&replica) == Some(&ours));
     }
 
     fn step(&mut self, step: Step) {
@@ -184,14 +184,14 @@ impl Cluster {
             }
             Step::Checkpoint(at) => self.checkpoint(at),
             Step::Restart(at, cut) => self.restart(at, cut),
-            Step::DropFloors(at) => self.drop_floors(at),
+            Step::DropResetBaselines(at) => self.drop_reset_baselines(at),
         }
     }
 }
 
-type Shown = (BTreeMap<Key, crate::Read>, Digest, Digest, usize);
+type ObservableState = (BTreeMap<Key, crate::Read>, Digest, Digest, usize);
 
-fn shown(replica: &Replica) -> Shown {
+fn shown(replica: &Replica) -> ObservableState {
     let (reads, digest, clock, _, pending_removals) = state(replica);
     (reads, digest, clock, pending_removals)
 }
@@ -315,7 +315,7 @@ fn a_late_entry_does_not_restore_a_removed_value() {
 }
 
 #[test]
-fn a_slice_deletes_absent_keys_only_within_its_extent() {
+fn a_transfer_slice_deletes_absent_keys_only_within_its_key_range() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     let entries: Vec<_> = ["a", "b", "c", "d"].map(|k| write(&mut a, set(k, "x"))).into();
     for entry in &entries {
@@ -333,7 +333,7 @@ fn a_slice_deletes_absent_keys_only_within_its_extent() {
 
 /// A large cell is sent in several slices, with each part in exactly one.
 #[test]
-fn slices_of_any_size_contain_each_part_exactly_once() {
+fn transfer_slices_of_any_size_contain_each_cell_part_exactly_once() {
     let mut a = Replica::new(replica_id(1));
     for i in 0..40 {
         write(&mut a, add("large", &format!("element {i:03}")));
@@ -374,7 +374,7 @@ fn slices_of_any_size_contain_each_part_exactly_once() {
 
 /// The lost row had been applied when a later transfer compared cells, so that transfer didn't include the row's effect.
 #[test]
-fn a_transfer_replayed_after_a_lost_row_does_not_extend_the_clock() {
+fn a_transfer_replayed_after_a_lost_log_row_does_not_extend_the_clock() {
     let mut world = World::new(2);
     let first = world.write(0, add("s", "first")).unwrap();
     let second = world.write(0, add("s", "second")).unwrap();
@@ -434,7 +434,7 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
 
 /// A reset counter leaves nothing behind once its floors are dropped.
 #[test]
-fn a_reset_counter_stays_reset_after_its_floors_are_dropped() {
+fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
     for _ in 0..3 {
         take(&mut b, &write(&mut a, increment("n", 5)));
@@ -443,8 +443,8 @@ fn a_reset_counter_stays_reset_after_its_floors_are_dropped() {
     let reset = write(&mut a, delete("n", None));
     take(&mut b, &reset);
     assert!(a.state_bytes() > 0 && a.digest() == Digest::EMPTY, "an invisible floor");
-    assert_eq!(a.drop_floors(|_| false), 0);
-    assert_eq!(a.drop_floors(|_| true), 1);
+    assert_eq!(a.drop_reset_baselines(|_| false), 0);
+    assert_eq!(a.drop_reset_baselines(|_| true), 1);
     assert_eq!((a.state_bytes(), a.slice_after(None, 99).cells.len()), (0, 0));
     // A replica that missed the reset and everything after it receives cells, and doesn't restore the count.
     let mut absent = Replica::new(replica_id(3));
@@ -527,12 +527,12 @@ fn sketches_find_exactly_the_differing_cells() {
 
 /// A floor in the transfer's context resets increments that the receiver has already applied.
 #[test]
-fn a_floor_in_the_context_resets_a_covered_run() {
+fn a_reset_baseline_in_a_transfer_context_resets_applied_increments() {
     let (mut a, mut b, mut c) =
         (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
     let counted = write(&mut a, increment("n", 5));
     let reset = write(&mut a, delete("n", None));
-    assert_eq!(a.drop_floors(|_| true), 1, "a covers all that it ever wrote");
+    assert_eq!(a.drop_reset_baselines(|_| true), 1, "a covers all that it ever wrote");
     take(&mut b, &reset);
     take(&mut c, &counted);
     c.begin_transfer(b.transfer_context());
@@ -545,7 +545,7 @@ fn a_floor_in_the_context_resets_a_covered_run() {
 
 /// A context must include a floor if its sender covers the end of the reset run but not the beginning.
 #[test]
-fn a_transfer_context_includes_the_floor_of_a_partly_covered_run() {
+fn a_transfer_context_includes_the_reset_baseline_of_partly_covered_increments() {
     let (mut a, mut b, mut c) =
         (Replica::new(replica_id(1)), Replica::new(replica_id(2)), Replica::new(replica_id(3)));
     let first = write(&mut a, increment("n", 5));
@@ -553,7 +553,7 @@ fn a_transfer_context_includes_the_floor_of_a_partly_covered_run() {
     take(&mut b, &second);
     let reset = write(&mut b, delete("n", None));
     take(&mut a, &reset);
-    assert_eq!(a.drop_floors(|_| true), 1, "a covers all that it ever wrote");
+    assert_eq!(a.drop_reset_baselines(|_| true), 1, "a covers all that it ever wrote");
     take(&mut c, &first);
     c.begin_transfer(b.transfer_context());
     assert!(a.clock().contains_all(b.clock()));

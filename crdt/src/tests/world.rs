@@ -58,21 +58,21 @@ pub(crate) fn delete(k: &str, kind: Option<Kind>) -> Op {
 pub(crate) struct World {
     pub(crate) replicas: Vec<Replica>,
     pub(crate) entries: Vec<Arc<Entry>>,
-    facts: BTreeMap<Dot, Fact>,
+    reference_writes: BTreeMap<Dot, ReferenceWrite>,
     /// Offset of each replica's wall clock in milliseconds.
     pub(crate) ahead_ms: Vec<u64>,
     now_ms: u64,
 }
 
 /// One write, as the reference definition sees it.
-struct Fact {
+struct ReferenceWrite {
     key: Key,
-    content: Content,
+    content: WrittenContent,
     /// The dots that the write removes: those that its replica had seen and that the write replaces.
     removes: BTreeSet<Dot>,
 }
 
-enum Content {
+enum WrittenContent {
     Value(Value, Hlc),
     Element(Value),
     Amount(i64),
@@ -80,14 +80,14 @@ enum Content {
     Nothing,
 }
 
-impl Content {
+impl WrittenContent {
     fn kind(&self) -> Option<Kind> {
         match self {
-            Content::Value(..) => Some(Kind::Register),
-            Content::Element(_) => Some(Kind::Set),
-            Content::Amount(_) => Some(Kind::Counter),
-            Content::On => Some(Kind::Flag),
-            Content::Nothing => None,
+            WrittenContent::Value(..) => Some(Kind::Register),
+            WrittenContent::Element(_) => Some(Kind::Set),
+            WrittenContent::Amount(_) => Some(Kind::Counter),
+            WrittenContent::On => Some(Kind::Flag),
+            WrittenContent::Nothing => None,
         }
     }
 }
@@ -101,7 +101,7 @@ impl World {
                 .inspect(|replica| _ = replica.sketch())
                 .collect(),
             entries: Vec::new(),
-            facts: BTreeMap::new(),
+            reference_writes: BTreeMap::new(),
             ahead_ms: vec![0; usize::from(count)],
             now_ms: 0,
         }
@@ -124,48 +124,55 @@ impl World {
         let entries = replica.staged().to_vec();
         assert_eq!((replica.commit().len(), entries.len()), (dots.len(), dots.len()));
         for (index, (entry, dot)) in entries.iter().zip(dots).enumerate() {
-            let fact = if entry.key == *op.key() {
-                self.fact(op.bare(), entry, &known, &kinds)
+            let to_reference_write = if entry.key == *op.key() {
+                self.to_reference_write(op.bare(), entry, &known, &kinds)
             } else if let (Op::Delete { .. }, Some((key, kind))) = (op.bare(), beneath.get(index).cloned()) {
-                self.fact(&Op::Delete { key, kind: Some(kind) }, entry, &known, &[])
+                self.to_reference_write(&Op::Delete { key, kind: Some(kind) }, entry, &known, &[])
             } else {
                 // This entry removes values with an ended lease from a parent key or a field.
                 let removes = entry.removed.iter().collect();
-                Fact { key: entry.key.clone(), content: Content::Nothing, removes }
+                ReferenceWrite { key: entry.key.clone(), content: WrittenContent::Nothing, removes }
             };
-            self.facts.insert(dot, fact);
+            self.reference_writes.insert(dot, to_reference_write);
         }
         self.entries.extend(entries.iter().cloned());
         Ok(entries[0].clone())
     }
 
-    fn fact(&self, op: &Op, entry: &Entry, seen: &BTreeSet<Dot>, kinds: &[Kind]) -> Fact {
+    fn to_reference_write(
+        &self,
+        op: &Op,
+        entry: &Entry,
+        seen: &BTreeSet<Dot>,
+        kinds: &[Kind],
+    ) -> ReferenceWrite {
         let content = match op {
-            Op::Set { value, .. } => Content::Value(value.clone(), entry.hlc),
-            Op::Add { element, .. } => Content::Element(element.clone()),
-            Op::Increment { by, .. } => Content::Amount(*by),
-            Op::Enable { .. } => Content::On,
-            _ => Content::Nothing,
+            Op::Set { value, .. } => WrittenContent::Value(value.clone(), entry.hlc),
+            Op::Add { element, .. } => WrittenContent::Element(element.clone()),
+            Op::Increment { by, .. } => WrittenContent::Amount(*by),
+            Op::Enable { .. } => WrittenContent::On,
+            _ => WrittenContent::Nothing,
         };
-        let replaces = |other: &Content| match op {
+        let replaces = |other: &WrittenContent| match op {
             Op::Set { .. } => other.kind() == Some(Kind::Register),
             Op::Enable { .. } | Op::Disable { .. } => other.kind() == Some(Kind::Flag),
             Op::Delete { kind, .. } => other.kind() == kind.or(kinds.first().copied()),
             Op::Increment { .. } | Op::If { .. } | Op::Leased { .. } => false,
             Op::Add { element, .. } | Op::Remove { element, .. } => {
-                matches!(other, Content::Element(other) if other == element)
+                matches!(other, WrittenContent::Element(other) if other == element)
             }
         };
         // A write names only the dots that are live on its replica. Dead dots were named by the writes that removed them.
         let dead = self.removed_by(seen);
-        let same_key = |dot: &&Dot| self.facts[*dot].key == *op.key() && !dead.contains(*dot);
-        let removes = seen.iter().filter(same_key).filter(|dot| replaces(&self.facts[*dot].content));
-        Fact { key: op.key().clone(), content, removes: removes.copied().collect() }
+        let same_key = |dot: &&Dot| self.reference_writes[*dot].key == *op.key() && !dead.contains(*dot);
+        let removes =
+            seen.iter().filter(same_key).filter(|dot| replaces(&self.reference_writes[*dot].content));
+        ReferenceWrite { key: op.key().clone(), content, removes: removes.copied().collect() }
     }
 
     fn seen(&self, at: usize) -> BTreeSet<Dot> {
         let clock = self.replicas[at].clock();
-        self.facts.keys().copied().filter(|&dot| clock.covers(dot)).collect()
+        self.reference_writes.keys().copied().filter(|&dot| clock.covers(dot)).collect()
     }
 
     /// The entries that a writer takes into account. For counters, these include earlier increments of a replica whose
@@ -173,17 +180,21 @@ impl World {
     fn known(&self, at: usize) -> BTreeSet<Dot> {
         let seen = self.seen(at);
         let is_later = |dot: &Dot, than: &Dot| {
-            let (a, b) = (&self.facts[dot], &self.facts[than]);
+            let (a, b) = (&self.reference_writes[dot], &self.reference_writes[than]);
             let both_count =
                 a.content.kind() == Some(Kind::Counter) && b.content.kind() == Some(Kind::Counter);
             both_count && a.key == b.key && dot.replica == than.replica && dot.counter > than.counter
         };
         let is_known = |dot: &&Dot| seen.contains(*dot) || seen.iter().any(|later| is_later(later, dot));
-        self.facts.keys().filter(is_known).copied().collect()
+        self.reference_writes.keys().filter(is_known).copied().collect()
     }
 
     fn removed_by(&self, seen: &BTreeSet<Dot>) -> BTreeSet<Dot> {
-        seen.iter().filter_map(|dot| self.facts.get(dot)).flat_map(|fact| &fact.removes).copied().collect()
+        seen.iter()
+            .filter_map(|dot| self.reference_writes.get(dot))
+            .flat_map(|to_reference_write| &to_reference_write.removes)
+            .copied()
+            .collect()
     }
 
     /// Delivers one entry. Returns whether it was new.
@@ -227,8 +238,13 @@ impl World {
         let removed_by = self.removed_by(&seen);
         let mut cells: BTreeMap<Key, BTreeMap<Kind, Vec<Dot>>> = BTreeMap::new();
         for &dot in seen.difference(&removed_by) {
-            if let Some(kind) = self.facts[&dot].content.kind() {
-                cells.entry(self.facts[&dot].key.clone()).or_default().entry(kind).or_default().push(dot);
+            if let Some(kind) = self.reference_writes[&dot].content.kind() {
+                cells
+                    .entry(self.reference_writes[&dot].key.clone())
+                    .or_default()
+                    .entry(kind)
+                    .or_default()
+                    .push(dot);
             }
         }
         let read = |(key, kinds): (Key, BTreeMap<Kind, Vec<Dot>>)| {
@@ -241,11 +257,13 @@ impl World {
     fn read(&self, kind: Kind, dots: &[Dot]) -> Read {
         let (mut siblings, mut elements, mut total) = (Vec::new(), BTreeSet::new(), 0);
         for &dot in dots {
-            match &self.facts[&dot].content {
-                Content::Value(value, hlc) => siblings.push(Sibling { value: value.clone(), hlc: *hlc, dot }),
-                Content::Element(element) => drop(elements.insert(element.clone())),
-                Content::Amount(by) => total += i128::from(*by),
-                Content::On | Content::Nothing => {}
+            match &self.reference_writes[&dot].content {
+                WrittenContent::Value(value, hlc) => {
+                    siblings.push(Sibling { value: value.clone(), hlc: *hlc, dot })
+                }
+                WrittenContent::Element(element) => drop(elements.insert(element.clone())),
+                WrittenContent::Amount(by) => total += i128::from(*by),
+                WrittenContent::On | WrittenContent::Nothing => {}
             }
         }
         siblings.sort_by_key(|s| std::cmp::Reverse((s.hlc, s.dot)));

@@ -7,14 +7,14 @@ use chinwag_base::{Key, Value};
 use std::collections::BTreeSet;
 
 /// A cell's content before transferred parts are merged into it. For a set, which may be large, only the affected elements.
-pub(crate) struct Snapshot {
+pub(crate) struct CellBeforeMerge {
     had_counter: bool,
     was_on: bool,
     elements: BTreeSet<Value>,
     total: i128,
 }
 
-impl Snapshot {
+impl CellBeforeMerge {
     pub(crate) fn of(cell: &Cell, removed: &[Part], new: &[&Part]) -> Self {
         let total = cell.counter().map_or(0, |counter| counter.total());
         let elements = removed.iter().chain(new.iter().copied()).filter_map(|part| match part {
@@ -22,7 +22,7 @@ impl Snapshot {
             _ => None,
         });
         let had_counter = cell.counter().is_some_and(|counter| counter.is_live());
-        Snapshot { had_counter, was_on: cell.is_on(), elements: elements.collect(), total }
+        CellBeforeMerge { had_counter, was_on: cell.is_on(), elements: elements.collect(), total }
     }
 
     /// Appends to `changes` the differences that readers see between this snapshot and the cell `after`.

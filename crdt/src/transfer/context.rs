@@ -44,7 +44,7 @@ impl TransferContext {
     /// A cheap upper bound of the context's encoded size in bytes.
     pub fn weight(&self) -> usize {
         let markers =
-            self.pending_removals.iter().map(removal_weight).chain(self.floors.iter().map(floor_weight));
+            self.pending_removals.iter().map(removal_weight).chain(self.floors.iter().map(baseline_weight));
         self.clock.weight() + markers.sum::<usize>()
     }
 
@@ -57,7 +57,7 @@ impl TransferContext {
         let clock_pieces = clock.pieces().map(TransferContext::of_clock);
         let pending_removals = groups(pending_removals, removal_weight)
             .map(|pending_removals| TransferContext { pending_removals, ..TransferContext::default() });
-        let floors = groups(floors, floor_weight)
+        let floors = groups(floors, baseline_weight)
             .map(|floors| TransferContext { floors, ..TransferContext::default() });
         pending_removals.chain(floors).chain(clock_pieces).collect()
     }
@@ -68,7 +68,7 @@ impl TransferContext {
     }
 
     /// Whether the context has pending removals or floors.
-    pub fn has_removals_or_floors(&self) -> bool {
+    pub fn has_removals_or_reset_baselines(&self) -> bool {
         !self.pending_removals.is_empty() || !self.floors.is_empty()
     }
 }
@@ -77,7 +77,7 @@ fn removal_weight((_, key): &(Dot, Key)) -> usize {
     REPLICA_BYTES + key.as_str().len()
 }
 
-fn floor_weight((key, ..): &(Key, ReplicaId, Run)) -> usize {
+fn baseline_weight((key, ..): &(Key, ReplicaId, Run)) -> usize {
     REPLICA_BYTES + RUN_BYTES + key.as_str().len()
 }
 

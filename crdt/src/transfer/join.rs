@@ -12,7 +12,7 @@
 //! never arrive, because the only disk with them is lost, replicas with equal clocks differ while one of them is
 //! unsettled; they too converge through a state transfer.)
 
-use super::changes::Snapshot;
+use super::changes::CellBeforeMerge;
 use crate::counter::Share;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Slice, TransferContext, keys_after};
@@ -40,7 +40,7 @@ impl CellStore {
         for &(ref key, replica, floor) in &context.floors {
             let share = self.cell(key).counter().and_then(|counter| counter.share(replica));
             let is_live = share.is_some_and(|share| share.run.is_some());
-            if is_live || self.damaged().contains(key) || !ours.covers_run(replica, floor) {
+            if is_live || self.damaged().contains(key) || !ours.covers_increment_run(replica, floor) {
                 let part = Part::Share { replica, run: None, floor: Some(floor) };
                 self.replace_parts(key, &[], &[&part], &mut changes);
             }
@@ -63,7 +63,7 @@ impl CellStore {
             self.replace_parts(key, &removed, &new, &mut changes);
             // A damaged cell is repaired once all its parts have arrived. They arrive in order, so it is enough to check for
             // the last part.
-            if self.damaged().contains(key) && slice.extent.has_end_of(key) {
+            if self.damaged().contains(key) && slice.extent.includes_end_of_cell(key) {
                 self.repair(key);
                 self.drop_applied_removals(ours);
             }
@@ -97,7 +97,7 @@ impl CellStore {
         let we_cover = |dot: Dot| !is_damaged && ours.covers(dot);
         let cell = self.cell(key);
         let ids = ids_of(parts);
-        let runs: BTreeSet<ReplicaId> = parts.iter().filter_map(Part::has_run).collect();
+        let runs: BTreeSet<ReplicaId> = parts.iter().filter_map(Part::replica_with_increment_run).collect();
 
         // The peer removed a local part if the peer lacks it although the peer's clock covers it.
         let is_removed_there = |part: &Part| match part {
@@ -119,7 +119,7 @@ impl CellStore {
             Part::Share { replica, run, floor } => {
                 match (cell.counter().and_then(|counter| counter.share(*replica)), run, floor) {
                     (Some(share), ..) if share.run.is_some() => share != Share { run: *run, floor: *floor },
-                    (_, None, Some(floor)) => is_damaged || !ours.covers_run(*replica, *floor),
+                    (_, None, Some(floor)) => is_damaged || !ours.covers_increment_run(*replica, *floor),
                     _ => !we_cover(part.newest()),
                 }
             }
@@ -138,7 +138,7 @@ impl CellStore {
         if removed.is_empty() && new.is_empty() {
             return;
         }
-        let before = Snapshot::of(self.cell(key), removed, new);
+        let before = CellBeforeMerge::of(self.cell(key), removed, new);
         self.alter(key, |cell, delta| {
             removed.iter().for_each(|part| cell.take(part, delta));
             new.iter().for_each(|part| cell.insert(Part::clone(part), delta));
@@ -146,7 +146,7 @@ impl CellStore {
         before.changes(key, removed, new, self.cell(key), changes);
         // An element or a flag may have one dot whose lease is over and another that readers see. `changes` doesn't report the
         // loss of either dot, so the key is marked for re-reading.
-        if !self.lease_index().hidden(self.cell(key)).is_empty() {
+        if !self.lease_index().lease_expired_dots(self.cell(key)).is_empty() {
             self.lease_index_mut().mark_hidden_or_shown(key);
         }
     }
@@ -162,8 +162,8 @@ impl CellStore {
     }
 
     /// Drops the counter floors that have no run and whose replica satisfies `is_over`. Returns the number of floors dropped.
-    pub(crate) fn drop_floors(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
-        let over = self.lone_floors().filter(|(_, replica, _)| is_over(*replica));
+    pub(crate) fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
+        let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();
         for &(ref key, replica) in &over {
             let share = Part::Share { replica, run: None, floor: None };

@@ -122,7 +122,7 @@ impl Extent {
     }
 
     /// Whether the extent includes the end of the cell of `key`.
-    pub(crate) fn has_end_of(&self, key: &Key) -> bool {
+    pub(crate) fn includes_end_of_cell(&self, key: &Key) -> bool {
         let is_end = |cursor: &Cursor| cursor.key == *key && cursor.part.is_none();
         match self {
             Extent::Keys => true,

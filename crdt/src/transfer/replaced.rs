@@ -64,7 +64,7 @@ impl CellStore {
             // Fast path: nearly all cells are new, or are registers whose value both sides have.
             if !cell.is_live()
                 || cell
-                    .only_value()
+                    .sole_register_dot()
                     .is_some_and(|dot| parts.iter().any(|part| part.id() == PartId::Sibling(dot)))
             {
                 return;

@@ -22,14 +22,15 @@ impl Replica {
     /// The context with which this replica starts a state transfer that sends cells by range.
     pub fn transfer_context(&self) -> TransferContext {
         let mut context = self.transfer_context_by_key();
-        context.floors.retain(|(_, replica, floor)| !self.clock().covers_run(*replica, *floor));
+        context.floors.retain(|(_, replica, floor)| !self.clock().covers_increment_run(*replica, *floor));
         context
     }
 
     /// The context for cells sent by key. It includes all floors without a run, because cells that differ only in a floor
     /// aren't sent: a floor without a run doesn't affect a cell's id.
     pub fn transfer_context_by_key(&self) -> TransferContext {
-        let floors = self.store().lone_floors().map(|(key, replica, floor)| (key.clone(), replica, floor));
+        let floors =
+            self.store().baselines_without_run().map(|(key, replica, floor)| (key.clone(), replica, floor));
         let pending_removals = self.store().pending_removals().to_vec();
         TransferContext { clock: self.clock().clone(), pending_removals, floors: floors.collect() }
     }

@@ -384,7 +384,7 @@ impl Transfer {
         if matches!(request.method, TransferMethod::Markers) {
             piece = state.replica().missing_pending_removals(piece);
         }
-        if piece.has_removals_or_floors() {
+        if piece.has_removals_or_reset_baselines() {
             self.rows.push((from, Row::ContextPiece(piece)));
         } else {
             self.send_next_request(cx, state.replica());
@@ -444,8 +444,9 @@ impl Transfer {
             TransferMethod::BySketch { requested, .. } => by_sketch(*requested),
             TransferMethod::Markers => {
                 let missing = state.replica().missing_pending_removals(context);
-                self.rows
-                    .extend(missing.has_removals_or_floors().then_some((from, Row::ContextPiece(missing))));
+                self.rows.extend(
+                    missing.has_removals_or_reset_baselines().then_some((from, Row::ContextPiece(missing))),
+                );
                 self.request = None;
                 return Ok(());
             }

@@ -18,10 +18,10 @@ const SET: Bounds = Bounds {
 const REGISTER: Bounds = Bounds { ops: &[ClientOp::Set, ClientOp::Delete(Kind::Register)], ..SET };
 const COUNTER: Bounds = Bounds { ops: &[ClientOp::Increment, ClientOp::Delete(Kind::Counter)], ..SET };
 /// Four writes: two concurrent ones, and two that have seen their effects.
-const SET_LONGER: Bounds = Bounds { ops: &[ClientOp::Add, ClientOp::Remove], writes: 4, ..SET };
-const REGISTER_LONGER: Bounds = Bounds { ops: &[ClientOp::Set], writes: 4, ..SET };
+const SET_FOUR_WRITES: Bounds = Bounds { ops: &[ClientOp::Add, ClientOp::Remove], writes: 4, ..SET };
+const REGISTER_FOUR_WRITES: Bounds = Bounds { ops: &[ClientOp::Set], writes: 4, ..SET };
 /// Writes of all kinds to one key.
-const MIXED: Bounds = Bounds {
+const MIXED_KINDS: Bounds = Bounds {
     ops: &[
         ClientOp::Set,
         ClientOp::Add,
@@ -46,40 +46,40 @@ fn counterexample(rules: impl Rules, bounds: Bounds, property: &'static str) -> 
 }
 
 #[test]
-fn the_delta_rule_holds_for_two_writes_to_a_set() {
+fn entries_in_any_order_converge_for_two_writes_to_a_set() {
     println!("short set: {}", explore(Replicas::new(Correct, Bounds { writes: 2, ..SET }), 20));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_delta_rule_holds_for_durable_writes() {
+fn entries_in_any_order_converge_for_durable_writes() {
     println!("set: {}", explore(Replicas::new(Correct, SET), 8_000));
     println!("register: {}", explore(Replicas::new(Correct, REGISTER), 5_000));
     println!("counter: {}", explore(Replicas::new(Correct, COUNTER), 3_500));
-    println!("mixed kinds: {}", explore(Replicas::new(Correct, MIXED), 900));
+    println!("mixed kinds: {}", explore(Replicas::new(Correct, MIXED_KINDS), 900));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_delta_rule_holds_for_a_longer_history_of_a_register() {
-    println!("longer register: {}", explore(Replicas::new(Correct, REGISTER_LONGER), 30_000));
+fn entries_in_any_order_converge_for_four_writes_to_a_register() {
+    println!("longer register: {}", explore(Replicas::new(Correct, REGISTER_FOUR_WRITES), 30_000));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_delta_rule_holds_for_a_longer_history_of_a_set() {
-    println!("longer set: {}", explore(Replicas::new(Correct, SET_LONGER), 110_000));
+fn entries_in_any_order_converge_for_four_writes_to_a_set() {
+    println!("longer set: {}", explore(Replicas::new(Correct, SET_FOUR_WRITES), 110_000));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_delta_rule_holds_for_staged_entries() {
+fn entries_in_any_order_converge_with_staging_and_aborts() {
     println!("staged: {}", explore(Replicas::new(Correct, STAGED), 70_000));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_delta_rule_holds_across_restarts() {
+fn entries_in_any_order_converge_across_restarts() {
     println!("crash: {}", explore(Replicas::new(Correct, CRASH), 2_000));
     println!("counter and crash: {}", explore(Replicas::new(Correct, COUNTER_CRASH), 1_700));
     println!("staged and crash: {}", explore(Replicas::new(Correct, STAGED_CRASH), 150_000));
@@ -94,7 +94,7 @@ fn a_clock_that_ignores_gaps_wrongly_covers_missing_entries() {
 #[test]
 #[ignore = "slow"]
 fn covering_a_removed_dot_before_its_entry_resurrects_a_value() {
-    println!("{}", counterexample(RemovedIsCovered, REGISTER, NO_RESURRECTION));
+    println!("{}", counterexample(ClockCoversRemovedDots, REGISTER, NO_RESURRECTION));
 }
 
 #[test]
@@ -118,30 +118,30 @@ fn removing_unseen_values_loses_a_concurrent_add() {
 #[test]
 #[ignore = "slow"]
 fn sending_staged_entries_reuses_a_dot() {
-    println!("{}", counterexample(StagedIsSent, STAGED, DOTS_ARE_UNIQUE));
+    println!("{}", counterexample(SendsStagedEntries, STAGED, DOTS_ARE_UNIQUE));
 }
 
 #[test]
 fn a_clock_that_includes_staged_entries_covers_unapplied_writes() {
-    println!("{}", counterexample(StagedIsCovered, STAGED, CLOCK_COVERS_APPLIED_ENTRIES));
+    println!("{}", counterexample(ClockCoversStagedEntries, STAGED, CLOCK_COVERS_APPLIED_ENTRIES));
 }
 
 #[test]
 #[ignore = "slow"]
 fn reusing_a_generation_reuses_a_dot() {
-    println!("{}", counterexample(GenerationIsKept, CRASH, DOTS_ARE_UNIQUE));
+    println!("{}", counterexample(ReusesGenerationAfterRestart, CRASH, DOTS_ARE_UNIQUE));
 }
 
 #[test]
 #[ignore = "slow"]
 fn reusing_a_generation_makes_a_replica_refuse_its_own_writes() {
-    println!("{}", counterexample(GenerationIsKept, CRASH, NOTHING_REFUSED));
+    println!("{}", counterexample(ReusesGenerationAfterRestart, CRASH, NOTHING_REFUSED));
 }
 
 #[test]
 #[ignore = "slow"]
-fn counting_duplicates_gives_a_wrong_total() {
-    println!("{}", counterexample(DuplicatesCount, COUNTER, COUNTER_TOTAL_IS_CORRECT));
+fn counting_duplicate_increments_gives_a_wrong_counter_total() {
+    println!("{}", counterexample(CountsDuplicateIncrements, COUNTER, COUNTER_TOTAL_IS_CORRECT));
 }
 
 #[test]

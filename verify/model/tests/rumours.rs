@@ -10,42 +10,42 @@ const ONE_GENERATION: Bounds = Bounds { changes: 1, accusations: 2, restarts: 0 
 /// Two generations of the subject, with one accusation.
 const TWO_GENERATIONS: Bounds = Bounds { changes: 1, accusations: 1, restarts: 1 };
 /// Two generations of the subject, with two accusations.
-const TWO_LONGER_GENERATIONS: Bounds = Bounds { accusations: 2, ..TWO_GENERATIONS };
+const TWO_GENERATIONS_TWO_ACCUSATIONS: Bounds = Bounds { accusations: 2, ..TWO_GENERATIONS };
 
 fn counterexample(rules: impl Rules, property: &'static str) -> String {
     refute(Overlay::new(rules, TWO_GENERATIONS), property)
 }
 
 #[test]
-fn the_update_rules_hold_for_one_accusation() {
+fn the_rumour_rules_hold_for_one_accusation() {
     let bounds = Bounds { accusations: 1, ..ONE_GENERATION };
     println!("one accusation: {}", explore(Overlay::new(Correct, bounds), 20));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_update_rules_hold_within_one_generation() {
+fn the_rumour_rules_hold_within_one_generation() {
     println!("one generation: {}", explore(Overlay::new(Correct, ONE_GENERATION), 10_000));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_update_rules_hold_across_a_restart() {
+fn the_rumour_rules_hold_across_a_restart() {
     println!("two generations: {}", explore(Overlay::new(Correct, TWO_GENERATIONS), 15_000));
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_update_rules_hold_across_a_restart_with_two_accusations() {
+fn the_rumour_rules_hold_across_a_restart_with_two_accusations() {
     println!(
         "two generations, two accusations: {}",
-        explore(Overlay::new(Correct, TWO_LONGER_GENERATIONS), 100_000)
+        explore(Overlay::new(Correct, TWO_GENERATIONS_TWO_ACCUSATIONS), 100_000)
     );
 }
 
 #[test]
 #[ignore = "slow"]
-fn letting_alive_override_suspect_makes_a_belief_decrease() {
+fn letting_alive_override_suspect_makes_the_known_version_decrease() {
     println!("{}", counterexample(AliveOverridesSuspect, BELIEFS_NEVER_DECREASE));
 }
 
@@ -99,5 +99,5 @@ fn refuting_a_future_incarnation_inflates_the_incarnation() {
 #[test]
 #[ignore = "slow"]
 fn reusing_a_generation_leaves_a_restarted_member_down() {
-    println!("{}", counterexample(GenerationIsKept, RUNNING_SUBJECT_ENDS_ALIVE));
+    println!("{}", counterexample(ReusesGenerationAfterRestart, RUNNING_SUBJECT_ENDS_ALIVE));
 }

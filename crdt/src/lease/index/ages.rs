@@ -4,7 +4,7 @@
 //! Arrivals are rounded up, by at most an eighth of their age, and only the highest dot of each rounded time is kept. A million
 //! leases of one writer take a few hundred entries, and no lease seems older than it is.
 
-use super::{End, LeaseIndex};
+use super::{LeaseExpiry, LeaseIndex};
 use crate::Dot;
 use chinwag_base::Uptime;
 use chinwag_base::limits::LEASE_ARRIVALS_MAX;
@@ -37,7 +37,7 @@ impl LeaseIndex {
     pub(crate) fn ages(&self) -> LeaseAges {
         let mut ages = LeaseAges { uptime: self.uptime, written_by: BTreeMap::new() };
         for (dot, end) in self.ends.iter().rev() {
-            let arrived = rounded_up(end.arrived, self.uptime);
+            let arrived = round_up_arrival(end.arrived, self.uptime);
             if arrived < ages.arrival(*dot) && ages.written_by.len() < LEASE_ARRIVALS_MAX {
                 ages.written_by.insert(*dot, arrived);
             }
@@ -49,7 +49,7 @@ impl LeaseIndex {
         self.uptime = ages.uptime;
         for ((_, dot), key) in std::mem::take(&mut self.due) {
             if let Some(end) = self.ends.get(&dot).copied() {
-                self.insert(dot, key, End { arrived: ages.arrival(dot), ..end });
+                self.insert(dot, key, LeaseExpiry { arrived: ages.arrival(dot), ..end });
             }
         }
     }
@@ -57,7 +57,7 @@ impl LeaseIndex {
 
 /// Rounds an arrival time up to a multiple of a power of two, by at most an eighth of its age. Coarser steps are multiples of
 /// finer steps, so rounding again at each restart adds no further error.
-fn rounded_up(arrived: Uptime, now: Uptime) -> Uptime {
+fn round_up_arrival(arrived: Uptime, now: Uptime) -> Uptime {
     let step = 1_u128 << (now.since(arrived).as_nanos() / 8).max(1).ilog2();
     Uptime::ZERO + Duration::from_nanos(arrived.since(Uptime::ZERO).as_nanos().next_multiple_of(step) as u64)
 }

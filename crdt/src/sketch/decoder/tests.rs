@@ -67,7 +67,7 @@ fn decoding_needs_at_least_one_symbol() {
 /// choice. The bounds are about four standard errors around these values.
 #[test]
 #[ignore = "slow"]
-fn the_symbol_overhead_matches_the_paper() {
+fn symbols_needed_per_differing_item_match_the_rateless_iblt_paper() {
     // The difference d, the number of trials, and the bounds for the mean number of symbols divided by d.
     let cases = [
         (1, 50, 1.0..=1.0),

@@ -72,14 +72,14 @@ impl ComparedState {
 type StateKey = (ReplicaId, Fingerprint, Fingerprint, bool, bool, bool, usize);
 
 /// A replica after a step, and the write made by the step.
-type After = (SnapshotId, Option<WriteId>);
+type StepResult = (SnapshotId, Option<WriteId>);
 
 #[derive(Debug, Default)]
-struct Tables {
+struct CacheTables {
     sent: SentMessages,
     snapshots: Vec<Arc<Snapshot>>,
     numbers: HashMap<StateKey, SnapshotId>,
-    steps: HashMap<(SnapshotId, Step), Option<After>>,
+    steps: HashMap<(SnapshotId, Step), Option<StepResult>>,
     comparisons: HashMap<(SnapshotId, BTreeSet<WriteId>), SpecComparison>,
     by_entries: HashMap<BTreeSet<WriteId>, Arc<ComparedState>>,
 }
@@ -89,7 +89,7 @@ struct Tables {
 pub struct StateCache<R> {
     rules: R,
     pub(crate) keys: Vec<Key>,
-    tables: Mutex<Tables>,
+    tables: Mutex<CacheTables>,
 }
 
 impl<R: Rules> StateCache<R> {
@@ -98,7 +98,7 @@ impl<R: Rules> StateCache<R> {
         StateCache { rules, keys, tables: Mutex::default() }
     }
 
-    fn tables(&self) -> MutexGuard<'_, Tables> {
+    fn tables(&self) -> MutexGuard<'_, CacheTables> {
         self.tables.lock().expect("a lock that is not poisoned, because a panic ends the check")
     }
 
@@ -131,7 +131,7 @@ impl<R: Rules> StateCache<R> {
     }
 
     /// Returns the replicas whose counter floors (the marks left by resets) may be dropped now, because they cover no run.
-    pub(crate) fn droppable_floors(
+    pub(crate) fn droppable_reset_baselines(
         &self,
         snapshot: &Snapshot,
         running: &[Arc<Snapshot>],
@@ -153,20 +153,20 @@ impl<R: Rules> StateCache<R> {
             };
             !cell.is_some_and(|(_, parts)| parts.iter().any(is_own_run))
         };
-        let (mut droppable_floors, mut stay) = (BTreeSet::new(), BTreeSet::new());
+        let (mut droppable_reset_baselines, mut stay) = (BTreeSet::new(), BTreeSet::new());
         for (key, parts) in &snapshot.cells {
             for part in parts {
                 let Part::Share { replica, run: None, floor: Some(floor) } = *part else { continue };
                 let is_droppable =
-                    self.rules.drops_floors(knows_all(replica), starts_new_run(replica, key, floor));
+                    self.rules.drops_reset_baselines(knows_all(replica), starts_new_run(replica, key, floor));
                 if is_droppable {
-                    droppable_floors.insert(replica)
+                    droppable_reset_baselines.insert(replica)
                 } else {
                     stay.insert(replica)
                 };
             }
         }
-        droppable_floors.difference(&stay).copied().collect()
+        droppable_reset_baselines.difference(&stay).copied().collect()
     }
 
     /// Describes a write for the text of a counterexample.
@@ -188,7 +188,7 @@ impl<R: Rules> StateCache<R> {
     }
 
     /// The replica after a step, and the write made by it; `None` if the step is impossible.
-    pub(crate) fn step(&self, before: SnapshotId, step: &Step) -> Option<After> {
+    pub(crate) fn step(&self, before: SnapshotId, step: &Step) -> Option<StepResult> {
         let mut tables = self.tables();
         if let Some(known) = tables.steps.get(&(before, step.clone())) {
             return *known;
@@ -199,7 +199,7 @@ impl<R: Rules> StateCache<R> {
         after
     }
 
-    fn execute(&self, tables: &mut Tables, snapshot: &Snapshot, step: &Step) -> Option<After> {
+    fn execute(&self, tables: &mut CacheTables, snapshot: &Snapshot, step: &Step) -> Option<StepResult> {
         let me = snapshot.replica().me();
         if *step == Step::Restart {
             let generation = Generation::new(me.generation.get() + 1);
@@ -218,7 +218,13 @@ impl<R: Rules> StateCache<R> {
     }
 
     /// The write made by a step from one replica state to another.
-    fn write(&self, tables: &mut Tables, before: &Snapshot, after: &Process, step: &Step) -> Option<WriteId> {
+    fn write(
+        &self,
+        tables: &mut CacheTables,
+        before: &Snapshot,
+        after: &Process,
+        step: &Step,
+    ) -> Option<WriteId> {
         let Step::Local { op, key, .. } = step else { return None };
         let me = after.replica.me();
         let entry = after.replica.entry(Dot::new(me, after.replica.clock().last(me)))?.clone();
@@ -256,7 +262,7 @@ impl<R: Rules> StateCache<R> {
             equals_replay: true,
         };
         if comparison.covers_all {
-            let Tables { sent, by_entries, .. } = &mut *tables;
+            let CacheTables { sent, by_entries, .. } = &mut *tables;
             let expected = by_entries.entry(made.clone()).or_insert_with(|| {
                 let mut replica = Replica::new(replica_id(8, 1));
                 for id in made {
@@ -278,16 +284,16 @@ fn total_of(read: &Read) -> Option<i128> {
     }
 }
 
-fn intern(tables: &mut Tables, start: Arc<Disk>, script: Vec<Step>, process: Process) -> SnapshotId {
+fn intern(tables: &mut CacheTables, start: Arc<Disk>, script: Vec<Step>, process: Process) -> SnapshotId {
     let me = process.replica.me();
     let (running, recovered) = (Fingerprint::of(&process.replica), Fingerprint::of(&process.disk.start(me)));
     let is_on_disk = running == recovered
         || process.has_dropped
-            && running.clone().without_lone_floors() == recovered.clone().without_lone_floors();
+            && running.clone().without_runless_baselines() == recovered.clone().without_runless_baselines();
     let changed = process.replica.changed_cells();
     let number =
         (me, running, recovered, process.has_all_slices, process.has_refused, process.has_dropped, changed);
-    let Tables { snapshots, numbers, .. } = tables;
+    let CacheTables { snapshots, numbers, .. } = tables;
     *numbers.entry(number).or_insert_with(|| {
         let cells = parts(&process.replica);
         snapshots.push(Arc::new(Snapshot { start, script, process, cells, is_on_disk }));

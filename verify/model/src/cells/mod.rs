@@ -114,7 +114,7 @@ impl<R> Clone for Replicas<R> {
 
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Run {
+pub struct ModelState {
     /// The replicas, by the ids of their states in the cache.
     pub replicas: [SnapshotId; 3],
     /// All writes made so far in this run.
@@ -140,20 +140,26 @@ impl<R: Rules> Replicas<R> {
         Replicas { bounds, cache: Arc::new(StateCache::new(rules, bounds.keys)) }
     }
 
-    fn snapshots(&self, run: &Run) -> [Arc<Snapshot>; 3] {
+    fn snapshots(&self, run: &ModelState) -> [Arc<Snapshot>; 3] {
         run.replicas.map(|id| self.cache.snapshot(id))
     }
 
-    fn every(&self, run: &Run, holds: impl Fn(SpecComparison) -> bool) -> bool {
+    fn holds_on_every_replica(&self, run: &ModelState, holds: impl Fn(SpecComparison) -> bool) -> bool {
         run.replicas.iter().all(|id| holds(self.cache.compare_with_spec(*id, &run.made)))
     }
 
-    fn entries(&self, run: &Run, snapshot: &Snapshot) -> Vec<Step> {
+    fn entries(&self, run: &ModelState, snapshot: &Snapshot) -> Vec<Step> {
         let new = run.made.iter().copied().filter(|id| !self.cache.covers(snapshot, *id));
         new.map(Step::Entry).collect()
     }
 
-    fn session(&self, run: &Run, snapshots: &[Arc<Snapshot>; 3], at: usize, actions: &mut Vec<Action>) {
+    fn session(
+        &self,
+        run: &ModelState,
+        snapshots: &[Arc<Snapshot>; 3],
+        at: usize,
+        actions: &mut Vec<Action>,
+    ) {
         let (bounds, count) = (&self.bounds, &run.count);
         let others = [0, 1, 2].into_iter().filter(|from| *from != at);
         let mut sent = BTreeSet::new();
@@ -181,15 +187,15 @@ impl<R: Rules> Replicas<R> {
 }
 
 impl<R: Rules> Model for Replicas<R> {
-    type State = Run;
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<Run> {
+    fn init_states(&self) -> Vec<ModelState> {
         let replicas = [0, 1, 2].map(|at| self.cache.initial(at));
-        vec![Run { replicas, made: BTreeSet::new(), count: ActionCounts::default() }]
+        vec![ModelState { replicas, made: BTreeSet::new(), count: ActionCounts::default() }]
     }
 
-    fn actions(&self, run: &Run, actions: &mut Vec<Action>) {
+    fn actions(&self, run: &ModelState, actions: &mut Vec<Action>) {
         let snapshots = self.snapshots(run);
         let (bounds, count) = (&self.bounds, &run.count);
         for (at, snapshot) in snapshots.iter().enumerate() {
@@ -202,7 +208,9 @@ impl<R: Rules> Model for Replicas<R> {
             }
             self.entries(run, snapshot).into_iter().for_each(&mut push);
             if count.drops < bounds.drops {
-                push(Step::DropFloors(self.cache.droppable_floors(snapshot, &snapshots, &run.made)));
+                push(Step::DropResetBaselines(
+                    self.cache.droppable_reset_baselines(snapshot, &snapshots, &run.made),
+                ));
             }
             if count.checkpoints < bounds.checkpoints {
                 push(Step::Checkpoint);
@@ -214,7 +222,7 @@ impl<R: Rules> Model for Replicas<R> {
         }
     }
 
-    fn next_state(&self, before: &Run, Action { at, step, .. }: Action) -> Option<Run> {
+    fn next_state(&self, before: &ModelState, Action { at, step, .. }: Action) -> Option<ModelState> {
         let mut run = before.clone();
         let (after, write) = self.cache.step(run.replicas[at], &step)?;
         run.replicas[at] = after;
@@ -225,7 +233,7 @@ impl<R: Rules> Model for Replicas<R> {
         match step {
             Step::Context(_) => run.count.sessions += 1,
             Step::Break => run.count.breaks += 1,
-            Step::DropFloors(_) => run.count.drops += 1,
+            Step::DropResetBaselines(_) => run.count.drops += 1,
             Step::Checkpoint => run.count.checkpoints += 1,
             Step::Restart => run.count.restarts += 1,
             Step::Local { .. } | Step::Entry(_) | Step::Join(_) | Step::Cover => {}
@@ -246,31 +254,31 @@ impl<R: Rules> Model for Replicas<R> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(CELLS_EQUAL_ENTRIES, |model, run: &Run| {
-                model.every(run, |comparison| comparison.equals_replay)
+            Property::always(CELLS_EQUAL_ENTRIES, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |comparison| comparison.equals_replay)
             }),
-            Property::always(COMPLETE_REPLICA_MATCHES_SPEC, |model, run: &Run| {
-                model.every(run, |comparison| comparison.is_exact || !comparison.covers_all)
+            Property::always(COMPLETE_REPLICA_MATCHES_SPEC, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |comparison| comparison.is_exact || !comparison.covers_all)
             }),
-            Property::always(NO_RESURRECTION, |model, run: &Run| {
-                model.every(run, |comparison| !comparison.shows_dead)
+            Property::always(NO_RESURRECTION, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |comparison| !comparison.shows_dead)
             }),
-            Property::always(NO_LOST_VALUE, |model, run: &Run| {
-                model.every(run, |comparison| !comparison.hides_live)
+            Property::always(NO_LOST_VALUE, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |comparison| !comparison.hides_live)
             }),
-            Property::always(RECOVERY_GIVES_SAME_REPLICA, |model, run: &Run| {
+            Property::always(RECOVERY_GIVES_SAME_REPLICA, |model, run: &ModelState| {
                 model.snapshots(run).iter().all(|snapshot| snapshot.is_on_disk)
             }),
-            Property::always(NOTHING_REFUSED, |model, run: &Run| {
+            Property::always(NOTHING_REFUSED, |model, run: &ModelState| {
                 model.snapshots(run).iter().all(|snapshot| !snapshot.process.has_refused)
             }),
             Property::sometimes(
                 "every replica covers every write, and all sessions are over",
-                |model, run: &Run| {
+                |model, run: &ModelState| {
                     run.made.len() == usize::from(model.bounds.writes)
                         && run.count.sessions == model.bounds.sessions
                         && model.snapshots(run).iter().all(|snapshot| snapshot.replica().session().is_none())
-                        && model.every(run, |comparison| comparison.covers_all)
+                        && model.holds_on_every_replica(run, |comparison| comparison.covers_all)
                 },
             ),
         ]

@@ -25,9 +25,9 @@ impl Rules for ContextWithoutPendingRemovals {
 
 /// A transfer context omits the counter floors.
 #[derive(Debug, Clone, Copy)]
-pub struct ContextWithoutFloors;
+pub struct ContextWithoutResetBaselines;
 
-impl Rules for ContextWithoutFloors {
+impl Rules for ContextWithoutResetBaselines {
     fn transfer_context(&self, replica: &Replica) -> TransferContext {
         TransferContext { floors: Vec::new(), ..replica.transfer_context() }
     }
@@ -76,29 +76,29 @@ impl Rules for AbandonIsNotLogged {
 
 /// Floors are dropped while increments of their run are still in flight.
 #[derive(Debug, Clone, Copy)]
-pub struct DropsFloorsWithIncrementsInFlight;
+pub struct DropsResetBaselinesWithIncrementsInFlight;
 
-impl Rules for DropsFloorsWithIncrementsInFlight {
-    fn drops_floors(&self, _: bool, starts_new_run: bool) -> bool {
+impl Rules for DropsResetBaselinesWithIncrementsInFlight {
+    fn drops_reset_baselines(&self, _: bool, starts_new_run: bool) -> bool {
         starts_new_run
     }
 }
 
 /// Floors are dropped while their run may still grow.
 #[derive(Debug, Clone, Copy)]
-pub struct DropsFloorsOfOpenRuns;
+pub struct DropsResetBaselinesOfOpenRuns;
 
-impl Rules for DropsFloorsOfOpenRuns {
-    fn drops_floors(&self, knows_all: bool, _: bool) -> bool {
+impl Rules for DropsResetBaselinesOfOpenRuns {
+    fn drops_reset_baselines(&self, knows_all: bool, _: bool) -> bool {
         knows_all
     }
 }
 
 /// Slices omit counter floors without a run. Such floors are invisible to reads, so cells that differ only in them look equal.
 #[derive(Debug, Clone, Copy)]
-pub struct OmitsFloorsWithoutRuns;
+pub struct OmitsResetBaselinesWithoutRuns;
 
-impl Rules for OmitsFloorsWithoutRuns {
+impl Rules for OmitsResetBaselinesWithoutRuns {
     fn joined(&self, slice: &Slice) -> Vec<Slice> {
         let mut slice = slice.clone();
         for (_, parts) in &mut slice.cells {

@@ -39,7 +39,7 @@ pub enum Step {
     /// The session is abandoned.
     Break,
     /// The counter floors of these replicas' runs are dropped.
-    DropFloors(BTreeSet<ReplicaId>),
+    DropResetBaselines(BTreeSet<ReplicaId>),
     /// A checkpoint is written.
     Checkpoint,
     /// The process restarts.
@@ -179,9 +179,11 @@ impl Process {
                     self.disk.log(&self.replica, Row::TransferAborted);
                 }
             }
-            Step::DropFloors(droppable_floors) => {
+            Step::DropResetBaselines(droppable_reset_baselines) => {
                 self.has_dropped = true;
-                (self.replica.drop_floors(|replica| droppable_floors.contains(&replica)) > 0).then_some(())?;
+                (self.replica.drop_reset_baselines(|replica| droppable_reset_baselines.contains(&replica))
+                    > 0)
+                .then_some(())?;
             }
             Step::Checkpoint => self.disk.checkpoint(&mut self.replica),
             Step::Restart => return None,
@@ -248,7 +250,7 @@ fn part_key(part: &Part) -> PartKey {
 /// The progress of a session.
 type SessionProgress = Option<(Key, Option<(u8, DotKey)>)>;
 
-fn done(place: &Cursor) -> (Key, Option<(u8, DotKey)>) {
+fn cursor_key(place: &Cursor) -> (Key, Option<(u8, DotKey)>) {
     let id = place.part.map(|part| match part {
         PartId::Sibling(dot) => (0, dot_key(dot)),
         PartId::Element(dot) => (1, dot_key(dot)),
@@ -272,7 +274,8 @@ pub(crate) struct Fingerprint {
 impl Fingerprint {
     pub(crate) fn of(replica: &Replica) -> Self {
         let cell = |(key, parts): (Key, Vec<Part>)| (key, parts.iter().map(part_key).collect());
-        let session = replica.session().map(|s| (s.clock.digest().to_bytes(), s.done.as_ref().map(done)));
+        let session =
+            replica.session().map(|s| (s.clock.digest().to_bytes(), s.done.as_ref().map(cursor_key)));
         Fingerprint {
             clock: replica.clock_digest().to_bytes(),
             digest: replica.digest().to_bytes(),
@@ -288,7 +291,7 @@ impl Fingerprint {
     }
 
     /// This fingerprint without the floors that have no run.
-    pub(crate) fn without_lone_floors(mut self) -> Self {
+    pub(crate) fn without_runless_baselines(mut self) -> Self {
         for (_, parts) in &mut self.cells {
             parts.retain(|(_, _, run, floor)| run.is_some() || floor.is_none());
         }

@@ -37,7 +37,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
 
     /// Whether to drop the floors of a replica's run, given whether all its writes are covered here, and whether its
     /// next increment starts a new run.
-    fn drops_floors(&self, knows_all: bool, starts_new_run: bool) -> bool {
+    fn drops_reset_baselines(&self, knows_all: bool, starts_new_run: bool) -> bool {
         knows_all && starts_new_run
     }
 }

@@ -60,7 +60,7 @@ pub struct Snapshot {
 type Fingerprint = (Vec<WriteId>, Vec<WriteId>, [u8; 16], [u8; 16], String, bool, Dot, Hlc);
 
 #[derive(Debug, Default)]
-struct Tables {
+struct CacheTables {
     writes: Writes,
     snapshots: Vec<Arc<Snapshot>>,
     numbers: BTreeMap<Fingerprint, SnapshotId>,
@@ -72,7 +72,7 @@ struct Tables {
 pub struct StateCache<R> {
     rules: R,
     key: Key,
-    tables: Mutex<Tables>,
+    tables: Mutex<CacheTables>,
 }
 
 /// Offset of the first replica's wall clock.
@@ -124,13 +124,13 @@ impl<R: Rules> StateCache<R> {
         after
     }
 
-    fn tables(&self) -> std::sync::MutexGuard<'_, Tables> {
+    fn tables(&self) -> std::sync::MutexGuard<'_, CacheTables> {
         self.tables.lock().expect("a lock that is not poisoned, because a panic ends the check")
     }
 
     fn execute(
         &self,
-        tables: &mut Tables,
+        tables: &mut CacheTables,
         snapshot: &Snapshot,
         step: Step,
     ) -> Option<(Fingerprint, Snapshot)> {
@@ -164,7 +164,7 @@ impl<R: Rules> StateCache<R> {
     }
 
     /// The write that the replica would make, determined by playing its script.
-    fn write(&self, tables: &mut Tables, snapshot: &Snapshot, op: ClientOp) -> Option<WriteId> {
+    fn write(&self, tables: &mut CacheTables, snapshot: &Snapshot, op: ClientOp) -> Option<WriteId> {
         let mut script = snapshot.script.clone();
         script.push(Step::Local(op));
         let (replica, ..) = self.rebuild(tables, snapshot.at, snapshot.generation, &script)?;
@@ -179,7 +179,7 @@ impl<R: Rules> StateCache<R> {
     /// was impossible.
     fn rebuild(
         &self,
-        tables: &Tables,
+        tables: &CacheTables,
         at: usize,
         generation: u64,
         script: &[Step],
@@ -200,7 +200,7 @@ impl<R: Rules> StateCache<R> {
                 Step::Remote(id) => {
                     let entry = &tables.writes.get(id).entry;
                     waiting.push(entry.clone());
-                    if let Some(entry) = self.rules.arrive(&replica, entry) {
+                    if let Some(entry) = self.rules.entry_to_stage(&replica, entry) {
                         has_refused |= matches!(replica.stage_remote(entry, wall(at)), Staged::Refused(_));
                     }
                 }
@@ -220,7 +220,7 @@ impl<R: Rules> StateCache<R> {
 
     fn play(
         &self,
-        tables: &Tables,
+        tables: &CacheTables,
         at: usize,
         generation: u64,
         script: Vec<Step>,
@@ -267,7 +267,7 @@ impl<R: Rules> StateCache<R> {
     /// Whether the replica equals a new replica that has read the same entries, in another order.
     fn equals_replay(
         &self,
-        tables: &Tables,
+        tables: &CacheTables,
         replica: &Replica,
         read: &Option<Read>,
         delivered: &BTreeSet<WriteId>,
@@ -282,8 +282,12 @@ impl<R: Rules> StateCache<R> {
         fingerprint(replica) == fingerprint(&other) && *read == other.get(&self.key)
     }
 
-    fn intern(&self, tables: &mut Tables, (fingerprint, snapshot): (Fingerprint, Snapshot)) -> SnapshotId {
-        let Tables { snapshots, numbers, .. } = tables;
+    fn intern(
+        &self,
+        tables: &mut CacheTables,
+        (fingerprint, snapshot): (Fingerprint, Snapshot),
+    ) -> SnapshotId {
+        let CacheTables { snapshots, numbers, .. } = tables;
         *numbers.entry(fingerprint).or_insert_with(|| {
             snapshots.push(Arc::new(snapshot));
             snapshots.len() - 1

@@ -86,7 +86,7 @@ impl<R: Rules> Clone for Replicas<R> {
 
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Run {
+pub struct ModelState {
     /// The replicas, by the ids of their states in the cache.
     pub replicas: [SnapshotId; 3],
     /// All entries sent.
@@ -114,31 +114,31 @@ impl<R: Rules> Replicas<R> {
         Replicas { rules: rules.clone(), bounds, cache: Arc::new(StateCache::new(rules)) }
     }
 
-    fn snapshots(&self, run: &Run) -> [Arc<Snapshot>; 3] {
+    fn snapshots(&self, run: &ModelState) -> [Arc<Snapshot>; 3] {
         run.replicas.map(|id| self.cache.snapshot(id))
     }
 
-    fn every(&self, run: &Run, holds: impl Fn(&Snapshot) -> bool) -> bool {
+    fn holds_on_every_replica(&self, run: &ModelState, holds: impl Fn(&Snapshot) -> bool) -> bool {
         self.snapshots(run).iter().all(|snapshot| holds(snapshot))
     }
 
     /// Whether a replica's clock covers exactly the entries that it received.
-    fn clock_matches_delivered(&self, run: &Run, snapshot: &Snapshot) -> bool {
+    fn clock_matches_delivered(&self, run: &ModelState, snapshot: &Snapshot) -> bool {
         let exists = run.network.iter().chain(&snapshot.staged);
         exists.into_iter().all(|id| self.cache.covers(snapshot, *id) == snapshot.delivered.contains(id))
     }
 }
 
 impl<R: Rules> Model for Replicas<R> {
-    type State = Run;
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<Run> {
+    fn init_states(&self) -> Vec<ModelState> {
         let replicas = [0, 1, 2].map(|at| self.cache.initial(at));
-        vec![Run { replicas, network: BTreeSet::new(), writes: 0, crashes: 0, aborts: 0 }]
+        vec![ModelState { replicas, network: BTreeSet::new(), writes: 0, crashes: 0, aborts: 0 }]
     }
 
-    fn actions(&self, run: &Run, actions: &mut Vec<Action>) {
+    fn actions(&self, run: &ModelState, actions: &mut Vec<Action>) {
         for at in 0..3 {
             let mut push = |step| actions.push(Action { at, step });
             if run.writes < self.bounds.writes {
@@ -157,7 +157,7 @@ impl<R: Rules> Model for Replicas<R> {
         }
     }
 
-    fn next_state(&self, before: &Run, Action { at, step }: Action) -> Option<Run> {
+    fn next_state(&self, before: &ModelState, Action { at, step }: Action) -> Option<ModelState> {
         let mut run = before.clone();
         let mut after = self.cache.step(run.replicas[at], step)?;
         match step {
@@ -188,34 +188,36 @@ impl<R: Rules> Model for Replicas<R> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(SAME_ENTRIES_GIVE_SAME_STATE, |model, run: &Run| {
-                model.every(run, |snapshot| !snapshot.differs)
+            Property::always(SAME_ENTRIES_GIVE_SAME_STATE, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| !snapshot.differs)
             }),
-            Property::always(CLOCK_COVERS_APPLIED_ENTRIES, |model, run: &Run| {
-                model.every(run, |snapshot| model.clock_matches_delivered(run, snapshot))
+            Property::always(CLOCK_COVERS_APPLIED_ENTRIES, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| model.clock_matches_delivered(run, snapshot))
             }),
-            Property::always(NO_RESURRECTION, |model, run: &Run| {
-                model.every(run, |snapshot| !snapshot.comparison.shows_dead)
+            Property::always(NO_RESURRECTION, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| !snapshot.comparison.shows_dead)
             }),
-            Property::always(NO_LOST_VALUE, |model, run: &Run| {
-                model.every(run, |snapshot| !snapshot.comparison.hides_live)
+            Property::always(NO_LOST_VALUE, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| !snapshot.comparison.hides_live)
             }),
-            Property::always(COUNTER_TOTAL_IS_CORRECT, |model, run: &Run| {
-                model.every(run, |snapshot| snapshot.comparison.is_exact || snapshot.delivered != run.network)
+            Property::always(COUNTER_TOTAL_IS_CORRECT, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| {
+                    snapshot.comparison.is_exact || snapshot.delivered != run.network
+                })
             }),
-            Property::always(REGISTER_WINNER_IS_LIVE, |model, run: &Run| {
-                model.every(run, |snapshot| snapshot.comparison.winner_is_live)
+            Property::always(REGISTER_WINNER_IS_LIVE, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| snapshot.comparison.winner_is_live)
             }),
-            Property::always(DOTS_ARE_UNIQUE, |model, run: &Run| {
+            Property::always(DOTS_ARE_UNIQUE, |model, run: &ModelState| {
                 let dots: BTreeSet<_> = run.network.iter().map(|id| model.cache.dot(*id)).collect();
                 dots.len() == run.network.len()
             }),
-            Property::always(NOTHING_REFUSED, |model, run: &Run| {
-                model.every(run, |snapshot| !snapshot.has_refused)
+            Property::always(NOTHING_REFUSED, |model, run: &ModelState| {
+                model.holds_on_every_replica(run, |snapshot| !snapshot.has_refused)
             }),
-            Property::sometimes("every replica has every entry", |model, run: &Run| {
+            Property::sometimes("every replica has every entry", |model, run: &ModelState| {
                 run.writes == model.bounds.writes
-                    && model.every(run, |snapshot| snapshot.delivered == run.network)
+                    && model.holds_on_every_replica(run, |snapshot| snapshot.delivered == run.network)
             }),
         ]
     }

@@ -15,7 +15,7 @@ fn log(replica: &Replica) -> impl Iterator<Item = &Arc<Entry>> {
 pub struct ClockWithoutGaps;
 
 impl Rules for ClockWithoutGaps {
-    fn arrive(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
+    fn entry_to_stage(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
         (!self.covers(replica, entry.dot)).then(|| entry.clone())
     }
 
@@ -26,10 +26,10 @@ impl Rules for ClockWithoutGaps {
 
 /// The paper's rule applied to entries: a removed dot is covered at once, so its entry is dropped as a duplicate.
 #[derive(Debug, Clone, Copy)]
-pub struct RemovedIsCovered;
+pub struct ClockCoversRemovedDots;
 
-impl Rules for RemovedIsCovered {
-    fn arrive(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
+impl Rules for ClockCoversRemovedDots {
+    fn entry_to_stage(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
         let is_removed = log(replica).any(|other| other.removed.contains(entry.dot));
         (!is_removed).then(|| entry.clone())
     }
@@ -40,7 +40,7 @@ impl Rules for RemovedIsCovered {
 pub struct ForgetsPendingRemovals;
 
 impl Rules for ForgetsPendingRemovals {
-    fn arrive(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
+    fn entry_to_stage(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
         let removed: Dots = entry.removed.iter().filter(|dot| replica.clock().covers(*dot)).collect();
         Some(Entry { removed, ..entry.clone() })
     }
@@ -51,7 +51,7 @@ impl Rules for ForgetsPendingRemovals {
 pub struct RemovalsAreIgnored;
 
 impl Rules for RemovalsAreIgnored {
-    fn arrive(&self, _: &Replica, entry: &Entry) -> Option<Entry> {
+    fn entry_to_stage(&self, _: &Replica, entry: &Entry) -> Option<Entry> {
         Some(Entry { removed: Dots::new(), ..entry.clone() })
     }
 }
@@ -61,7 +61,7 @@ impl Rules for RemovalsAreIgnored {
 pub struct RemovesUnseenValues;
 
 impl Rules for RemovesUnseenValues {
-    fn arrive(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
+    fn entry_to_stage(&self, replica: &Replica, entry: &Entry) -> Option<Entry> {
         let mut entry = entry.clone();
         if entry.only_removes() {
             entry.removed.extend(log(replica).map(|other| other.dot).filter(|dot| *dot != entry.dot));
@@ -72,9 +72,9 @@ impl Rules for RemovesUnseenValues {
 
 /// Entries are sent when they are staged.
 #[derive(Debug, Clone, Copy)]
-pub struct StagedIsSent;
+pub struct SendsStagedEntries;
 
-impl Rules for StagedIsSent {
+impl Rules for SendsStagedEntries {
     fn sends_staged_entries(&self) -> bool {
         true
     }
@@ -82,9 +82,9 @@ impl Rules for StagedIsSent {
 
 /// The clock covers staged entries.
 #[derive(Debug, Clone, Copy)]
-pub struct StagedIsCovered;
+pub struct ClockCoversStagedEntries;
 
-impl Rules for StagedIsCovered {
+impl Rules for ClockCoversStagedEntries {
     fn covers(&self, replica: &Replica, dot: Dot) -> bool {
         replica.clock().covers(dot) || replica.staged().iter().any(|entry| entry.dot == dot)
     }
@@ -92,9 +92,9 @@ impl Rules for StagedIsCovered {
 
 /// A restarted process reuses its generation.
 #[derive(Debug, Clone, Copy)]
-pub struct GenerationIsKept;
+pub struct ReusesGenerationAfterRestart;
 
-impl Rules for GenerationIsKept {
+impl Rules for ReusesGenerationAfterRestart {
     fn next_generation(&self, last: u64) -> u64 {
         last
     }
@@ -102,9 +102,9 @@ impl Rules for GenerationIsKept {
 
 /// Duplicates count twice: a counter adds increments as they arrive.
 #[derive(Debug, Clone, Copy)]
-pub struct DuplicatesCount;
+pub struct CountsDuplicateIncrements;
 
-impl Rules for DuplicatesCount {
+impl Rules for CountsDuplicateIncrements {
     fn read(&self, replica: &Replica, key: &Key, arrived: &[Arc<Entry>]) -> Option<Read> {
         let by = |entry: &Arc<Entry>| match &entry.effect {
             // The amount added by this entry: each writer always adds the same amount.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// The replaceable rules. The defaults are the daemon's.
 pub trait Rules: Clone + Send + Sync + 'static {
     /// Returns the entry to stage when `entry` arrives; `None` if it counts as a duplicate.
-    fn arrive(&self, _: &Replica, entry: &Entry) -> Option<Entry> {
+    fn entry_to_stage(&self, _: &Replica, entry: &Entry) -> Option<Entry> {
         Some(entry.clone())
     }
 

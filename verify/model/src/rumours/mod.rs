@@ -38,7 +38,7 @@ use chinwag_base::{Generation, Incarnation};
 use chinwag_membership::rumour::{ClaimDecision, RecordDecision, SelfDecision};
 use chinwag_membership::{State, Version};
 use rules::Rules;
-use state::{Message, Observer, Run, Subject};
+use state::{Message, ModelState, Observer, Subject};
 use stateright::{Model, Property};
 use std::sync::Arc;
 
@@ -115,13 +115,13 @@ impl<R: Rules> Overlay<R> {
                 match self.rules.on_record(observer.known, version) {
                     RecordDecision::Stale | RecordDecision::TooFarAhead => {}
                     _ if !self.rules.accepts(has_valid_signature) => {}
-                    RecordDecision::Accept => observer.believe(Some(version)),
+                    RecordDecision::Accept => observer.set_belief(Some(version)),
                 }
             }
             Message::Claim(version) => match self.rules.on_claim(observer.known, version) {
                 // If the requested record exists, it is in the network and may be delivered.
                 ClaimDecision::Ignore | ClaimDecision::RequestRecord => {}
-                ClaimDecision::Accept => observer.believe(Some(version)),
+                ClaimDecision::Accept => observer.set_belief(Some(version)),
             },
         }
     }
@@ -133,7 +133,7 @@ impl<R: Rules> Overlay<R> {
         }
     }
 
-    fn refute(&self, run: &mut Run) {
+    fn refute(&self, run: &mut ModelState) {
         let Some(accused) = run.subject.accused.take() else { return };
         if let Some(incarnation) = self.rules.refutation(run.subject.own, accused) {
             run.publish(Version { incarnation, ..run.subject.own });
@@ -141,7 +141,7 @@ impl<R: Rules> Overlay<R> {
     }
 
     /// Whether no possible delivery changes anything any more.
-    fn is_quiescent(&self, run: &Run) -> bool {
+    fn is_quiescent(&self, run: &ModelState) -> bool {
         let changes_nothing = |message: &Message| {
             run.observers.iter().all(|observer| {
                 let mut after = observer.clone();
@@ -162,14 +162,14 @@ impl<R: Rules> Overlay<R> {
 }
 
 impl<R: Rules> Model for Overlay<R> {
-    type State = Run;
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<Run> {
-        vec![Run::new()]
+    fn init_states(&self) -> Vec<ModelState> {
+        vec![ModelState::new()]
     }
 
-    fn actions(&self, run: &Run, actions: &mut Vec<Action>) {
+    fn actions(&self, run: &ModelState, actions: &mut Vec<Action>) {
         for at in 0..run.observers.len() {
             actions.extend(run.network.iter().map(|message| Action::Deliver(at, *message)));
             if run.accusations < self.bounds.accusations {
@@ -194,7 +194,7 @@ impl<R: Rules> Model for Overlay<R> {
         }
     }
 
-    fn next_state(&self, before: &Run, action: Action) -> Option<Run> {
+    fn next_state(&self, before: &ModelState, action: Action) -> Option<ModelState> {
         let mut run = before.clone();
         let own = run.subject.own;
         match action {
@@ -205,7 +205,7 @@ impl<R: Rules> Model for Overlay<R> {
                     return None;
                 }
                 run.accusations += 1;
-                run.observers[at].believe(Some(Version { state, ..known }));
+                run.observers[at].set_belief(Some(Version { state, ..known }));
                 run.network.insert(Message::Claim(Version { state, ..known }));
             }
             Action::ClearSuspect(at) => {
@@ -214,7 +214,7 @@ impl<R: Rules> Model for Overlay<R> {
                     return None;
                 }
                 let cleared = Version { incarnation: known.incarnation.next(), state: State::Alive, ..known };
-                run.observers[at].believe(Some(cleared));
+                run.observers[at].set_belief(Some(cleared));
             }
             Action::ReceiveClaim(received) => self.receive_claim(&mut run.subject, received),
             Action::Refute => self.refute(&mut run),
@@ -263,40 +263,46 @@ impl<R: Rules> Model for Overlay<R> {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(BELIEFS_NEVER_DECREASE, |_, run: &Run| {
+            Property::always(BELIEFS_NEVER_DECREASE, |_, run: &ModelState| {
                 run.observers.iter().all(|observer| observer.known >= observer.peak)
             }),
-            Property::always(ONLY_SUBJECT_INCREMENTS, |_, run: &Run| {
-                let signed = state::epoch(run.subject.own);
-                run.observers.iter().filter_map(|o| o.known).all(|v| state::epoch(v) <= signed)
+            Property::always(ONLY_SUBJECT_INCREMENTS, |_, run: &ModelState| {
+                let signed = state::generation_and_incarnation(run.subject.own);
+                run.observers
+                    .iter()
+                    .filter_map(|o| o.known)
+                    .all(|v| state::generation_and_incarnation(v) <= signed)
             }),
-            Property::always(REVIVAL_NEEDS_NEW_INCARNATION, |_, run: &Run| {
+            Property::always(REVIVAL_NEEDS_NEW_INCARNATION, |_, run: &ModelState| {
                 run.observers.iter().all(|observer| observer.is_offline_or_newer_than(observer.last_absent))
             }),
-            Property::always(INCARNATION_BOUNDED, |_, run: &Run| {
+            Property::always(INCARNATION_BOUNDED, |_, run: &ModelState| {
                 let own = run.subject.own;
                 let stop_record = u64::from(own.state == State::Stopped);
                 let refuted = run.accused_incarnations(own.generation);
                 own.incarnation.get() <= 1 + u64::from(run.changes) + stop_record + refuted
             }),
-            Property::always(OBSERVERS_AGREE, |model, run: &Run| {
+            Property::always(OBSERVERS_AGREE, |model, run: &ModelState| {
                 let [one, other] = &run.observers;
                 one.known == other.known || !model.is_quiescent(run)
             }),
-            Property::always(RUNNING_SUBJECT_ENDS_ALIVE, |model, run: &Run| {
+            Property::always(RUNNING_SUBJECT_ENDS_ALIVE, |model, run: &ModelState| {
                 let Subject { is_running, own, .. } = run.subject;
                 let is_due = is_running && own.state == State::Alive;
                 !is_due
                     || run.observers.iter().all(|observer| observer.known == Some(own))
                     || !model.is_quiescent(run)
             }),
-            Property::sometimes("the subject refutes, and all observers accept it", |model, run: &Run| {
-                let own = run.subject.own;
-                own.incarnation.get() > 2
-                    && run.observers.iter().all(|observer| observer.known == Some(own))
-                    && model.is_quiescent(run)
-            }),
-            Property::sometimes("the subject returns after it was down", |_, run: &Run| {
+            Property::sometimes(
+                "the subject refutes, and all observers accept it",
+                |model, run: &ModelState| {
+                    let own = run.subject.own;
+                    own.incarnation.get() > 2
+                        && run.observers.iter().all(|observer| observer.known == Some(own))
+                        && model.is_quiescent(run)
+                },
+            ),
+            Property::sometimes("the subject returns after it was down", |_, run: &ModelState| {
                 run.observers.iter().any(|o| {
                     o.last_absent.is_some()
                         && o.is_offline_or_newer_than(o.last_absent)

@@ -125,9 +125,9 @@ impl Rules for RefutesFutureIncarnations {
 
 /// A restarted process reuses its generation.
 #[derive(Debug, Clone, Copy)]
-pub struct GenerationIsKept;
+pub struct ReusesGenerationAfterRestart;
 
-impl Rules for GenerationIsKept {
+impl Rules for ReusesGenerationAfterRestart {
     fn next_generation(&self, last: Generation) -> Generation {
         last
     }

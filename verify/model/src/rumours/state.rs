@@ -44,7 +44,7 @@ pub struct Observer {
 
 /// The state of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Run {
+pub struct ModelState {
     /// The subject.
     pub subject: Subject,
     /// The observers, sorted: they are interchangeable, so a run and its mirror image are one state.
@@ -60,13 +60,13 @@ pub struct Run {
 }
 
 /// Generation and incarnation.
-pub(crate) fn epoch(version: Version) -> (Generation, Incarnation) {
+pub(crate) fn generation_and_incarnation(version: Version) -> (Generation, Incarnation) {
     (version.generation, version.incarnation)
 }
 
 impl Observer {
     /// Sets the observer's belief about the subject, and updates `peak` and `last_absent`.
-    pub(crate) fn believe(&mut self, known: Option<Version>) {
+    pub(crate) fn set_belief(&mut self, known: Option<Version>) {
         self.known = known;
         self.peak = self.peak.max(known);
         if let Some(version) = known.filter(|version| !version.state.is_online()) {
@@ -81,11 +81,12 @@ impl Observer {
 
     /// Whether the observer considers the subject offline, or online at a later incarnation or generation than `before`.
     pub(crate) fn is_offline_or_newer_than(&self, before: Option<Version>) -> bool {
-        !self.sees_subject_online() || self.known.map(epoch) > before.map(epoch)
+        !self.sees_subject_online()
+            || self.known.map(generation_and_incarnation) > before.map(generation_and_incarnation)
     }
 }
 
-impl Run {
+impl ModelState {
     /// The initial state: the subject has just started, no observer knows it, and forged messages exist.
     pub(crate) fn new() -> Self {
         let own = version(1, 1, State::Alive);
@@ -97,7 +98,7 @@ impl Run {
             forged(version(1, 3, State::Stopped)),
             Message::Claim(version(1, 3, State::Suspect)),
         ];
-        Run {
+        ModelState {
             subject: Subject { is_running: true, own, accused: None },
             observers: [unaware.clone(), unaware],
             network: network.into(),
