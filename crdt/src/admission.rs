@@ -5,7 +5,7 @@
 //! grow without end: generations and the gaps of a replica stay in every clock, and removed dots that haven't arrived stay
 //! in memory. The bounds are chosen so that a refusal never prevents two correct replicas from converging:
 //!
-//! - Generations are bounded in total and not per node: a malicious member could use up another node's share with
+//! - Generations are bounded in total and not per node: a malicious member could use up another node's quota with
 //!   invented generations. Beyond the total, the generation in a present member's signed record is still accepted, so
 //!   that members can keep writing.
 //! - Gaps are closed from below, and an entry next to covered ones opens no gap: fetched in ascending order, a writer's
@@ -26,7 +26,7 @@ use chinwag_base::limits::{
 use chinwag_base::{Key, ReplicaId};
 
 impl Replica {
-    /// Whether the clock's limits on generations and gaps leave room for an uncovered dot. A dot without room needn't be
+    /// Whether the clock's limits on generations and gaps leave room for an uncovered dot. A dot beyond these limits needn't be
     /// requested from peers.
     pub fn can_accept(&self, dot: Dot) -> bool {
         self.can_add_generation(dot.replica)
@@ -98,9 +98,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Checks whether a peer's transfer context, or a piece of it, is acceptable; `is_current` returns whether a replica is a
-    /// member's latest generation. Only current generations are checked for implausibly high counters: older ones write no
-    /// more, and a new member can't verify how their counters rose.
+    /// Checks whether a peer's transfer context, or one piece of a context that was split for size, is acceptable; `is_current`
+    /// returns whether a replica is a member's latest generation. Only current generations are checked for implausibly high
+    /// counters: older ones write no more, and a new member can't verify how their counters rose.
     ///
     /// # Errors
     /// The reason for the refusal. Nothing has changed.
@@ -138,7 +138,7 @@ impl Replica {
         if count > 0 && self.store().pending_removals().count() + count > 2 * PENDING_REMOVALS_MAX {
             return Err(Refusal::TooManyPendingRemovals { count });
         }
-        // Floors are stored in cells, so the memory limit bounds them.
+        // Reset baselines are stored in cells, so the memory limit bounds them.
         if context.floors.is_empty() { Ok(()) } else { self.check_memory(context.weight()) }
     }
 

@@ -1,8 +1,8 @@
 //! An audit recomputes and compares all derived state of a replica: cells, clock, pending removals, log and digests.
 //!
-//! All of these are updated incrementally, and peers rely on them: the clock determines what an absent value means, the
-//! digests which replicas are equal. If a disk, the memory or this program is suspected, an audit checks everything
-//! once. It takes as long as a start.
+//! All of these are updated incrementally, and peers rely on them: the clock determines what an absent value means, the digests
+//! which replicas are equal. If a disk, the memory or this program is suspected, an audit checks everything once. An audit
+//! takes as long as loading the replica at start-up.
 
 use crate::index::CellIndex;
 use crate::store::CellStore;
@@ -10,7 +10,7 @@ use crate::{Dot, Part, Replica};
 use chinwag_base::Key;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Faults listed individually; further ones are only counted.
+/// Maximum number of faults that an audit lists; further ones are only counted.
 const FAULTS_LISTED_MAX: usize = 16;
 
 /// The result of an audit.
@@ -30,7 +30,7 @@ pub struct Audit {
     pub more: usize,
 }
 
-/// An inconsistency.
+/// An inconsistency that an audit found in a replica.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// A cell's content doesn't match its stored digest.
@@ -69,15 +69,15 @@ pub enum Fault {
     /// A dot has arrived but is still marked as removed before its arrival.
     #[error("{dot} of {key} has arrived, but its removal is still pending")]
     StalePendingRemoval {
-        /// The key.
+        /// The key from which the dot was removed.
         key: Key,
-        /// The dot.
+        /// The dot of the stale pending removal.
         dot: Dot,
     },
     /// The log contains an entry that the clock doesn't cover.
     #[error("the log has {dot}, which the clock does not cover")]
     LoggedUncovered {
-        /// The entry.
+        /// The dot of the uncovered entry.
         dot: Dot,
     },
 }
@@ -173,7 +173,7 @@ impl Audit {
     }
 }
 
-/// Whether a part is the result of a single write. A counter's share is the sum of many.
+/// Whether a part of a cell is the result of a single write. One replica's share of a counter is the sum of many.
 fn is_write(part: &Part) -> bool {
     !matches!(part, Part::Share { .. })
 }

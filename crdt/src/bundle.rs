@@ -23,7 +23,7 @@ pub struct Bundle {
     signature: Signature,
 }
 
-/// An unchecked [`Bundle`].
+/// A deserialized [`Bundle`] before the order and number of its entries are validated.
 #[derive(Deserialize)]
 struct UncheckedBundle {
     entries: Vec<Arc<Entry>>,
@@ -138,7 +138,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// A signer for writes of this key in this overlay.
+    /// Creates a signer that signs with `keypair`, for `overlay` only.
     pub fn new(keypair: Keypair, overlay: OverlayId) -> Self {
         Signer { keypair, overlay }
     }
@@ -198,7 +198,7 @@ impl Verifier {
         self.verify_content(bundle.author(), (DOMAIN, &bundle.entries), &bundle.signature, overlay)
     }
 
-    /// Whether `author` signed this content of a domain for this overlay.
+    /// Whether `author` signed `content`, under the domain-separation string `domain`, for this overlay.
     pub fn verify_content(
         &self,
         author: NodeId,

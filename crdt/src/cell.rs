@@ -10,8 +10,8 @@ use crate::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
 use chinwag_base::{Digest, Key, Value};
 
-/// The content of one key. It has the kinds of its live dots. Without any it may still hold the floors of a reset
-/// counter, and then readers don't see it.
+/// The content of one key. Its kinds (register, set, …) are those of its live dots. A cell without live dots is invisible to
+/// readers, but may still hold a counter's reset baselines.
 #[derive(Debug, Clone, Default)]
 pub struct Cell {
     pub(crate) register: Register,
@@ -97,7 +97,7 @@ impl Cell {
         self.rest.as_ref().map(|rest| &rest.counter).filter(|counter| !counter.is_empty())
     }
 
-    /// Whether some replica's share of the counter has a floor (a reset) but no run of increments.
+    /// Whether some replica's share of the counter has a reset baseline but no increments above it.
     pub(crate) fn has_baselines_without_run(&self) -> bool {
         self.counter().is_some_and(Counter::has_baselines_without_run)
     }
@@ -139,13 +139,13 @@ impl Cell {
             Kind::Register => self.register.dots().collect(),
             Kind::Set => self.set().into_iter().flat_map(|set| set.dots()).collect(),
             Kind::Flag => self.flag_dots().collect(),
-            // Counters have runs and floors instead of dots; maps consist of other cells.
+            // Counters have per-replica sums and reset baselines instead of dots; maps consist of other cells.
             Kind::Counter | Kind::Map => Dots::new(),
         }
     }
 
     /// Applies an entry: removes the dots that it names, then adds its content. If an earlier entry already removed this
-    /// entry's dot (`is_removed`), nothing is added, except to counters, which have runs instead of dots.
+    /// entry's dot (`is_removed`), nothing is added, except to counters, which have per-replica sums instead of dots.
     pub(crate) fn apply(&mut self, entry: &Entry, is_removed: bool, delta: &mut CellDelta<'_>) -> ChangeKind {
         let removed = self.remove(&entry.removed, delta);
         if let Effect::Leased { content, lease } = &entry.effect {
@@ -320,7 +320,7 @@ impl Cell {
             .chain(others.filter(is_after))
     }
 
-    /// Adds a part.
+    /// Adds a transferred or recovered part (a value, an element, a counter share, a flag or a lease) to the cell.
     pub(crate) fn insert(&mut self, part: Part, delta: &mut CellDelta<'_>) {
         match part {
             Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
@@ -334,7 +334,7 @@ impl Cell {
         self.shrink();
     }
 
-    /// Removes a part.
+    /// Removes a part (a value, an element, a counter share, a flag or a lease) from the cell.
     pub(crate) fn take(&mut self, part: &Part, delta: &mut CellDelta<'_>) {
         match (part, &mut self.rest) {
             (Part::Sibling { dot, .. }, rest) => drop(self.register.remove(*dot, rest.is_none(), delta)),
@@ -347,7 +347,7 @@ impl Cell {
         self.shrink();
     }
 
-    /// Recomputes the digest.
+    /// Recomputes the cell's digest from its content.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
         let mut sum = self.register.digest(key);
         if let Some(rest) = &self.rest {

@@ -6,24 +6,24 @@ use chinwag_base::{Key, Value};
 /// The effect of one write or transferred cell on what readers see, which may be no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// The key.
+    /// The key that was written.
     pub key: Key,
     /// The write that caused the change. `None` for removals found in a state transfer, which doesn't name their writer.
     pub dot: Option<Dot>,
     /// The write's timestamp, by the writer's clock. In a state transfer, only register values have one.
     pub hlc: Option<Hlc>,
-    /// The change.
+    /// What readers see of the write.
     pub what: ChangeKind,
     /// Whether this replica made the write.
     pub local: bool,
 }
 
-/// The kinds of change.
+/// What a write changed for the readers of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeKind {
     /// A register received a value.
     Set {
-        /// The value.
+        /// The written value.
         value: Value,
         /// The values that the new value replaced on this replica.
         was: Vec<Value>,

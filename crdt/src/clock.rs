@@ -1,5 +1,5 @@
-//! The causal context: which entries a replica has applied, as a contiguous base per writer plus explicit islands above
-//! its gaps.
+//! The causal context: which entries a replica has applied, stored per writer as the highest counter without a gap (the *base*)
+//! and the ranges of counters above gaps (the *islands*).
 //!
 //! Server-wide clocks (Gonçalves, Almeida, Baquero, Fonte: *DottedDB*, 2017, section IV): one clock for the whole
 //! database instead of one per key. A plain version vector, with one number per writer, claims everything up to its
@@ -32,7 +32,7 @@ use track::Track;
 
 /// A set of dots, compact because each replica's dots are nearly contiguous.
 ///
-/// If it is too large to send, it is rounded down: gaps of a replica beyond [`CLOCK_GAPS_MAX`] and replicas beyond
+/// A clock that is too large to send is encoded as a subset: gaps of a replica beyond [`CLOCK_GAPS_MAX`] and replicas beyond
 /// [`CLOCK_REPLICAS_MAX`] are omitted. The receiver then sends some entries twice, but never too few.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Clock {
@@ -66,7 +66,7 @@ fn generations_mut(nodes: &mut GenerationsByNode, node: NodeId) -> &mut Generati
     Arc::make_mut(&mut nodes[at].1)
 }
 
-/// The track of a replica, created if missing; the caller must cover a dot in it.
+/// The covered counters of a replica, created empty if missing; the caller must then insert a counter.
 fn track_mut(nodes: &mut GenerationsByNode, replica: ReplicaId) -> &mut Track {
     let generations = generations_mut(nodes, replica.node);
     let at = search_generation(generations, replica.generation).unwrap_or_else(|at| {
@@ -93,7 +93,7 @@ fn merge_generations(ours: &mut Generations, theirs: &Generations) {
     *ours = merged;
 }
 
-/// Groups ascending tracks by node.
+/// Groups the replicas' covered counters, given in ascending order of replica, by node.
 fn group_tracks_by_node(tracks: Vec<(ReplicaId, Track)>) -> Arc<GenerationsByNode> {
     let mut nodes: Vec<(NodeId, Generations)> = Vec::new();
     for (ReplicaId { node, generation }, track) in tracks {
@@ -105,7 +105,7 @@ fn group_tracks_by_node(tracks: Vec<(ReplicaId, Track)>) -> Arc<GenerationsByNod
     Arc::new(nodes.into_iter().map(|(node, generations)| (node, Arc::new(generations))).collect())
 }
 
-/// The contribution of a replica's track to [`Clock::digest`].
+/// The contribution of a replica's covered counters to [`Clock::digest`].
 fn term(replica: ReplicaId, track: &Track) -> Digest {
     let mut item = TermBuilder::new("chinwag clock").replica(replica).number(track.base());
     for (start, end) in track.islands() {
@@ -165,7 +165,8 @@ impl Clock {
         self.track(dot.replica).is_some_and(|track| track.covers(dot.counter))
     }
 
-    /// Whether all entries of a replica's run have been applied, and not only the last one.
+    /// Whether all entries of `replica` from the start to the end of a run of counter increments have been applied, and not
+    /// only the last one.
     pub(crate) fn covers_increment_run(&self, replica: ReplicaId, run: Run) -> bool {
         self.track(replica).is_some_and(|track| track.covers_all(run.start, run.last))
     }
@@ -294,7 +295,8 @@ impl Clock {
         self.nodes.is_empty()
     }
 
-    /// Inserts empty tracks for ascending replicas that are about to be covered, in one pass instead of one insertion each.
+    /// Inserts empty sets of counters (`Track`s) for ascending replicas that are about to be covered, in one pass instead of
+    /// one insertion each.
     pub fn reserve(&mut self, replicas: &[ReplicaId]) {
         let new = replicas.iter().copied().filter(|replica| self.track(*replica).is_none());
         let new: Vec<(ReplicaId, Track)> = new.map(|replica| (replica, Track::default())).collect();
@@ -353,8 +355,8 @@ impl Clock {
     }
 }
 
-/// A replica's base, then each island as (counters skipped before it, counters in it). The numbers are small, and the
-/// encoding of a set is unique.
+/// One replica in an encoded clock: its highest counter without a gap, then each range above a gap as (counters skipped before
+/// it, counters in it). The numbers are small, and the encoding of a set is unique.
 type EncodedTrack = (ReplicaId, u64, Vec<(u64, u64)>);
 
 impl Serialize for Clock {

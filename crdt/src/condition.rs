@@ -24,7 +24,7 @@ pub enum Condition {
     Version(Digest),
 }
 
-/// The key's actual content.
+/// A summary of what a key contains, reported when a write's condition isn't met.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
     /// No value.

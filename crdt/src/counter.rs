@@ -1,15 +1,15 @@
-//! The counter's store: per replica a run of increments, and how much of it has been reset.
+//! The counter CRDT: per replica the running sum of its increments, and how much of that sum has been reset.
 //!
-//! A positive-negative counter whose resets remove only the increments that they have seen. One dot per increment would
-//! grow without bound. A single sum per replica couldn't be reset, because a concurrent increment and the reset would
-//! compete for one number. So each replica has a *run* {start, last, plus, minus} that only it extends, and a reset
-//! records how far it has seen each run: the run's *floor*. The value is the sum over all runs of what exceeds the
-//! floor.
+//! A positive-negative counter whose resets remove only the increments that they have seen. One dot per increment would grow
+//! without bound. A single sum per replica couldn't be reset, because a concurrent increment and the reset would compete for
+//! one number. So each replica has a *run* of increments, a running sum {start, last, plus, minus} that only it extends, and a
+//! reset records how far it has seen each run: the run's *reset baseline* (the field `floor`). The value is the sum over all
+//! runs of what exceeds the baseline.
 //!
-//! A replica whose run is at its floor starts a new run with its next increment. Since it knows its own run, a later
-//! start implies that everything earlier was reset. Hence the later of two runs (or floors) of one replica always
-//! replaces the earlier one, and a floor of an earlier run doesn't affect a later one. Runs and floors are ordered by
-//! (start, last), and merging takes the maximum: commutative, associative, idempotent.
+//! A replica whose run is at its reset baseline starts a new run with its next increment. Since it knows its own run, a later
+//! start implies that everything earlier was reset. Hence the later of two runs (or baselines) of one replica always replaces
+//! the earlier one, and a baseline of an earlier run doesn't affect a later one. Runs and baselines are ordered by (start,
+//! last), and merging takes the maximum: commutative, associative, idempotent.
 
 use crate::compact_dot::Writer;
 use crate::delta::{CellDelta, TermBuilder};
@@ -23,8 +23,9 @@ pub(crate) struct Counter {
     shares: BTreeMap<Writer, Share>,
 }
 
-/// One replica's part of a counter. Never completely empty, and normalised: a run is kept only if it exceeds its floor,
-/// and a floor only while it can still have an effect.
+/// One replica's contribution to a counter: the running sum of its increments (`run`) and its reset baseline (`floor`). Never
+/// completely empty, and normalised: a run is kept only if it exceeds its baseline, and a baseline only while it can still have
+/// an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Share {
     pub(crate) run: Option<Run>,
@@ -34,7 +35,7 @@ pub(crate) struct Share {
 const SHARE_BYTES: usize = size_of::<Writer>() + size_of::<Share>();
 
 impl Counter {
-    /// Whether the counter has neither runs nor floors.
+    /// Whether the counter has neither runs of increments nor reset baselines.
     pub(crate) fn is_empty(&self) -> bool {
         self.shares.is_empty()
     }
@@ -54,8 +55,8 @@ impl Counter {
         self.is_live().then(|| Read::Counter(self.total()))
     }
 
-    /// Returns the writer's run after the write `dot` adds `by`; starts a new run if the previous run was completely reset.
-    /// `None` if the sum exceeds 64 bits.
+    /// Returns the writer's run of increments after the write `dot` adds `by`; starts a new run if the previous run was
+    /// completely reset. `None` if the sum exceeds 64 bits.
     pub(crate) fn run_after_increment(&self, dot: Dot, by: i64) -> Option<Run> {
         let fresh = Run { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
         let mut run = self.shares.get(&dot.replica).and_then(|share| share.run).unwrap_or(fresh);
@@ -65,7 +66,7 @@ impl Counter {
         Some(run)
     }
 
-    /// The floors that a reset would record now: the current state of each live run.
+    /// The reset baselines that a reset would record now: the current state of each live run of increments.
     pub(crate) fn floors(&self) -> BTreeMap<ReplicaId, Run> {
         self.shares.iter().filter_map(|(writer, share)| share.run.map(|run| (writer.id(), run))).collect()
     }
@@ -78,12 +79,12 @@ impl Counter {
         self.join(replica, Share { run: None, floor: Some(floor) }, delta);
     }
 
-    /// All shares, by replica.
+    /// Each replica's contribution to the counter, ascending by replica.
     pub(crate) fn shares(&self) -> impl Iterator<Item = (ReplicaId, Share)> + '_ {
         self.shares.iter().map(|(writer, &share)| (writer.id(), share))
     }
 
-    /// Whether some replica's share has a floor (a reset) but no run of increments.
+    /// Whether some replica's share has a reset baseline but no increments above it.
     pub(crate) fn has_baselines_without_run(&self) -> bool {
         self.shares.values().any(|share| share.run.is_none())
     }
@@ -112,15 +113,15 @@ impl Counter {
         self.shares.insert(delta.writer(replica), after);
     }
 
-    /// Recomputes the digest.
+    /// Recomputes the counter's digest from all replicas' shares.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
         self.shares.iter().fold(Digest::EMPTY, |sum, (writer, share)| sum + share.term(key, writer.id()))
     }
 }
 
 impl Share {
-    /// Merges two shares: takes the later run and the later floor. Drops the run if the floor resets all of it, and the floor
-    /// if it belongs to an earlier run.
+    /// Merges two shares: takes the later run of increments and the later reset baseline. Drops the run if the baseline resets
+    /// all of it, and the baseline if it belongs to an earlier run.
     fn joined(self, other: Share) -> Share {
         let mut joined = Share { run: self.run.max(other.run), floor: self.floor.max(other.floor) };
         if let (Some(run), Some(floor)) = (joined.run, joined.floor) {
@@ -139,8 +140,8 @@ impl Share {
         (i128::from(run.plus) - i128::from(plus)) - (i128::from(run.minus) - i128::from(minus))
     }
 
-    /// The share's contribution to the digest. A floor without a run contributes nothing, because readers can't see it and
-    /// each replica drops it at a different time.
+    /// The share's contribution to the digest. A reset baseline without a run of increments contributes nothing, because
+    /// readers can't see it and each replica drops it at a different time.
     fn term(&self, key: &Key, replica: ReplicaId) -> Digest {
         if self.run.is_none() {
             return Digest::EMPTY;

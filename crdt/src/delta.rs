@@ -1,7 +1,7 @@
 //! Incremental bookkeeping: how a change to a cell affects the digest and the memory in use.
 //!
-//! The digest of the state is the sum of one term per live dot, run, floor and pending removal. A change adds and
-//! subtracts terms, so its cost does not depend on how large the state is.
+//! The digest of the state is the sum of one hash (a *term*) per live dot, per replica's share of a counter, and per pending
+//! removal. A change adds and subtracts terms, so its cost does not depend on how large the state is.
 
 use crate::compact_dot::{CompactDot, Writer, Writers};
 use crate::lease::LeaseChange;
@@ -16,7 +16,7 @@ pub(crate) struct TermBuilder(Vec<u8>);
 const TERM_CAPACITY_BYTES: usize = 320;
 
 impl TermBuilder {
-    /// An empty item. `domain` separates different kinds of items.
+    /// Starts the bytes of a digest term. The string `domain` separates the hashes of different kinds of items.
     pub(crate) fn new(domain: &'static str) -> Self {
         TermBuilder(Digest::prefix(domain, TERM_CAPACITY_BYTES))
     }

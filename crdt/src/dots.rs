@@ -143,7 +143,7 @@ impl Dots {
         self.groups().map(|(_, counters)| counters.len()).max().unwrap_or(0)
     }
 
-    /// Upper bound of the encoded size.
+    /// Upper bound of the set's encoded size in bytes.
     pub(crate) fn weight(&self) -> usize {
         let groups = self.groups().map(|(_, c)| REPLICA_ID_BYTES + NUMBER_BYTES * (1 + c.len()));
         NUMBER_BYTES + groups.sum::<usize>()

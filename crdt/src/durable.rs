@@ -17,13 +17,15 @@ pub enum Row {
     TransferCompleted,
     /// The state transfer was abandoned ([`Replica::abort_transfer`](crate::Replica::abort_transfer)).
     TransferAborted,
-    /// Damaged cells were given up, because no member can restore them ([`Replica::accept_damage`](crate::Replica::forsake)).
+    /// The damaged cells were accepted as they are, because no member can restore them
+    /// ([`Replica::accept_damage`](crate::Replica::accept_damage)).
     DamageAccepted,
     /// A row that was damaged on disk and couldn't be read.
     Lost,
     /// The entries of a bundle were applied.
     Bundle(Arc<Bundle>),
-    /// A piece of a context that doesn't fit one row ([`Replica::apply_context_piece`](crate::Replica::apply_context_piece)).
+    /// One piece of a state transfer's context that was split because it doesn't fit one log row
+    /// ([`Replica::apply_context_piece`](crate::Replica::apply_context_piece)).
     ContextPiece(TransferContext),
 }
 
@@ -33,7 +35,7 @@ pub enum Row {
 pub struct Checkpoint<Cells = Vec<(Key, Vec<Part>)>> {
     /// The log position up to which rows are included.
     pub position: u64,
-    /// The clock.
+    /// The replica's clock at that log position.
     pub clock: Clock,
     /// The running state transfer.
     pub session: Option<Session>,

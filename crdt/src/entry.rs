@@ -16,7 +16,7 @@ pub struct Entry {
     pub dot: Dot,
     /// The write's timestamp, which orders concurrent writes.
     pub hlc: Hlc,
-    /// The key.
+    /// The key that the entry writes.
     pub key: Key,
     /// The content that the write adds.
     pub effect: Effect,
@@ -41,30 +41,30 @@ pub enum Effect {
     },
     /// Adds no content: the entry's removed dots remove one element from a set.
     Remove,
-    /// An increment of a counter: the writer's whole run up to this dot. The last such entry of a run includes all
-    /// earlier ones.
+    /// An increment of a counter: the running sum of the writer's increments up to this dot, so the entry includes the earlier
+    /// increments of its run.
     Count {
-        /// The run as of this entry; `run.last` is the entry's own counter.
+        /// The writer's running sum as of this entry; `run.last` is the counter of the entry's own dot.
         run: Run,
     },
     /// A reset of a counter, which removes the increments that its writer had seen. Concurrent increments still count.
     Reset {
-        /// Each replica's run of increments, as the writer of the reset saw it.
+        /// The reset baselines: each replica's running sum of increments, as the writer of the reset saw it.
         floors: BTreeMap<ReplicaId, Run>,
     },
     /// Enables a flag. (Disabling it is a [`Delete`](Effect::Delete).)
     Enable,
     /// A value, an element or a flag with a lease.
     Leased {
-        /// The content.
+        /// The leased value, element or flag.
         content: LeasedContent,
         /// The lease.
         lease: Lease,
     },
 }
 
-/// The sum of one replica's increments of a counter since its last complete reset. Cumulative, so the latest one
-/// replaces the earlier ones. Ordered by age: a later start is a later run, a later last is a later state of the same
+/// A *run*: the sum of one replica's increments of a counter since its last complete reset. Cumulative, so the latest one
+/// replaces the earlier ones. Ordered by age: a higher `start` is a later run, a higher `last` is a later state of the same
 /// run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Run {
@@ -113,19 +113,19 @@ pub enum Refusal {
     /// The entry removes its own dot.
     #[error("it removes itself")]
     RemovesItself,
-    /// A run that begins before 1 or after its end, or does not end at its entry's own dot.
+    /// A run of counter increments starts before dot 1 or after its own end, or does not end at its entry's own dot.
     #[error("a counter's run from {} to {} is not possible", run.start, run.last)]
     RunImpossible {
-        /// The run.
+        /// The invalid run of increments.
         run: Run,
     },
-    /// An element over its limit.
+    /// A set element exceeds the size limit.
     #[error("an element has at most {ELEMENT_BYTES_MAX} bytes, this one has {len}")]
     ElementTooLong {
         /// The element's length in bytes.
         len: usize,
     },
-    /// More removed dots of one replica than any honest write names.
+    /// The entry removes more dots of one replica than any correct write does.
     #[error("it removes {count} dots of one replica, at most {REMOVED_DOTS_MAX} are allowed")]
     RemovesTooMany {
         /// The number of dots.
@@ -137,7 +137,7 @@ pub enum Refusal {
         /// An upper bound of the entry's size in bytes.
         bytes: usize,
     },
-    /// A slice whose cells are out of order, or outside its extent.
+    /// The cells of a state transfer's slice are out of order, or outside the slice's key range.
     #[error("its cells are not in order")]
     SliceMalformed,
     /// The entry has this replica's id, but this replica did not write it: two processes run with the same key and generation.
@@ -152,7 +152,7 @@ pub enum Refusal {
     /// The entry claims to have seen a write whose counter is implausibly far beyond that writer's last known write.
     #[error("it has seen write {counter} of a member that is far from it")]
     TooFarAhead {
-        /// The counter.
+        /// The implausibly high counter.
         counter: u64,
     },
     /// The clock has too many generations, and the entry's generation is neither in the clock nor a current member's.

@@ -36,7 +36,8 @@ impl Replica {
         self.store().lease_index().ages()
     }
 
-    /// The visible content of one cell, without the fields beneath it, and whether the cell has hidden values too.
+    /// The visible content of one cell, without the fields beneath it, and whether the cell also has values whose lease is
+    /// over.
     pub fn visible_cell(&self, key: &Key) -> (Option<Read>, bool) {
         let shown = self.store().shown(key);
         (shown.read(), matches!(shown, Cow::Owned(_)))
@@ -68,7 +69,7 @@ impl Replica {
     }
 }
 
-/// Lists the leased values of one cell. The caller must have removed the cell's hidden dots.
+/// Lists the leased values of one cell. The caller must have removed the cell's dots whose lease is over.
 pub(crate) fn of_cell(key: &Key, cell: &Cell, lease_index: &LeaseIndex) -> Vec<Expiry> {
     let leases: BTreeMap<Dot, Lease> =
         cell.leases().map(|(dot, lease)| (dot, lease_index.by_local_clock(dot, lease))).collect();

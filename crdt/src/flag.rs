@@ -44,7 +44,7 @@ impl Flag {
         self.0.binary_search_by(|compact| compact.cmp_dot(&dot))
     }
 
-    /// Recomputes the digest.
+    /// Recomputes the flag's digest from its dots.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
         self.dots().fold(Digest::EMPTY, |sum, dot| sum + term(key, dot))
     }

@@ -4,8 +4,8 @@
 //! time seen, plus a logical counter. It determines which of several concurrent register values readers see (the later
 //! one); nothing else depends on it.
 //!
-//! One departure: a received timestamp that is more than [`CLOCK_AHEAD_MS_MAX`] ahead of our own wall clock isn't
-//! adopted. Otherwise one machine with a wrong clock would permanently advance the clocks of all members.
+//! One departure from Kulkarni et al.: a received timestamp that is more than [`CLOCK_AHEAD_MS_MAX`] ahead of our own wall
+//! clock isn't adopted. Otherwise one machine with a wrong clock would permanently advance the clocks of all members.
 
 use chinwag_base::WallTime;
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;

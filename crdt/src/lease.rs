@@ -1,4 +1,4 @@
-//! Leases: values, elements and flags that end by themselves.
+//! Leases: register values, set elements and flags that expire.
 //!
 //! A *lease* belongs to a dot, and is replicated and removed with it. It doesn't affect merging: it only limits how
 //! long readers see the dot's value. Once a lease is over by a replica's own clock, the dot is *hidden* on that
@@ -142,10 +142,11 @@ impl Leases {
     }
 }
 
-/// Hidden dots that one write removes at most, so that its entry stays within the size that peers accept.
+/// Maximum number of dots with an expired lease that one write removes, so that its entry stays within the size that peers
+/// accept.
 const LEASE_EXPIRED_DOTS_PER_WRITE_MAX: usize = 4_096;
 
-/// Truncates a set of hidden dots to the number that one write may remove.
+/// Truncates a set of dots with expired leases to the number that one write may remove.
 pub(crate) fn cap_lease_expired_dots(dots: Dots) -> Dots {
     if dots.len() <= LEASE_EXPIRED_DOTS_PER_WRITE_MAX {
         dots

@@ -1,4 +1,5 @@
-//! Replicated data types: dots, clocks, cells, and the replica that owns all keys. Pure: no clock, no disk, no threads.
+//! The CRDTs of the replicated key-value store (register, counter, set, flag, map), their causal context ([`Clock`]), and the
+//! [`Replica`] that holds all keys. Sans-I/O: this crate reads no system time, touches no disk and starts no threads.
 //!
 //! # Principle
 //!
@@ -7,26 +8,26 @@
 //! what it has seen; what it hasn't seen is concurrent and survives beside it. (Almeida, Shoker, Baquero: *Delta state
 //! replicated data types*, 2018, section 7, "causal CRDTs".)
 //!
-//! The [`Clock`] of a replica records which entries it has applied: per writer a contiguous base and explicit islands
-//! above it, as in the server-wide clocks of DottedDB (Gonçalves et al. 2017). It filters duplicates, and comparing two
-//! clocks shows what each side lacks.
+//! The [`Clock`] of a replica records which entries it has applied: per writer the highest counter without a gap (the *base*)
+//! and the ranges of counters above gaps (the *islands*), as in the server-wide clocks of DottedDB (Gonçalves et al. 2017). It
+//! filters duplicates, and comparing two clocks shows what each side lacks.
 //!
 //! # State is a function of the set of entries
 //!
 //! A [`Replica`] applies log entries ([`Entry`]) in any order, and duplicates have no effect. Its state depends only on
 //! *which* entries it has applied. The clock covers a dot if and only if the entry with that dot has been applied.
 //!
-//! Here we depart from the paper, where a delta that removes a dot also covers it, although the removed write may not
-//! have arrived. An entry, however, carries removals of its own. If its dot were covered before it arrives, it would be
-//! dropped as a duplicate, and the values that it removes would stay on this replica forever. A removed dot that
-//! hasn't arrived is therefore stored as a *pending removal*: when its entry arrives, its value isn't shown, its own
-//! removals are applied, and the pending removal is dropped.
+//! Here we depart from Almeida et al., where a delta that removes a dot also covers it, although the removed write may not have
+//! arrived. An entry, however, carries removals of its own. If its dot were covered before it arrives, it would be dropped as a
+//! duplicate, and the values that it removes would stay on this replica forever. A removed dot that hasn't arrived is therefore
+//! stored as a *pending removal*: when its entry arrives, its value isn't shown, its own removals are applied, and the pending
+//! removal is dropped.
 //!
 //! # The log is truncated
 //!
-//! Log entries serve replicas that are slightly behind. A replica that has missed more than the log contains receives a
-//! *state transfer*: cells without their history, which are merged under both clocks: a value that one side lacks but
-//! covers has been removed. So deletes need no tombstones.
+//! Log entries serve replicas that are slightly behind. A replica that has missed more than the log contains receives a *state
+//! transfer*: cells without their history, which are merged using the sender's and the receiver's clock: a value that one side
+//! lacks but covers has been removed. So deletes need no tombstones.
 //!
 //! # Cells
 //!
@@ -43,7 +44,9 @@
 //! | flag | it has a dot | enable wins; a disable affects only the dots that it has seen |
 //! | map | a field is live | merged field by field |
 //!
-//! Fields of maps are cells of their own (`map`). A written value may have a [`lease`], after which it expires.
+//! A counter's *run* is the running sum of one replica's increments; its *reset baseline* (`floor` in the code) is the part of
+//! that sum that resets have removed. Fields of maps are cells of their own (`map`). A written value may have a [`lease`],
+//! after which it expires.
 //!
 //! The timestamp in an entry orders *concurrent* register writes and nothing else: a machine whose clock is an hour
 //! ahead can't hide later writes.

@@ -15,9 +15,9 @@ pub(crate) struct Log {
     entries: BTreeMap<ReplicaId, DotCounterMap<Arc<Bundle>>>,
     /// The bundles in the order in which they were applied, with their positions.
     order: VecDeque<(u64, Arc<Bundle>)>,
-    /// The position of the latest row of any kind.
+    /// The position (sequence number) of the latest log row of any kind.
     last: u64,
-    /// The position up to which bundles have been dropped.
+    /// The log position (row number) up to which bundles have been dropped.
     floor: u64,
     /// Number of entries.
     len: usize,
@@ -81,12 +81,13 @@ impl Log {
         self.order.push_back((position, bundle));
     }
 
-    /// The position up to which bundles have been dropped.
+    /// The log position (row number) up to which bundles have been dropped.
     pub(crate) fn floor(&self) -> u64 {
         self.floor
     }
 
-    /// At start-up, lowers the log's floor below `position`, because that row is still on disk.
+    /// At start-up, lowers the position up to which the log counts as truncated to below `position`, because that row is still
+    /// on disk.
     pub(crate) fn begin_before(&mut self, position: u64) {
         self.floor = self.floor.min(position.saturating_sub(1));
     }
@@ -100,7 +101,7 @@ impl Log {
         }
     }
 
-    /// Drops the bundles up to a position.
+    /// Drops the bundles up to a log position (row number).
     pub(crate) fn cut(&mut self, position: u64) {
         self.floor = self.floor.max(position);
         while self.order.front().is_some_and(|(at, _)| *at <= position)

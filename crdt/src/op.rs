@@ -22,7 +22,7 @@ pub enum Op {
     },
     /// Deletes a register, a set, a flag or a map, or resets a counter. Removes only the writes that this replica has seen.
     Delete {
-        /// The key.
+        /// The key that the operation changes.
         key: Key,
         /// The kind. Needed only to resolve a conflict of several kinds.
         kind: Option<Kind>,
@@ -62,20 +62,20 @@ pub enum Op {
     Leased {
         /// The lease's duration.
         term: Term,
-        /// The operation.
+        /// The wrapped operation.
         op: Box<Op>,
     },
     /// Performs an operation only if a condition is true. The condition sees the effects of all earlier staged writes.
     If {
-        /// The condition.
+        /// The condition on the key's current content.
         condition: Condition,
-        /// The operation.
+        /// The wrapped operation.
         op: Box<Op>,
     },
 }
 
 impl Op {
-    /// The key.
+    /// The key that the operation changes.
     pub fn key(&self) -> &Key {
         match self {
             Op::Set { key, .. }

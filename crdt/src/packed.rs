@@ -1,4 +1,4 @@
-//! Compact encoding of bundles, cells and symbols in messages. It is used on the wire only, never on disk.
+//! Compact encoding of bundles, cells and sketch symbols in messages. It is used on the wire only, never on disk.
 //!
 //! Items that travel together usually share writers, times and key prefixes. A message therefore starts with a table of
 //! the replicas that it names (`ReplicaTable`), 41 bytes each, and later items refer to them in a byte or two. Counters, times
@@ -9,8 +9,8 @@
 //!
 //! # Malicious senders
 //!
-//! Three bytes may encode an item that takes more than a hundred in memory. The reader therefore adds up the unshared
-//! weight of all items, which is also what correct senders use to size their messages, and stops at the limit of a
+//! Three bytes may encode an item that takes more than a hundred in memory. The reader therefore adds up the size that each
+//! item would have if encoded alone, which is also what correct senders use to size their messages, and stops at the limit of a
 //! frame ([`BULK_FRAME_BYTES_MAX`]).
 
 pub mod bundles;
@@ -158,7 +158,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// The decoder for the output of a [`Encoder`].
+/// The decoder for the output of an [`Encoder`].
 #[derive(Debug)]
 struct Decoder {
     table: ReplicaTable,

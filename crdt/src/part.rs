@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub enum Part {
     /// One of a register's concurrent values.
     Sibling {
-        /// The write.
+        /// The dot of the write that created this part.
         dot: Dot,
         /// When the value was written, by the writer's clock.
         hlc: Hlc,
@@ -19,23 +19,23 @@ pub enum Part {
     },
     /// An element of a set, with one of the writes that added it.
     Element {
-        /// The write.
+        /// The dot of the write that created this part.
         dot: Dot,
         /// The element.
         element: Value,
     },
-    /// One replica's share of a counter, with a run, a floor or both.
+    /// One replica's contribution to a counter: the running sum of its increments, a reset baseline, or both.
     Share {
-        /// The replica.
+        /// The replica that made the increments.
         replica: ReplicaId,
         /// The sum of the replica's increments.
         run: Option<Run>,
-        /// The part of the run that has been reset.
+        /// The reset baseline: how much of that sum resets have removed.
         floor: Option<Run>,
     },
     /// One of the writes that enabled a flag.
     Flag {
-        /// The write.
+        /// The dot of the write that created this part.
         dot: Dot,
     },
     /// The lease of another part.
@@ -95,7 +95,7 @@ impl Part {
         }
     }
 
-    /// The part's dot; `None` for a counter's share, which has a run instead.
+    /// The part's dot; `None` for a counter's share, which sums many writes.
     pub(crate) fn dot(&self) -> Option<Dot> {
         match self {
             Part::Share { .. } => None,

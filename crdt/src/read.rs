@@ -1,10 +1,10 @@
-//! The result of a read.
+//! What a reader gets for a key.
 
 use crate::{Dot, Hlc, Kind};
 use chinwag_base::Value;
 use std::collections::BTreeMap;
 
-/// The value under a key.
+/// The visible content of a key, as a read returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Read {
     /// A register.
@@ -57,6 +57,6 @@ pub struct Sibling {
     pub value: Value,
     /// When the value was written, by the writer's clock.
     pub hlc: Hlc,
-    /// The write.
+    /// The dot of the write.
     pub dot: Dot,
 }

@@ -1,4 +1,4 @@
-//! The register's dot store: each live dot with its value and clock time.
+//! The register's dot store: each live dot with its value and timestamp.
 //!
 //! A multi-value register (Almeida et al. 2018, section 7.3). A write removes the dots that it has seen, so there is
 //! one dot unless writes were concurrent.
@@ -20,7 +20,7 @@ pub(crate) enum Register {
     Many(Vec<StoredValue>),
 }
 
-/// A value with its dot and clock time.
+/// A value with its dot and timestamp.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredValue {
     pub(crate) value: Value,
@@ -127,7 +127,7 @@ impl Register {
         Some(Read::Register { value: siblings.first()?.value.clone(), siblings })
     }
 
-    /// Recomputes the digest.
+    /// Recomputes the register's digest from its values.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
         self.stored().iter().fold(Digest::EMPTY, |sum, stored| sum + stored.term(key))
     }

@@ -8,7 +8,8 @@
 //! dots, which no peer has seen. A commit that may have reached the disk must not be aborted: the process has to end,
 //! and the next one is a new replica.
 //!
-//! Only this file changes a replica. Its parts receive what they need as arguments, and other files read it.
+//! Only this file changes a replica. Its components (cells, log, staging) receive what they need as arguments, and other files
+//! only read the replica.
 
 use crate::audit::Audit;
 use crate::lease::{LeaseAges, cap_lease_expired_dots_including};
@@ -124,10 +125,9 @@ impl Replica {
     }
 
     /// Stages operations as one batch of consecutive dots, and returns the dots and each operation's outcome. There is one dot
-    /// per operation, and one more for each further cell that
-    /// it changes (the fields of a deleted map, and cells above or beneath with hidden content). Each operation sees
-    /// the ones before it and everything staged. An operation without effect, such as removing a missing element, is an
-    /// error.
+    /// per operation, and one more for each further cell that it changes (the fields of a deleted map, and cells above or
+    /// beneath with values whose lease is over). Each operation sees the ones before it and everything staged. An operation
+    /// without effect, such as removing a missing element, is an error.
     ///
     /// # Errors
     /// The error of the first invalid operation. Then none of them is staged, and nothing has changed.
@@ -332,16 +332,16 @@ impl Replica {
 
 /// Receiving a state transfer. (The module `transfer::join` explains it.)
 impl Replica {
-    /// Opens a session, replacing any other. The cells are sent by replicas that cover the whole clock of the context;
-    /// entries that it covers aren't accepted until the session ends. Nothing may be staged. Returns the visible
-    /// changes, which only an abandoned earlier session can cause.
+    /// Starts receiving a state transfer (a *session*), replacing any running one. The cells are sent by replicas that cover
+    /// the whole clock of the context; entries that it covers aren't accepted until the session ends. Nothing may be staged.
+    /// Returns the visible changes, which only an abandoned earlier session can cause.
     pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
         let TransferContext { clock, pending_removals, floors } = context;
         self.session = Some(Session { clock, done: None });
         self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, floors })
     }
 
-    /// Returns the pending removals of `context` that this replica still lacks, as a context piece without a clock.
+    /// Returns the pending removals of `context` that this replica still lacks, as a transfer context with an empty clock.
     pub fn missing_pending_removals(&self, context: TransferContext) -> TransferContext {
         let mut pending_removals = context.pending_removals;
         pending_removals.retain(|(dot, key)| {
@@ -350,9 +350,10 @@ impl Replica {
         TransferContext { pending_removals, ..TransferContext::default() }
     }
 
-    /// Applies the pending removals and floors of a context piece, adds its clock to the open session's clock, and returns the
-    /// changes that readers see. Nothing may be staged. Pieces with removals or floors precede
-    /// [`begin_transfer`](Replica::begin_transfer); pieces with a clock follow it, in the same commit.
+    /// Applies one piece of a transfer context that was split to fit frames and log rows: applies the piece's pending removals
+    /// and counter reset baselines, adds its clock to the open session's clock, and returns the changes that readers see.
+    /// Nothing may be staged. Pieces with removals or baselines precede [`begin_transfer`](Replica::begin_transfer); pieces
+    /// with a clock follow it, in the same commit.
     pub fn apply_context_piece(&mut self, piece: &TransferContext) -> Vec<Change> {
         self.log.advance();
         self.unsettled |= piece.has_removals_or_reset_baselines();
@@ -447,16 +448,17 @@ impl Replica {
         self.cells.replaced_by(row, &self.clock, self.session.as_ref())
     }
 
-    /// Gives up on damaged cells that no member can restore: their remaining content becomes valid.
+    /// Stops waiting for the repair of damaged cells that no member can restore: their remaining content becomes valid.
     pub fn accept_damage(&mut self) {
         self.log.advance();
         self.cells.damaged().clone().iter().for_each(|key| self.cells.repair(key));
         self.cells.drop_applied_removals(&self.clock);
     }
 
-    /// Drops the counter floors of replicas for which `is_over` returns true, and returns the number dropped. `is_over` must
-    /// ensure that the local *clock* covers everything that the replica ever wrote, and that the replica can't extend a reset
-    /// run, because it has seen the resets or is gone. Both conditions are necessary (the model has a mutant for each).
+    /// Drops the counter reset baselines of replicas for which `is_over` returns true, and returns the number dropped.
+    /// `is_over` must ensure that the local *clock* covers everything that the replica ever wrote, and that the replica can't
+    /// continue a run of increments that was reset, because it has seen the resets or is gone. Both conditions are necessary
+    /// (`verify/model` finds a counterexample without either).
     pub fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         self.cells.drop_reset_baselines(is_over)
     }
@@ -522,8 +524,8 @@ impl Replica {
             Row::TransferBegun(context) => drop(self.begin_transfer(context)),
             Row::ContextPiece(piece) => drop(self.apply_context_piece(&piece)),
             Row::Slice(slice) => drop(self.join(&slice)),
-            // The transferred cells were those that differed, given all rows up to here. The effect of a lost row is
-            // missing, so the session's end would claim too much.
+            // The transferred cells were those that differed, given all rows up to here. The effect of a lost row is missing,
+            // so completing the transfer would make the clock cover writes that the cells lack.
             Row::TransferCompleted if self.has_lost_rows => self.abort_transfer(),
             Row::TransferCompleted => drop(self.complete_transfer()),
             Row::TransferAborted => self.abort_transfer(),
@@ -559,7 +561,7 @@ impl Replica {
     }
 }
 
-/// Leases.
+/// Time and member liveness, which decide when leased values expire.
 impl Replica {
     /// Sets the wall clock, and hides the values whose lease has ended. Call this only once the wall-clock time is known.
     pub fn pass_time(&mut self, wall: WallTime) {
@@ -612,7 +614,7 @@ impl Replica {
     }
 }
 
-/// Committed state.
+/// Reading the committed state.
 impl Replica {
     pub(crate) fn store(&self) -> &CellStore {
         &self.cells
@@ -680,7 +682,7 @@ impl Replica {
         self.log.cut_to(bytes_max);
     }
 
-    /// Whether any counter has a floor without a run.
+    /// Whether any counter has a reset baseline of a replica without increments above it.
     pub fn has_baselines_without_increments(&self) -> bool {
         self.cells.baselines_without_run().next().is_some()
     }

@@ -154,7 +154,7 @@ impl Set {
         (!self.is_empty()).then(|| Read::Set(self.elements.keys().cloned().collect()))
     }
 
-    /// Recomputes the digest.
+    /// Recomputes the set's digest from its elements and their dots.
     pub(crate) fn digest(&self, key: &Key) -> Digest {
         self.iter().fold(Digest::EMPTY, |sum, (dot, element)| sum + term(key, dot, element))
     }

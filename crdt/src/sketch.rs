@@ -16,7 +16,7 @@
 //!
 //! - Our streams are finite. A [`Sketch`] is the beginning of a set's stream, updated as items are added and removed,
 //!   instead of computed for each peer. A difference that needs more symbols isn't decoded.
-//! - Symbols are sums modulo 2^64, where the paper uses exclusive ors. An item added twice by mistake stays visible.
+//! - Symbols are sums modulo 2^64, where Yang et al. use exclusive ors. An item added twice by mistake stays visible.
 //!   And among any 130 items, an attacker with the key finds some whose exclusive ors cancel out by linear algebra
 //!   over bits, while sums require a search (Bellare, Micciancio: *A New Paradigm for Collision-Free Hashing*, 1997).
 //!

@@ -20,8 +20,8 @@ use std::collections::btree_map::{Entry, Range};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
 
-/// Number of cells up to which the sketch is built on demand. With more cells, building it would block the driver for too
-/// long.
+/// Number of cells up to which the sketch is built on demand. With more cells, building it would block the daemon's event loop
+/// for too long.
 const LAZY_SKETCH_CELLS_MAX: usize = 2_048;
 
 /// The cells of a replica.
@@ -48,7 +48,7 @@ struct DerivedCellData {
     bytes: usize,
     /// Number of cells that are fields.
     fields: usize,
-    /// Keys of counters in which some replica has a floor (a reset) but no run.
+    /// Keys of counters in which some replica has a reset baseline but no increments above it.
     floors: BTreeSet<Key>,
     /// Leases, indexed by expiry.
     lease_index: LeaseIndex,
@@ -161,7 +161,7 @@ impl CellStore {
         self.derived.bytes + self.pending_removals.bytes()
     }
 
-    /// The floors without a run, each with its key and replica.
+    /// The counters' reset baselines without increments above them, each with its key and replica.
     pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, Run)> {
         let shares = |key| self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
         let shares =

@@ -467,7 +467,7 @@ impl State {
     }
 
     /// Drops the counter-reset baselines of replicas that can't deliver an increment from before the reset any more: this
-    /// node, or the current generation of a peer that is in sync. Markers of earlier generations stay, because a long-absent
+    /// node, or the current generation of a peer that is in sync. Baselines of earlier generations stay, because a long-absent
     /// member may still have writes of those generations.
     fn drop_reset_baselines(&mut self) {
         if !self.replica.has_baselines_without_increments() {

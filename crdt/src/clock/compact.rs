@@ -7,10 +7,11 @@ use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX};
 use chinwag_base::{Generation, NodeId, ReplicaId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// One generation on the wire: its difference to the previous generation, its base, and its islands as (skipped, length).
+/// One generation on the wire: its difference to the previous generation, its highest counter without a gap, and its ranges
+/// above gaps as (skipped, length).
 type WireTrack = (u64, u64, Vec<(u64, u64)>);
 
-/// Writes a clock. Like the default encoding, it omits replicas and gaps beyond the limits.
+/// Serializes a clock. Like the default encoding, it omits replicas and gaps beyond the limits.
 pub fn serialize<S: Serializer>(clock: &Clock, serializer: S) -> Result<S::Ok, S::Error> {
     let mut nodes: Vec<(NodeId, Vec<WireTrack>)> = Vec::new();
     let mut before = 0;
@@ -26,7 +27,7 @@ pub fn serialize<S: Serializer>(clock: &Clock, serializer: S) -> Result<S::Ok, S
     nodes.serialize(serializer)
 }
 
-/// Reads a clock and normalises it.
+/// Deserializes a clock into its canonical form.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Clock, D::Error> {
     let mut tracks = Vec::new();
     for (node, generations) in Vec::<(NodeId, Vec<WireTrack>)>::deserialize(deserializer)? {

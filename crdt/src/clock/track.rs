@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// The covered counters of one replica: `1..=base`, and islands above. No island is adjacent to the base or to another
-/// one, so equal sets have equal representations.
+/// The covered counters of one replica: `1..=base`, and the ranges above gaps (*islands*). No island is adjacent to the base or
+/// to another one, so equal sets have equal representations.
 ///
-/// Nearly all generations are finished and have no gaps, so the islands are allocated separately: 16 bytes without.
+/// Nearly all generations are finished and have no gaps, so the islands are allocated separately: a track without islands takes
+/// 16 bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Track {
     base: u64,
@@ -33,7 +34,7 @@ impl Track {
         self.islands.as_ref().map_or(0, |islands| islands.len())
     }
 
-    /// First and last counter of each island, ascending.
+    /// First and last counter of each range above a gap, ascending.
     pub(super) fn islands(&self) -> impl DoubleEndedIterator<Item = (u64, u64)> + '_ {
         self.islands.iter().flat_map(|islands| islands.iter()).map(|(&start, &end)| (start, end))
     }
@@ -43,7 +44,7 @@ impl Track {
         (self.base > 0).then_some((1, self.base)).into_iter().chain(self.islands())
     }
 
-    /// The last island that starts at or before a counter.
+    /// The last range above a gap that starts at or before a counter.
     fn island_before(&self, counter: u64) -> Option<(u64, u64)> {
         let (&start, &end) = self.islands.as_ref()?.range(..=counter).next_back()?;
         Some((start, end))
@@ -135,7 +136,7 @@ impl Track {
         missing
     }
 
-    /// The first `max` islands, each as (counters skipped before it, counters in it).
+    /// The first `max` ranges above gaps, each as (counters skipped before it, counters in it).
     pub(super) fn encoded_islands(&self, max: usize) -> Vec<(u64, u64)> {
         let mut last = self.base;
         let skip = |(start, end)| {
@@ -146,8 +147,8 @@ impl Track {
         self.islands().take(max).map(skip).collect()
     }
 
-    /// Builds a track from a base and islands, each as (counters skipped before it, counters in it). `None` if an
-    /// island is empty or exceeds the highest counter.
+    /// Builds a track from its highest counter without a gap and its ranges above gaps, each as (counters skipped before it,
+    /// counters in it). `None` if a range is empty or exceeds the highest counter.
     pub(super) fn from_encoded_islands(
         base: u64,
         encoded_islands: impl IntoIterator<Item = (u64, u64)>,

@@ -1,4 +1,5 @@
-//! The index of all leases of a replica, by end, by ttl and by writer. It decides which dots are hidden from readers.
+//! The index of all leases of a replica, by wall-clock deadline, by ttl and by writer. It decides which dots are hidden from
+//! readers.
 
 mod ages;
 
@@ -42,7 +43,7 @@ pub(crate) struct LeaseIndex {
     hidden_or_shown: BTreeMap<Key, Vec<Read>>,
 }
 
-/// When a lease is over at this replica.
+/// The two deadlines of a lease on this replica: its writer's wall-clock time, and its ttl counted from arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct LeaseExpiry {
     /// The lease's end in milliseconds since 1970, by the writer's wall clock.

@@ -12,7 +12,7 @@ pub enum OpError {
     /// The key has a value of another kind.
     #[error("`{key}` is a {is}, not a {wanted}")]
     WrongKind {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
         /// The actual kind.
         is: Kind,
@@ -25,39 +25,39 @@ pub enum OpError {
         list(kinds)
     )]
     Conflict {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
         /// The actual kinds.
         kinds: Vec<Kind>,
     },
-    /// There is nothing to delete.
+    /// The key to delete has no value.
     #[error("there is no `{key}`")]
     NoSuchKey {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
     },
     /// The key has no value of the kind to delete.
     #[error("`{key}` is a {}, not a {kind}", list(kinds))]
     KindNotLive {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
         /// The kind to delete.
         kind: Kind,
         /// The actual kinds.
         kinds: Vec<Kind>,
     },
-    /// There is nothing to remove.
+    /// The set doesn't contain the element to remove.
     #[error("`{key}` has no element {element:?}")]
     NoSuchElement {
-        /// The set.
+        /// The set's key.
         key: Key,
         /// The element.
         element: Value,
     },
-    /// An element over its limit.
+    /// A set element exceeds the size limit.
     #[error("an element of a set has at most {ELEMENT_BYTES_MAX} bytes, this one for `{key}` has {len}")]
     ElementTooLong {
-        /// The set.
+        /// The set's key.
         key: Key,
         /// The element's length in bytes.
         len: usize,
@@ -65,13 +65,13 @@ pub enum OpError {
     /// The set has the maximum number of elements.
     #[error("`{key}` is full: a set has at most {SET_ELEMENTS_MAX} elements")]
     SetFull {
-        /// The set.
+        /// The set's key.
         key: Key,
     },
     /// The map has the maximum number of fields.
     #[error("`{key}` is full: a map has at most {MAP_FIELDS_MAX} fields, those of its fields included")]
     MapFull {
-        /// The map.
+        /// The map's key.
         key: Key,
     },
     /// The map has more fields than one write can delete, because it grew by concurrent writes.
@@ -79,7 +79,7 @@ pub enum OpError {
         "`{key}` has {len} fields, and one write deletes at most {BATCH_OPS_MAX}: delete some of them first"
     )]
     TooManyFields {
-        /// The map.
+        /// The map's key.
         key: Key,
         /// Number of fields.
         len: usize,
@@ -87,13 +87,13 @@ pub enum OpError {
     /// Increments and removals can't have a lease.
     #[error("`{key}` cannot expire after this operation: only a value, an element or a flag can")]
     NotLeasable {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
     },
     /// The operation's condition does not hold.
     #[error("the condition on `{key}` does not hold: {found}")]
     Unmet {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
         /// The actual content.
         found: Found,
@@ -103,7 +103,7 @@ pub enum OpError {
     /// The write doesn't fit an entry, because it replaces the values of very many concurrent writers.
     #[error("writing `{key}` takes up to {bytes} bytes, and an entry has at most {ENTRY_BYTES_MAX}")]
     EntryTooLarge {
-        /// The key.
+        /// The key of the refused operation.
         key: Key,
         /// An upper bound of the entry's size in bytes.
         bytes: usize,
@@ -111,7 +111,7 @@ pub enum OpError {
     /// The sum of one replica's increments exceeds 64 bits.
     #[error("`{key}` would overflow: what one daemon adds to a counter between resets is below 2^64")]
     Overflow {
-        /// The counter.
+        /// The counter's key.
         key: Key,
     },
     /// The memory limit is reached.
@@ -119,7 +119,7 @@ pub enum OpError {
     StateFull {
         /// Bytes in use.
         bytes: usize,
-        /// The limit.
+        /// The memory limit in bytes.
         max: usize,
     },
     /// The batch has too many operations.
@@ -139,7 +139,7 @@ pub enum OpError {
     InBatch {
         /// The operation's index in the batch, starting at 0.
         index: usize,
-        /// The reason.
+        /// Why that operation was refused.
         error: Box<OpError>,
     },
 }

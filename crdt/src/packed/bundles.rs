@@ -1,4 +1,5 @@
-//! Bundles: their lengths and signatures, then all entries, each encoded as the difference to the previous one.
+//! Wire encoding of bundles: their lengths and signatures, then all entries, each encoded as the difference to the previous
+//! one.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::{Bundle, Dot, Dots, Effect, Entry, Lease, LeasedContent, Run};

@@ -1,4 +1,4 @@
-//! Slices: a list of keys, each followed by its parts.
+//! Wire encoding of a state transfer's slices: a list of keys, each followed by the parts of its cell.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::transfer::CELL_HEAD_BYTES;

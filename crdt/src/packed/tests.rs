@@ -45,7 +45,7 @@ fn any_hlc() -> impl Strategy<Value = Hlc> {
 }
 
 fn any_key() -> impl Strategy<Value = Key> {
-    // Many with equal prefixes, with multi-byte characters, and some longer than the maximum shared prefix.
+    // Arbitrary keys: many with equal prefixes, with multi-byte characters, and some longer than the maximum shared prefix.
     let long = "k".repeat(SHARED_PREFIX_BYTES_MAX - 2);
     prop_oneof!["[aä]{1,3}/[éèa]{0,4}", ".{1,9}".prop_filter("a key", |k| k.parse::<Key>().is_ok())]
         .prop_flat_map(move |k| prop_oneof![Just(k.clone()), Just(format!("{long}{k}"))])
@@ -334,7 +334,7 @@ fn invalid_encodings_are_refused() {
     assert!(after("aé", then(3, "x")).is_ok() && after("aé", then(2, "x")).is_err());
     let long: &'static str = Box::leak("k".repeat(200).into_boxed_str());
     assert!(after(long, then(64, "x")).is_ok() && after(long, then(65, "x")).is_err());
-    // A reset's floors must be ascending and name replicas of the table.
+    // A counter reset's baselines must be ascending and name replicas of the table.
     let reset = |floors: Vec<(u32, [u64; 4])>| {
         let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, floors), Vec::<i64>::new());
         decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], bundle_headers(1, 1), vec![wire])))

@@ -1,4 +1,4 @@
-//! Peeling: decoding the difference of two sets from a peer's symbols and our own (section 4).
+//! Peeling: decoding the difference of two sets from a peer's symbols and our own (Yang et al. 2024, section 4).
 
 use super::mapping::{KeyedHasher, indices};
 use super::{Sketch, Symbol};
@@ -33,7 +33,7 @@ pub enum SketchError {
 
 /// Takes a peer's symbols in order, until the difference is known.
 ///
-/// The paper keeps the next index of each decoded item in a heap, because its stream is endless. This stream is finite, so a
+/// Yang et al. keep the next index of each decoded item in a heap, because their stream is endless. This stream is finite, so a
 /// decoded item is removed from all symbols at once, received or not. 24 bytes per symbol of our sketch.
 #[derive(Debug, Clone)]
 pub struct Decoder {
@@ -97,8 +97,8 @@ impl Decoder {
         self.received
     }
 
-    /// Whether the difference is known: at least one symbol was received, and all are empty. (The paper checks only the
-    /// first one, which contains all items. Checking all costs nothing, and a peer may send anything.)
+    /// Whether the difference is known: at least one symbol was received, and all are empty. (Yang et al. check only the first
+    /// one, which contains all items. Checking all costs nothing, and a peer may send anything.)
     pub fn is_decoded(&self) -> bool {
         self.received > 0 && self.open == 0 && !self.is_inconsistent
     }

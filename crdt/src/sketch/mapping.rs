@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012), designed for
-/// short inputs and 128-bit keys, and used by the paper too (section 4.3).
+/// The keyed hash of an item: SipHash-2-4 (Aumasson, Bernstein: *SipHash: a fast short-input PRF*, 2012), designed for short
+/// inputs and 128-bit keys, and used by Yang et al. 2024 too (section 4.3).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct KeyedHasher(u64, u64);
 
@@ -82,14 +82,13 @@ const FRACTION_BITS: u32 = 31;
 
 /// The next index after `index`, at most 65,535, whose symbol contains the item.
 ///
-/// Testing each index would be slow, so the paper draws the next one directly (section 4.2, inverse transform
-/// sampling). Index x is skipped with probability 1 - 1 / (1 + x / 2) = x / (x + 2), so all of i + 1 to x are skipped
-/// with (i + 1)(i + 2) / (x + 1)(x + 2): the product telescopes. The next index is the smallest x at which this doesn't
-/// exceed a random fraction.
+/// Testing each index would be slow, so Yang et al. draw the next one directly (section 4.2, inverse transform sampling). Index
+/// x is skipped with probability 1 - 1 / (1 + x / 2) = x / (x + 2), so all of i + 1 to x are skipped with (i + 1)(i + 2) / (x +
+/// 1)(x + 2): the product telescopes. The next index is the smallest x at which this doesn't exceed a random fraction.
 ///
-/// The decision uses integers, because two machines with different rounding would never agree. The paper's closed form
-/// needs a power, whose last bit no standard defines; it is also only an approximation. Here, a floating-point square
-/// root only gives the starting point of the search.
+/// The decision uses integers, because two machines with different rounding would never agree. The closed form of Yang et al.
+/// needs a power, whose last bit no standard defines; it is also only an approximation. Here, a floating-point square root only
+/// gives the starting point of the search.
 #[inline]
 fn next_index(index: u64, random: u64) -> u64 {
     // An odd multiple of 2^-31: the middle of one of 2^30 equal parts of (0, 1), and never 0.
@@ -116,7 +115,7 @@ mod tests {
 
     #[test]
     fn the_hash_is_siphash() {
-        // From the paper's appendix: the key 00 01 … 0f, the input 00 01 … 07.
+        // From the appendix of the SipHash paper: the key 00 01 … 0f, the input 00 01 … 07.
         let keyed = KeyedHasher::new(std::array::from_fn(|i| i as u8));
         assert_eq!(keyed.hash(0x0706_0504_0302_0100), 0x93f5_f579_9a93_2462);
     }

@@ -1,8 +1,8 @@
 //! Building the cells at start-up, in parallel.
 //!
-//! A start spends most of its time building cells and hashing their content. Neither needs the replica. So the storage
-//! builds one [`CellStoreBuilder`] per range of keys, on all processors, and appends them; the replica takes over the result at
-//! once ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
+//! Start-up spends most of its time building cells and hashing their content. Neither needs the replica. So the storage builds
+//! one [`CellStoreBuilder`] per range of keys, on all processors, and appends them; the replica takes over the result at once
+//! ([`Replica::recover_checkpoint`](crate::Replica::recover_checkpoint)).
 
 use super::DerivedCellData;
 use crate::{Cell, Hlc, Part};
@@ -13,7 +13,7 @@ use std::fmt;
 /// Cells that are built independently of a replica, with everything that is derived from them.
 #[derive(Clone, Default)]
 pub struct CellStoreBuilder {
-    /// Ascending, non-empty runs of cells.
+    /// Non-empty lists of cells, ascending by key within and across the lists.
     runs: Vec<Vec<(Key, Cell)>>,
     derived: DerivedCellData,
     /// The latest timestamp of a register's value.

@@ -213,7 +213,7 @@ fn our_own_entry_from_a_peer_is_a_duplicate() {
 }
 
 /// Any entry that passes the check: removals of dots under other keys, of counters' dots, of dots that never arrive,
-/// contradictory runs and floors.
+/// contradictory runs of increments and reset baselines.
 fn any_entry() -> impl Strategy<Value = Entry> {
     // Counters stay at or below the limit, because the acceptance of higher counters depends on the order of arrival.
     let number = prop_oneof![1_u64..6, Just(COUNTER_AHEAD_MAX), Just(COUNTER_AHEAD_MAX - 1)];

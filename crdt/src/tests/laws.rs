@@ -1,5 +1,5 @@
-//! The laws of every type: order and repetition have no effect, replay gives the same state, and readers see what the
-//! type's definition says.
+//! The laws of every CRDT: order and repetition have no effect, replay gives the same state, and readers see what the type's
+//! definition says.
 
 use super::world::*;
 use crate::{Entry, Kind, Op, Replica, Staged, Term};
@@ -54,8 +54,12 @@ pub(super) fn elements() -> BoxedStrategy<Op> {
 }
 
 pub(super) fn flag() -> BoxedStrategy<Op> {
-    prop_oneof![3 => any_test_key().prop_map(enable), 2 => any_test_key().prop_map(disable), 1 => any_test_key().prop_map(|k| delete(k, None))]
-        .boxed()
+    prop_oneof![
+        3 => any_test_key().prop_map(enable),
+        2 => any_test_key().prop_map(disable),
+        1 => any_test_key().prop_map(|k| delete(k, None)),
+    ]
+    .boxed()
 }
 
 /// Leased values merge like others: no time passes in these tests.

@@ -60,7 +60,7 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
     };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts[1..].to_vec()), false);
     saved(&replaced_by_transfer(&mut counter(), |_| Vec::new()), false);
-    // A later run resets the earlier one.
+    // A later run of increments resets the earlier one.
     let again = |part: &Part| match part {
         Part::Share { replica, .. } => {
             let run = Some(Run { start: 2, last: 2, plus: 0, minus: 0 });

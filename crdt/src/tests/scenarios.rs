@@ -1,4 +1,4 @@
-//! The guarantees of each type, as scenarios.
+//! The guarantees of each CRDT, as scenarios.
 
 use super::world::*;
 use crate::{Change, ChangeKind, Effect, Entry, Kind, OpError, Read, Replica, Staged, Term};

@@ -144,7 +144,7 @@ impl Cluster {
             again.replay(*position, row.clone());
         }
         let alive = &self.world.replicas[at];
-        // Floors dropped since the checkpoint may have returned, so the comparison ignores the state's size.
+        // Reset baselines dropped since the checkpoint may have returned, so the comparison ignores the state's size.
         let shown = |replica: &Replica| {
             let (reads, digest, clock, _, pending_removals) = state(replica);
             (reads, digest, clock, pending_removals, replica.session().cloned())
@@ -154,7 +154,8 @@ impl Cluster {
         self.world.replicas[at] = again;
     }
 
-    /// Drops the floors of replicas whose clock equals the clock of replica `at`, and which therefore have no unknown writes.
+    /// Drops the counter reset baselines of replicas whose clock equals the clock of replica `at`, and which therefore have no
+    /// unknown writes.
     fn drop_reset_baselines(&mut self, at: usize) {
         let clocks: BTreeMap<_, Clock> =
             self.world.replicas.iter().map(|replica| (replica.me(), replica.clock().clone())).collect();
@@ -432,7 +433,7 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     assert_eq!(again.audit().faults, []);
 }
 
-/// A reset counter leaves nothing behind once its floors are dropped.
+/// A reset counter leaves nothing behind once its reset baselines are dropped.
 #[test]
 fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
     let (mut a, mut b) = (Replica::new(replica_id(1)), Replica::new(replica_id(2)));
@@ -525,7 +526,7 @@ fn sketches_find_exactly_the_differing_cells() {
     assert!(a.audit().is_clean() && b.audit().is_clean());
 }
 
-/// A floor in the transfer's context resets increments that the receiver has already applied.
+/// A reset baseline in the transfer's context resets increments that the receiver has already applied.
 #[test]
 fn a_reset_baseline_in_a_transfer_context_resets_applied_increments() {
     let (mut a, mut b, mut c) =
@@ -543,7 +544,7 @@ fn a_reset_baseline_in_a_transfer_context_resets_applied_increments() {
     assert_eq!((c.get(&key("n")), c.digest()), (None, a.digest()));
 }
 
-/// A context must include a floor if its sender covers the end of the reset run but not the beginning.
+/// A context must include a reset baseline if its sender covers the end of the reset run of increments but not the beginning.
 #[test]
 fn a_transfer_context_includes_the_reset_baseline_of_partly_covered_increments() {
     let (mut a, mut b, mut c) =

@@ -299,7 +299,7 @@ pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, Read>, Digest, Digest, 
     )
 }
 
-/// The first end among the visible leases under a key, and whether one of them is ephemeral.
+/// The earliest deadline among the visible leases under a key, and whether one of them is ephemeral.
 pub(crate) fn leases_of(replica: &Replica, key: &Key) -> (Option<WallTime>, bool) {
     let (store, lease_index) = (replica.store(), replica.store().lease_index());
     let (mut ends, mut has_ephemeral) = (BTreeSet::new(), false);

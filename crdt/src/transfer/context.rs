@@ -1,9 +1,9 @@
-//! The context of a state transfer, and its division into pieces.
+//! The causal context of a state transfer, and how a large one is split into pieces that each fit a frame and a log row.
 //!
-//! A context has a clock and *markers*: pending removals and counter floors. A replica accepts more of both than fit a
-//! frame or a row of the log, and a newcomer needs all of them. So a large [`TransferContext`] is sent and stored in
-//! pieces. Markers may be applied before the session opens, as after an abandoned session. The clock counts only as a
-//! whole: a part of it could cover a removal but not the removed write, for which the context has no marker.
+//! A context has a clock and *markers*: pending removals and counter reset baselines. A replica accepts more of both than fit a
+//! frame or a row of the log, and a newcomer needs all of them. So a large [`TransferContext`] is sent and stored in pieces.
+//! Markers may be applied before the session opens, as after an abandoned session. The clock counts only as a whole: a part of
+//! it could cover a removal but not the removed write, for which the context has no marker.
 
 use crate::{Clock, Dot, Run};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
@@ -18,7 +18,8 @@ pub struct TransferContext {
     /// The dots, with their keys, that covered entries have removed but that this clock doesn't cover. A sender that
     /// covers more may have applied them meanwhile, so its cells no longer mention them.
     pub pending_removals: Vec<(Dot, Key)>,
-    /// Counter resets whose runs this clock doesn't fully cover: the key, the run's replica, and how far the run was reset.
+    /// The reset baselines of counters whose reset increments this clock doesn't fully cover: the key, the replica that made
+    /// the increments, and how much of their sum was reset.
     pub floors: Vec<(Key, ReplicaId, Run)>,
 }
 
@@ -33,7 +34,7 @@ impl Clock {
         self.len() * REPLICA_BYTES + self.gaps() * GAP_BYTES
     }
 
-    /// The clock in pieces of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each, which share no replica.
+    /// Splits the clock into smaller clocks of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each, which share no replica.
     pub fn pieces(&self) -> impl Iterator<Item = Clock> + '_ {
         let weight = |replica: &ReplicaId| REPLICA_BYTES + GAP_BYTES * self.gaps_of(*replica);
         groups(self.replicas(), weight).map(|replicas| self.only(replicas))
@@ -48,7 +49,7 @@ impl TransferContext {
         self.clock.weight() + markers.sum::<usize>()
     }
 
-    /// Splits the context into one or more pieces of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
+    /// Splits the context into one or more smaller contexts of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
     pub fn into_pieces(self) -> Vec<TransferContext> {
         if self.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
             return vec![self];
@@ -62,12 +63,12 @@ impl TransferContext {
         pending_removals.chain(floors).chain(clock_pieces).collect()
     }
 
-    /// A context with only a clock: no pending removals and no floors.
+    /// A context with only a clock: no pending removals and no counter reset baselines.
     pub fn of_clock(clock: Clock) -> TransferContext {
         TransferContext { clock, ..TransferContext::default() }
     }
 
-    /// Whether the context has pending removals or floors.
+    /// Whether the context has pending removals or counter reset baselines.
     pub fn has_removals_or_reset_baselines(&self) -> bool {
         !self.pending_removals.is_empty() || !self.floors.is_empty()
     }
@@ -81,7 +82,7 @@ fn baseline_weight((key, ..): &(Key, ReplicaId, Run)) -> usize {
     REPLICA_BYTES + RUN_BYTES + key.as_str().len()
 }
 
-/// Consecutive items in groups that fit a piece.
+/// Splits items into consecutive groups that each fit one piece of a split transfer context.
 fn groups<T>(
     items: impl IntoIterator<Item = T>,
     weight: impl Fn(&T) -> usize,

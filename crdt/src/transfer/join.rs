@@ -5,12 +5,12 @@
 //! doesn't change: an abandoned session leaves cells that contain more than the clock covers, and the entries that
 //! arrive later find their effects already applied.
 //!
-//! A sender may cover more than the session's clock when it sends a cell. The cell then contains more here than our
-//! clock covers: a value added since is already present when its entry arrives, and one removed since is absent before
-//! its removal arrives. This is harmless if the session's clock comes with the dots that its entries have removed but
-//! that it doesn't cover, because a sender that has received those meanwhile no longer mentions them. (If the entries
-//! never arrive, because the only disk with them is lost, replicas with equal clocks differ while one of them is
-//! unsettled; they too converge through a state transfer.)
+//! A sender may cover more than the session's clock when it sends a cell. The cell then contains more here than our clock
+//! covers: a value added since is already present when its entry arrives, and one removed since is absent before its removal
+//! arrives. This is harmless if the session's clock comes with the dots that its entries have removed but that it doesn't
+//! cover, because a sender that has received those meanwhile no longer mentions them. (If the entries never arrive, because the
+//! only disk with them is lost, replicas with equal clocks differ while one of them has cells ahead of its clock; they too
+//! converge through a state transfer.)
 
 use super::changes::CellBeforeMerge;
 use crate::counter::Share;
@@ -27,7 +27,7 @@ impl CellStore {
         ours.covers(dot) && !self.damaged().contains(key)
     }
 
-    /// Applies the pending removals and floors of a transfer's context. Returns the changes that readers see.
+    /// Applies the pending removals and counter reset baselines of a transfer's context. Returns the changes that readers see.
     pub(crate) fn apply_context(&mut self, context: &TransferContext, ours: &Clock) -> Vec<Change> {
         let mut changes = Vec::new();
         for (dot, key) in &context.pending_removals {
@@ -72,7 +72,7 @@ impl CellStore {
         changes
     }
 
-    /// The local keys within a range extent. Empty for [`Extent::Keys`], whose slice lists its keys.
+    /// The local keys within the key range of a slice. Empty for [`Extent::Keys`], whose slice lists its keys.
     fn keys_within(&self, extent: &Extent) -> Vec<Key> {
         let Extent::Range { after, until } = extent else { return Vec::new() };
         let is_within = |key: &&Key| until.as_ref().is_none_or(|until| **key <= until.key);
@@ -101,7 +101,8 @@ impl CellStore {
 
         // The peer removed a local part if the peer lacks it although the peer's clock covers it.
         let is_removed_there = |part: &Part| match part {
-            // A peer never removes a floor without a run. A run that the peer covers but doesn't have was reset on the peer.
+            // A peer never removes a reset baseline without a run of increments. A run that the peer covers but doesn't have
+            // was reset on the peer.
             Part::Share { replica, run: Some(run), .. } => {
                 !runs.contains(replica) && theirs.covers(Dot::new(*replica, run.last))
             }
@@ -114,8 +115,9 @@ impl CellStore {
         // A peer's part is new if this replica neither has it nor has removed it.
         let our_ids = ids_of(&our_parts);
         let is_new = |part: &&Part| match part {
-            // If this replica covers the peer's run but doesn't have it, the run was reset here, even if its floor has been
-            // dropped. A floor can only have been dropped if the local clock covers everything that it resets.
+            // If this replica covers the peer's run of increments but doesn't have it, the run was reset here, even if its
+            // reset baseline has been dropped. A baseline can only have been dropped if the local clock covers everything that
+            // it resets.
             Part::Share { replica, run, floor } => {
                 match (cell.counter().and_then(|counter| counter.share(*replica)), run, floor) {
                     (Some(share), ..) if share.run.is_some() => share != Share { run: *run, floor: *floor },
@@ -161,7 +163,8 @@ impl CellStore {
         }
     }
 
-    /// Drops the counter floors that have no run and whose replica satisfies `is_over`. Returns the number of floors dropped.
+    /// Drops the counter reset baselines that have no run of increments and whose replica satisfies `is_over`. Returns the
+    /// number of baselines dropped.
     pub(crate) fn drop_reset_baselines(&mut self, is_over: impl Fn(ReplicaId) -> bool) -> usize {
         let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();

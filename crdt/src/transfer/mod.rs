@@ -2,9 +2,9 @@
 //! messages, `join` merges them, and `replaced` reports the values that they remove.
 //!
 //! An entry describes the effect of one write and is merged under its own dot. A transferred cell describes a *state*, so
-//! absence is information too: a dot that one side lacks but its clock covers has been removed. Merging two cells
-//! under both clocks therefore needs no tombstones (Almeida, Shoker, Baquero 2018, section 7; DottedDB 2017 does the
-//! same between storage nodes).
+//! absence is information too: a dot that one side lacks but its clock covers has been removed. Merging two cells using the
+//! sender's and the receiver's clock therefore needs no tombstones (Almeida, Shoker, Baquero 2018, section 7; DottedDB 2017
+//! does the same between storage nodes).
 //!
 //! A cell is sent as a sorted list of [`Part`]s, so a large one can be split between any two of them. A [`Slice`]
 //! contains the cells of one range of the state and names that range: absence counts only within it.
@@ -27,7 +27,7 @@ use std::ops::Bound;
 /// A position in the order of all parts of all cells: after one part, or after all parts of a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
-    /// The key.
+    /// The key in or after which the position lies.
     pub key: Key,
     /// The part; `None` for the end of the key.
     pub part: Option<PartId>,
@@ -38,7 +38,7 @@ pub struct Cursor {
 pub enum Extent {
     /// The complete cells of the listed keys; one without parts is empty.
     Keys,
-    /// Everything between two positions.
+    /// Everything between two positions in the order of keys and their parts.
     Range {
         /// The start, exclusive; `None` for the first key.
         after: Option<Cursor>,
@@ -98,7 +98,7 @@ pub(crate) fn keys_after(after: Option<&Cursor>) -> (Bound<&Key>, Bound<&Key>) {
 }
 
 impl Extent {
-    /// Whether the extent includes the part `id` of `key`. [`Extent::Keys`] includes all parts of the listed keys.
+    /// Whether the slice's range includes the part `id` of `key`. [`Extent::Keys`] includes all parts of the listed keys.
     pub(crate) fn has(&self, key: &Key, id: PartId) -> bool {
         match self {
             Extent::Keys => true,
@@ -121,7 +121,7 @@ impl Extent {
             .take_while(|part| self.has(key, part.id()))
     }
 
-    /// Whether the extent includes the end of the cell of `key`.
+    /// Whether the slice's range includes the end of the cell of `key`.
     pub(crate) fn includes_end_of_cell(&self, key: &Key) -> bool {
         let is_end = |cursor: &Cursor| cursor.key == *key && cursor.part.is_none();
         match self {
@@ -132,7 +132,7 @@ impl Extent {
         }
     }
 
-    /// Whether any part of `key` can lie within the extent.
+    /// Whether any part of `key` can lie within the slice's range.
     fn has_key(&self, key: &Key) -> bool {
         match self {
             Extent::Keys => true,
@@ -178,5 +178,5 @@ impl Slice {
 
 /// Encoded overhead of a cell in a slice besides key and parts.
 pub(crate) const CELL_HEAD_BYTES: usize = 2 * crate::dots::NUMBER_BYTES;
-/// Maximum encoded size of a position.
+/// Maximum encoded size of a `Cursor`.
 const CURSOR_BYTES_MAX: usize = chinwag_base::limits::KEY_BYTES_MAX + 64;

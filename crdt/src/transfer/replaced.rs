@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// A key or field as readers see it before a state transfer deletes or overwrites some of its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replaced {
-    /// The key.
+    /// The key or field that loses a value.
     pub key: Key,
     /// The key's content before the transfer.
     pub was: Read,
@@ -140,7 +140,8 @@ impl Cell {
         let loses_element = self.set().is_some_and(|set| {
             set.iter().any(|(_, element)| !after.set().is_some_and(|after| after.contains(element)))
         });
-        // A share may only grow: a later run or a higher floor resets it.
+        // A replica's share of a counter may only grow: a later run of increments or a higher reset baseline means that it was
+        // reset.
         let share_after = |replica| after.counter().and_then(|counter| counter.share(replica));
         let is_reset = |(replica, share): (_, Share)| {
             share.run.is_some_and(|run| {

@@ -1,8 +1,8 @@
 //! Sending a state transfer to a replica that is too far behind for the log.
 //!
 //! Cells are sent by range, in key order and split wherever a slice is full, or by key, once two replicas have determined the
-//! differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the clock, pending removals and floors that
-//! belong to the cells.
+//! differing ones ([`CellId`], [`crate::sketch`]). Either starts with a context: the clock, pending removals and counter reset
+//! baselines that belong to the cells.
 
 use crate::index::{CellId, id_of};
 use crate::sketch::Sketch;
@@ -26,8 +26,8 @@ impl Replica {
         context
     }
 
-    /// The context for cells sent by key. It includes all floors without a run, because cells that differ only in a floor
-    /// aren't sent: a floor without a run doesn't affect a cell's id.
+    /// The context for cells sent by key. It includes all counter reset baselines without a run of increments, because cells
+    /// that differ only in a baseline aren't sent: a baseline without a run doesn't affect a cell's id.
     pub fn transfer_context_by_key(&self) -> TransferContext {
         let floors =
             self.store().baselines_without_run().map(|(key, replica, floor)| (key.clone(), replica, floor));

@@ -1,7 +1,7 @@
 //! The rule for evictions ([`chinwag_base::auth::access_list`]), for every small set of changes.
 //!
-//! Members hold a set of signed changes that only grows, and receive them in any order. [`check`] visits every set with the
-//! founder's grant and a number of other changes. The daemon's own [`Evicted`] reads them.
+//! Members hold a set of signed grants and evictions (*changes*) that only grows, and receive them in any order. [`check`]
+//! visits every set with the founder's grant and a number of other changes. The daemon's own [`Evicted`] reads them.
 
 use chinwag_base::auth::access_list::Evicted;
 
@@ -24,9 +24,9 @@ pub enum ChangeKind {
 /// A signed change of the access list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessChange {
-    /// The signer.
+    /// The node that signed the change.
     pub signer: usize,
-    /// The subject.
+    /// The node that the change admits or evicts.
     pub subject: usize,
     /// The effect of the change on its subject.
     pub kind: ChangeKind,

@@ -1,4 +1,4 @@
-//! Model checks: the rules of membership and replication, in every order of events with three nodes.
+//! Model checks: the rules of the membership protocol and of replication, in every order of events with three nodes.
 //!
 //! A simulation draws random runs; a model checker ([stateright](https://docs.rs/stateright)) visits *all* of them,
 //! within the bounds of each model. They run the daemon's own code:

@@ -47,7 +47,7 @@ const KEYS_RESTART: Bounds = Bounds { writers: &[0], keys: &["a", "b"], ops: &[C
 const COUNTER_THREE_WRITES: Bounds = Bounds { writes: 3, writers: &[0, 1], receivers: &[1, 2], ..COUNTER };
 const SET_THREE_WRITES: Bounds = Bounds { writes: 3, ..SET };
 const RESTART_OF_ANY_REPLICA: Bounds = Bounds { writers: &[0, 1, 2], receivers: &[0, 1, 2], ..RESTART };
-/// Counter writes, and one drop of the floors that counter resets leave behind.
+/// Counter writes, and one drop of the baselines that counter resets leave behind.
 const DROP_RESET_BASELINES: Bounds = Bounds { drops: 1, ..COUNTER };
 const DROP_RESET_BASELINES_WITH_RESTART: Bounds =
     Bounds { writers: &[0], receivers: &[1, 2], checkpoints: 1, restarts: 1, ..DROP_RESET_BASELINES };

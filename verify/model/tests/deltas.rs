@@ -1,4 +1,4 @@
-//! The delta rule holds, and every mutant is detected.
+//! Replicas converge on log entries delivered in any order, and every mutant is detected.
 
 use chinwag_crdt::Kind;
 use chinwag_model::check::{explore, refute};

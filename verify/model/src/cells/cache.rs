@@ -1,9 +1,9 @@
 //! All replica states that occur in a model, each stored once with a way to recreate it.
 //!
-//! As in [`deltas::cache`](crate::deltas::cache). A replica's number stands for its observable state and future
-//! behaviour, and for those of the replica that would be recovered from its disk if the process restarted now. The two
-//! are compared in each state, so a process may end at any moment, independent of the bound on restarts: only the
-//! effects of a *new generation* and of returned floors need a real restart.
+//! As in [`deltas::cache`](crate::deltas::cache). A replica's number stands for its observable state and future behaviour, and
+//! for those of the replica that would be recovered from its disk if the process restarted now. The two are compared in each
+//! state, so a process may end at any moment, independent of the bound on restarts: only the effects of a *new generation* and
+//! of dropped counter reset baselines that a restart restores need a real restart.
 
 use super::process::{ContextId, Disk, Fingerprint, Process, SentMessages, SliceId, Step, parts};
 use super::rules::Rules;
@@ -130,7 +130,7 @@ impl<R: Rules> StateCache<R> {
         })
     }
 
-    /// Returns the replicas whose counter floors (the marks left by resets) may be dropped now, because they cover no run.
+    /// Returns the replicas whose counter reset baselines may be dropped now, because no increments remain above them.
     pub(crate) fn droppable_reset_baselines(
         &self,
         snapshot: &Snapshot,

@@ -7,17 +7,17 @@
 //!
 //! # State
 //!
-//! Three replicas with their disks, one key or two, and the set of all writes. Each write's entry stays deliverable to
-//! every replica. An entry that no log has any more is one that is never delivered, and every write has runs in which
-//! it isn't. Likewise, a transfer context or a slice that was delayed is one from a replica that hasn't changed since.
+//! Three replicas with their disks, one key or two, and the set of all writes. Each write's entry stays deliverable to every
+//! replica. An entry that no log has any more is one that is never delivered, and every write has executions in which it isn't.
+//! Likewise, a transfer context or a slice that was delayed is one from a replica that hasn't changed since.
 //!
 //! # Actions
 //!
-//! A replica writes; receives an entry; starts a session with another one, replacing any open session; receives the
-//! next slice, with one part or with everything, from any replica that covers the transfer context, whether or not that one has
-//! a session itself; ends the session after all slices; abandons it; drops the floors of resets; writes a checkpoint;
-//! restarts with a new generation, from the checkpoint and the rows after it. Everything is durable at once: staging is
-//! covered by [`deltas`](crate::deltas), and nothing is staged when a slice is merged.
+//! A replica writes; receives an entry; starts a session with another one, replacing any open session; receives the next slice,
+//! with one part or with everything, from any replica that covers the transfer context, whether or not that one has a session
+//! itself; ends the session after all slices; abandons it; drops the reset baselines of counters; writes a checkpoint; restarts
+//! with a new generation, from the checkpoint and the rows after it. Everything is durable at once: staging is covered by
+//! [`deltas`](crate::deltas), and nothing is staged when a slice is merged.
 //!
 //! # Properties
 //!
@@ -27,9 +27,9 @@
 //!
 //! # Bounds
 //!
-//! All orders of all actions are tried, without a depth limit. The number of actions per run, and the replicas that
-//! perform them, are bounded ([`Bounds`]). Not modelled: damaged cells, disks that lose rows, and sessions by key
-//! instead of by range.
+//! All orders of all actions are tried, without a depth limit. The number of actions per execution, and the replicas that
+//! perform them, are bounded ([`Bounds`]). Not modelled: damaged cells, disks that lose rows, and sessions by key instead of by
+//! range.
 
 pub mod cache;
 pub mod mutants;
@@ -54,17 +54,17 @@ pub const COMPLETE_REPLICA_MATCHES_SPEC: &str = "a replica that covers all write
 pub const NO_RESURRECTION: &str = "removed values stay removed";
 /// A covered value that no write has removed is shown.
 pub const NO_LOST_VALUE: &str = "covered live values are shown";
-/// Recovery from a disk gives the replica that wrote it, except for dropped floors.
+/// Recovery from a disk gives the replica that wrote it, except for dropped counter reset baselines.
 pub const RECOVERY_GIVES_SAME_REPLICA: &str = "recovery gives the same replica";
 /// Entries, transfer contexts and slices of correct replicas are accepted.
 pub const NOTHING_REFUSED: &str = "no correct message is refused";
 
-/// The limits of the model: the number of actions per run, and the replicas that perform them.
+/// The limits of the model: the number of actions per execution, and the replicas that perform them.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// The keys.
+    /// The keys that clients write.
     pub keys: &'static [&'static str],
-    /// The client operations.
+    /// The operations that clients may perform.
     pub ops: &'static [ClientOp],
     /// The replicas that write.
     pub writers: &'static [usize],
@@ -76,7 +76,7 @@ pub struct Bounds {
     pub sessions: u8,
     /// Number of abandoned sessions.
     pub breaks: u8,
-    /// Number of times that counter floors are dropped.
+    /// Number of times that counter reset baselines are dropped.
     pub drops: u8,
     /// Number of checkpoints.
     pub checkpoints: u8,
@@ -91,11 +91,11 @@ pub struct ActionCounts {
     pub sessions: u8,
     /// Sessions abandoned.
     pub breaks: u8,
-    /// Number of times that counter floors were dropped.
+    /// Number of times that counter reset baselines were dropped.
     pub drops: u8,
-    /// Checkpoints.
+    /// Checkpoints written.
     pub checkpoints: u8,
-    /// Restarts.
+    /// Process restarts.
     pub restarts: u8,
 }
 
@@ -112,12 +112,12 @@ impl<R> Clone for Replicas<R> {
     }
 }
 
-/// The state of a run.
+/// The state of an execution.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ModelState {
     /// The replicas, by the ids of their states in the cache.
     pub replicas: [SnapshotId; 3],
-    /// All writes made so far in this run.
+    /// All writes made so far in this execution.
     pub made: BTreeSet<WriteId>,
     /// The actions so far.
     pub count: ActionCounts,
@@ -126,11 +126,11 @@ pub struct ModelState {
 /// One step of one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Action {
-    /// The replica.
+    /// The index of the replica that takes the step.
     pub at: usize,
     /// The sender of a transfer context or a slice.
     pub from: Option<usize>,
-    /// The step.
+    /// What the replica does.
     pub step: Step,
 }
 

@@ -23,7 +23,7 @@ impl Rules for ContextWithoutPendingRemovals {
     }
 }
 
-/// A transfer context omits the counter floors.
+/// A transfer context omits the counter reset baselines.
 #[derive(Debug, Clone, Copy)]
 pub struct ContextWithoutResetBaselines;
 
@@ -74,7 +74,7 @@ impl Rules for AbandonIsNotLogged {
     }
 }
 
-/// Floors are dropped while increments of their run are still in flight.
+/// Reset baselines are dropped while increments of their run are still in flight.
 #[derive(Debug, Clone, Copy)]
 pub struct DropsResetBaselinesWithIncrementsInFlight;
 
@@ -84,7 +84,7 @@ impl Rules for DropsResetBaselinesWithIncrementsInFlight {
     }
 }
 
-/// Floors are dropped while their run may still grow.
+/// Reset baselines are dropped while their run of increments may still grow.
 #[derive(Debug, Clone, Copy)]
 pub struct DropsResetBaselinesOfOpenRuns;
 
@@ -94,7 +94,8 @@ impl Rules for DropsResetBaselinesOfOpenRuns {
     }
 }
 
-/// Slices omit counter floors without a run. Such floors are invisible to reads, so cells that differ only in them look equal.
+/// Slices omit counter reset baselines without a run of increments. Such baselines are invisible to reads, so cells that differ
+/// only in them look equal.
 #[derive(Debug, Clone, Copy)]
 pub struct OmitsResetBaselinesWithoutRuns;
 

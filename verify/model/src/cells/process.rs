@@ -38,7 +38,7 @@ pub enum Step {
     Cover,
     /// The session is abandoned.
     Break,
-    /// The counter floors of these replicas' runs are dropped.
+    /// The counter reset baselines of these replicas' runs of increments are dropped.
     DropResetBaselines(BTreeSet<ReplicaId>),
     /// A checkpoint is written.
     Checkpoint,
@@ -129,7 +129,7 @@ pub(crate) struct Process {
     pub(crate) has_all_slices: bool,
     /// Whether the replica has refused any message.
     pub(crate) has_refused: bool,
-    /// Whether the replica has dropped floors, which may return after a restart.
+    /// Whether the replica has dropped counter reset baselines, which may return after a restart.
     pub(crate) has_dropped: bool,
 }
 
@@ -231,7 +231,8 @@ fn dot_key(dot: Dot) -> DotKey {
     (dot.replica.node.as_bytes()[0], dot.replica.generation.get(), dot.counter)
 }
 
-/// A comparable form of a cell's part, without the data derived from its dot. A counter run is given as its four numbers.
+/// A comparable form of a cell's part, without the data derived from its dot. A counter's run of increments is given as its
+/// four numbers.
 type PartKey = (u8, DotKey, Option<[u64; 4]>, Option<[u64; 4]>);
 
 fn part_key(part: &Part) -> PartKey {
@@ -290,7 +291,7 @@ impl Fingerprint {
         }
     }
 
-    /// This fingerprint without the floors that have no run.
+    /// This fingerprint without the counter reset baselines that have no run of increments.
     pub(crate) fn without_runless_baselines(mut self) -> Self {
         for (_, parts) in &mut self.cells {
             parts.retain(|(_, _, run, floor)| run.is_some() || floor.is_none());

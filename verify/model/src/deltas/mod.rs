@@ -1,8 +1,8 @@
-//! The delta rule: three replicas, with log entries that arrive in any order and any number of times.
+//! Convergence of delta CRDTs: three replicas, with log entries that arrive in any order and any number of times.
 //!
-//! Almeida, Shoker and Baquero (*Delta state replicated data types*, 2018, section 7) prove that causal CRDTs converge
-//! when deltas are joined in causal order. [`chinwag_crdt::Replica`] applies entries in *any* order, which is a
-//! departure (see the documentation of that crate). The checker tries every order, on real replicas.
+//! Almeida, Shoker and Baquero (*Delta state replicated data types*, 2018, section 7) prove that causal CRDTs converge when
+//! deltas are joined in causal order. [`chinwag_crdt::Replica`] applies entries in *any* order, which departs from that proof
+//! (see the documentation of that crate). The checker tries every order, on real replicas.
 //!
 //! # State
 //!
@@ -23,8 +23,8 @@
 //!
 //! # Bounds
 //!
-//! All orders of all actions are tried, without a depth limit. The number of writes, crashes and aborted commits per
-//! run, and the kinds of operations, are bounded ([`Bounds`]).
+//! All orders of all actions are tried, without a depth limit. The number of writes, crashes and aborted commits per execution,
+//! and the kinds of operations, are bounded ([`Bounds`]).
 
 pub mod cache;
 pub mod mutants;
@@ -55,10 +55,10 @@ pub const DOTS_ARE_UNIQUE: &str = "a dot names one write";
 /// Entries of correct replicas are accepted.
 pub const NOTHING_REFUSED: &str = "no correct entry is refused";
 
-/// The limits of the model: the number of actions of each kind per run.
+/// The limits of the model: the number of actions of each kind per execution.
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// The client operations.
+    /// The operations that clients may perform.
     pub ops: &'static [ClientOp],
     /// Number of writes, including aborted ones.
     pub writes: u8,
@@ -84,7 +84,7 @@ impl<R: Rules> Clone for Replicas<R> {
     }
 }
 
-/// The state of a run.
+/// The state of an execution.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ModelState {
     /// The replicas, by the ids of their states in the cache.
@@ -102,9 +102,9 @@ pub struct ModelState {
 /// One step of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Action {
-    /// The replica.
+    /// The index of the replica that takes the step.
     pub at: usize,
-    /// The step.
+    /// What the replica does.
     pub step: Step,
 }
 

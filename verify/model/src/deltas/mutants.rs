@@ -24,7 +24,8 @@ impl Rules for ClockWithoutGaps {
     }
 }
 
-/// The paper's rule applied to entries: a removed dot is covered at once, so its entry is dropped as a duplicate.
+/// The rule of Almeida et al. 2018 applied to entries: a removed dot is covered at once, so its entry is dropped as a
+/// duplicate.
 #[derive(Debug, Clone, Copy)]
 pub struct ClockCoversRemovedDots;
 
@@ -100,7 +101,7 @@ impl Rules for ReusesGenerationAfterRestart {
     }
 }
 
-/// Duplicates count twice: a counter adds increments as they arrive.
+/// Duplicate entries count twice: a counter adds increments as they arrive.
 #[derive(Debug, Clone, Copy)]
 pub struct CountsDuplicateIncrements;
 

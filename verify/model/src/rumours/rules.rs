@@ -21,7 +21,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
         rumour::on_claim(known, received)
     }
 
-    /// Decides how the subject reacts to a belief about itself.
+    /// Decides how the subject reacts to a received version of itself.
     fn on_self(&self, own: Version, received: Version) -> SelfDecision {
         rumour::on_self(own, received)
     }

@@ -34,20 +34,20 @@ pub struct Subject {
 /// A member that receives the rumours.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Observer {
-    /// The observer's current belief about the subject.
+    /// The version of the subject that the observer currently knows.
     pub known: Option<Version>,
-    /// The highest belief that the observer has had.
+    /// The highest version of the subject that the observer has known.
     pub peak: Option<Version>,
-    /// The highest belief in which the subject was down or stopped.
+    /// The highest known version in which the subject was down or stopped.
     pub last_absent: Option<Version>,
 }
 
-/// The state of a run.
+/// The state of an execution.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ModelState {
     /// The subject.
     pub subject: Subject,
-    /// The observers, sorted: they are interchangeable, so a run and its mirror image are one state.
+    /// The observers, sorted: they are interchangeable, so an execution and its mirror image are one state.
     pub observers: [Observer; 2],
     /// All messages sent.
     pub network: BTreeSet<Message>,
@@ -55,17 +55,17 @@ pub struct ModelState {
     pub changes: u8,
     /// Accusations by failure detectors.
     pub accusations: u8,
-    /// Restarts.
+    /// Restarts of the subject.
     pub restarts: u8,
 }
 
-/// Generation and incarnation.
+/// The generation and incarnation of a version, without its state.
 pub(crate) fn generation_and_incarnation(version: Version) -> (Generation, Incarnation) {
     (version.generation, version.incarnation)
 }
 
 impl Observer {
-    /// Sets the observer's belief about the subject, and updates `peak` and `last_absent`.
+    /// Sets the version of the subject that the observer knows, and updates `peak` and `last_absent`.
     pub(crate) fn set_belief(&mut self, known: Option<Version>) {
         self.known = known;
         self.peak = self.peak.max(known);
