@@ -14,7 +14,7 @@
 mod common;
 
 use chinwag_base::Key;
-use chinwag_daemon::{Handle, Op, Read, Wait};
+use chinwag_daemon::{Handle, KeyContent, Op, Wait};
 use std::error::Error;
 use std::time::{Duration, Instant};
 
@@ -67,7 +67,7 @@ async fn increment(member: &Handle, key: &Key, times: usize) -> Outcome<()> {
 
 async fn read_counter(member: &Handle, key: &Key) -> Outcome<i128> {
     match member.get(key).await? {
-        Some(Read::Counter(sum)) => Ok(sum),
+        Some(KeyContent::Counter(sum)) => Ok(sum),
         None => Ok(0),
         other => Err(format!("{key} holds {other:?}").into()),
     }

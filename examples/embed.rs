@@ -11,7 +11,7 @@
 
 use chinwag_base::Key;
 use chinwag_daemon::config::{InviteSource, Listen};
-use chinwag_daemon::{Config, Daemon, Op, Read, Wait};
+use chinwag_daemon::{Config, Daemon, KeyContent, Op, Wait};
 use std::error::Error;
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let written = ada.write(vec![greeting], Wait::Count(2), TIMEOUT).await?;
     println!("greeting is on {} of {} members after {:?}", written.holders, written.of, written.after);
     match bob.get(&"greeting".parse()?).await? {
-        Some(Read::Register { value, .. }) => println!("bob reads {value:?}"),
+        Some(KeyContent::Register { value, .. }) => println!("bob reads {value:?}"),
         other => return Err(format!("bob reads {other:?}").into()),
     }
 
@@ -58,7 +58,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     a?;
     b?;
     match ada.get(&visits).await? {
-        Some(Read::Counter(2)) => println!("ada counts 2 visits"),
+        Some(KeyContent::Counter(2)) => println!("ada counts 2 visits"),
         other => return Err(format!("ada counts {other:?}").into()),
     }
 

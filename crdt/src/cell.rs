@@ -4,7 +4,7 @@ use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
 use crate::flag::Flag;
 use crate::lease::Leases;
-use crate::read::{Read, Sibling};
+use crate::read::{KeyContent, Sibling};
 use crate::register::Register;
 use crate::set::Set;
 use crate::{ChangeKind, Dot, Dots, Effect, Entry, Kind, Lease, Part, PartId};
@@ -48,11 +48,11 @@ impl Cell {
         Cell { register: Register::Empty, rest: None, sum: Digest::EMPTY, is_dirty: false };
 
     /// The value that readers see; `None` if nothing is live.
-    pub fn read(&self) -> Option<Read> {
+    pub fn read(&self) -> Option<KeyContent> {
         let mut reads = Kind::ALL.into_iter().filter_map(|kind| self.read_kind(kind));
         match (reads.next()?, reads.next()) {
             (only, None) => Some(only),
-            (one, Some(other)) => Some(Read::Conflict([one, other].into_iter().chain(reads).collect())),
+            (one, Some(other)) => Some(KeyContent::Conflict([one, other].into_iter().chain(reads).collect())),
         }
     }
 
@@ -284,12 +284,12 @@ impl Cell {
         }
     }
 
-    fn read_kind(&self, kind: Kind) -> Option<Read> {
+    fn read_kind(&self, kind: Kind) -> Option<KeyContent> {
         match kind {
             Kind::Register => self.register.read(),
             Kind::Counter => self.counter().and_then(Counter::read),
             Kind::Set => self.set().and_then(Set::read),
-            Kind::Flag => self.is_on().then_some(Read::Flag),
+            Kind::Flag => self.is_on().then_some(KeyContent::Flag),
             Kind::Map => None,
         }
     }

@@ -21,7 +21,7 @@ pub mod compact;
 mod track;
 
 use crate::delta::TermBuilder;
-use crate::{Dot, Run};
+use crate::{Dot, IncrementRun};
 use chinwag_base::limits::{CLOCK_GAPS_MAX, CLOCK_REPLICAS_MAX};
 use chinwag_base::{Digest, Generation, NodeId, ReplicaId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -167,7 +167,7 @@ impl Clock {
 
     /// Whether all entries of `replica` from the start to the end of a run of counter increments have been applied, and not
     /// only the last one.
-    pub(crate) fn covers_increment_run(&self, replica: ReplicaId, run: Run) -> bool {
+    pub(crate) fn covers_increment_run(&self, replica: ReplicaId, run: IncrementRun) -> bool {
         self.track(replica).is_some_and(|track| track.covers_all(run.start, run.last))
     }
 

@@ -7,7 +7,7 @@
 //! both writes stand, as concurrent values. A stronger guarantee would need a quorum, and a minority couldn't write.
 
 use crate::preview::Subtree;
-use crate::{Cell, Kind, OpError, Read};
+use crate::{Cell, KeyContent, Kind, OpError};
 use chinwag_base::{Digest, Key, Value};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -26,7 +26,7 @@ pub enum Condition {
 
 /// A summary of what a key contains, reported when a write's condition isn't met.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found {
+pub enum ActualContent {
     /// No value.
     Nothing,
     /// A register, with the value that readers see.
@@ -70,38 +70,40 @@ impl Condition {
     }
 }
 
-impl Found {
+impl ActualContent {
     pub(crate) fn in_cell(cell: &Cell) -> Self {
         let mut kinds = cell.kinds();
         match (kinds.next(), kinds.next()) {
-            (None, _) => Found::Nothing,
-            (Some(Kind::Set), None) => Found::Set(cell.set().map_or(0, |set| set.len())),
+            (None, _) => ActualContent::Nothing,
+            (Some(Kind::Set), None) => ActualContent::Set(cell.set().map_or(0, |set| set.len())),
             (Some(_), None) => match cell.read() {
-                Some(Read::Register { value, siblings }) => Found::Register { value, values: siblings.len() },
-                Some(Read::Counter(total)) => Found::Counter(total),
-                Some(Read::Flag) => Found::Flag,
-                _ => Found::Nothing,
+                Some(KeyContent::Register { value, siblings }) => {
+                    ActualContent::Register { value, values: siblings.len() }
+                }
+                Some(KeyContent::Counter(total)) => ActualContent::Counter(total),
+                Some(KeyContent::Flag) => ActualContent::Flag,
+                _ => ActualContent::Nothing,
             },
-            (Some(_), Some(_)) => Found::Conflict,
+            (Some(_), Some(_)) => ActualContent::Conflict,
         }
     }
 }
 
-impl fmt::Display for Found {
+impl fmt::Display for ActualContent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Found::Nothing => f.write_str("nothing is there"),
-            Found::Register { value, values: 1 } => write!(f, "it is {value:?}"),
-            Found::Register { value, values } => {
+            ActualContent::Nothing => f.write_str("nothing is there"),
+            ActualContent::Register { value, values: 1 } => write!(f, "it is {value:?}"),
+            ActualContent::Register { value, values } => {
                 write!(f, "it has {values} concurrent values, {value:?} before the others")
             }
-            Found::Counter(total) => write!(f, "it is a counter at {total}"),
-            Found::Set(1) => f.write_str("it is a set of one element"),
-            Found::Set(len) => write!(f, "it is a set of {len} elements"),
-            Found::Flag => f.write_str("it is a flag that is on"),
-            Found::Map(1) => f.write_str("it is a map of one field"),
-            Found::Map(len) => write!(f, "it is a map of {len} fields"),
-            Found::Conflict => f.write_str("it was written concurrently as several types"),
+            ActualContent::Counter(total) => write!(f, "it is a counter at {total}"),
+            ActualContent::Set(1) => f.write_str("it is a set of one element"),
+            ActualContent::Set(len) => write!(f, "it is a set of {len} elements"),
+            ActualContent::Flag => f.write_str("it is a flag that is on"),
+            ActualContent::Map(1) => f.write_str("it is a map of one field"),
+            ActualContent::Map(len) => write!(f, "it is a map of {len} fields"),
+            ActualContent::Conflict => f.write_str("it was written concurrently as several types"),
         }
     }
 }
@@ -116,7 +118,7 @@ mod tests {
         Op::If { condition, op: Box::new(op) }
     }
 
-    fn content_if_unmet(world: &mut World, at: usize, condition: Condition) -> Option<Found> {
+    fn content_if_unmet(world: &mut World, at: usize, condition: Condition) -> Option<ActualContent> {
         match world.write(at, with_condition(condition, set("k", "new"))) {
             Ok(_) => None,
             Err(OpError::Unmet { found, version, .. }) => {
@@ -130,9 +132,15 @@ mod tests {
     #[test]
     fn conditions_compare_absence_value_and_version() {
         let mut world = World::new(1);
-        let register = |v: &str, values| Some(Found::Register { value: value(v), values });
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("new"))), Some(Found::Nothing));
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Version(Digest::EMPTY)), Some(Found::Nothing));
+        let register = |v: &str, values| Some(ActualContent::Register { value: value(v), values });
+        assert_eq!(
+            content_if_unmet(&mut world, 0, Condition::Value(value("new"))),
+            Some(ActualContent::Nothing)
+        );
+        assert_eq!(
+            content_if_unmet(&mut world, 0, Condition::Version(Digest::EMPTY)),
+            Some(ActualContent::Nothing)
+        );
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), None);
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), register("new", 1));
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(value("old"))), register("new", 1));
@@ -154,11 +162,11 @@ mod tests {
         let mut world = World::new(2);
         let (a, b) = (world.write(0, set("k", "a")).unwrap(), world.write(1, set("k", "b")).unwrap());
         assert!(world.deliver(&a, 1) && world.deliver(&b, 0));
-        let Some(Read::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else {
+        let Some(KeyContent::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else {
             panic!()
         };
         assert_eq!(siblings.len(), 2);
-        let two = Some(Found::Register { value: shown.clone(), values: 2 });
+        let two = Some(ActualContent::Register { value: shown.clone(), values: 2 });
         assert_eq!(content_if_unmet(&mut world, 0, Condition::Value(shown)), two);
         let version = world.replicas[0].version(&key("k")).unwrap();
         assert_eq!(world.replicas[1].version(&key("k")), Some(version), "equal content has equal versions");
@@ -182,9 +190,9 @@ mod tests {
         versions.sort_unstable();
         versions.dedup();
         assert_eq!(versions.len(), count);
-        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), Some(Found::Counter(0)));
+        assert_eq!(content_if_unmet(&mut world, 0, Condition::Absent), Some(ActualContent::Counter(0)));
         let of_set = world.write(0, with_condition(Condition::Value(value("a")), add("s", "c"))).unwrap_err();
-        assert!(matches!(of_set, OpError::Unmet { found: Found::Set(2), .. }), "{of_set}");
+        assert!(matches!(of_set, OpError::Unmet { found: ActualContent::Set(2), .. }), "{of_set}");
         // A satisfied condition doesn't make an invalid operation valid.
         let version = world.replicas[0].version(&key("k")).unwrap();
         let wrong = world.write(0, with_condition(Condition::Version(version), set("k", "x"))).unwrap_err();

@@ -43,7 +43,7 @@ impl Replica {
         if kinds.len() > 1 {
             return Some(Conflict::Kinds(kinds));
         }
-        let crate::Read::Register { value, siblings } = self.store().shown(key).register.read()? else {
+        let crate::KeyContent::Register { value, siblings } = self.store().shown(key).register.read()? else {
             return None;
         };
         // Concurrent writes of the same value are not a conflict.

@@ -13,8 +13,8 @@
 
 use crate::compact_dot::Writer;
 use crate::delta::{CellDelta, TermBuilder};
-use crate::read::Read;
-use crate::{Dot, Run};
+use crate::read::KeyContent;
+use crate::{Dot, IncrementRun};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::collections::BTreeMap;
 
@@ -28,8 +28,8 @@ pub(crate) struct Counter {
 /// an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Share {
-    pub(crate) run: Option<Run>,
-    pub(crate) floor: Option<Run>,
+    pub(crate) run: Option<IncrementRun>,
+    pub(crate) floor: Option<IncrementRun>,
 }
 
 const SHARE_BYTES: usize = size_of::<Writer>() + size_of::<Share>();
@@ -51,14 +51,14 @@ impl Counter {
         self.shares.values().map(Share::value).fold(0, i128::saturating_add)
     }
 
-    pub(crate) fn read(&self) -> Option<Read> {
-        self.is_live().then(|| Read::Counter(self.total()))
+    pub(crate) fn read(&self) -> Option<KeyContent> {
+        self.is_live().then(|| KeyContent::Counter(self.total()))
     }
 
     /// Returns the writer's run of increments after the write `dot` adds `by`; starts a new run if the previous run was
     /// completely reset. `None` if the sum exceeds 64 bits.
-    pub(crate) fn run_after_increment(&self, dot: Dot, by: i64) -> Option<Run> {
-        let fresh = Run { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
+    pub(crate) fn run_after_increment(&self, dot: Dot, by: i64) -> Option<IncrementRun> {
+        let fresh = IncrementRun { start: dot.counter, last: dot.counter, plus: 0, minus: 0 };
         let mut run = self.shares.get(&dot.replica).and_then(|share| share.run).unwrap_or(fresh);
         run.last = dot.counter;
         let sum = if by < 0 { &mut run.minus } else { &mut run.plus };
@@ -67,15 +67,20 @@ impl Counter {
     }
 
     /// The reset baselines that a reset would record now: the current state of each live run of increments.
-    pub(crate) fn floors(&self) -> BTreeMap<ReplicaId, Run> {
+    pub(crate) fn floors(&self) -> BTreeMap<ReplicaId, IncrementRun> {
         self.shares.iter().filter_map(|(writer, share)| share.run.map(|run| (writer.id(), run))).collect()
     }
 
-    pub(crate) fn join_run(&mut self, replica: ReplicaId, run: Run, delta: &mut CellDelta<'_>) {
+    pub(crate) fn join_run(&mut self, replica: ReplicaId, run: IncrementRun, delta: &mut CellDelta<'_>) {
         self.join(replica, Share { run: Some(run), floor: None }, delta);
     }
 
-    pub(crate) fn join_reset_baseline(&mut self, replica: ReplicaId, floor: Run, delta: &mut CellDelta<'_>) {
+    pub(crate) fn join_reset_baseline(
+        &mut self,
+        replica: ReplicaId,
+        floor: IncrementRun,
+        delta: &mut CellDelta<'_>,
+    ) {
         self.join(replica, Share { run: None, floor: Some(floor) }, delta);
     }
 

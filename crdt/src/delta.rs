@@ -5,7 +5,7 @@
 
 use crate::compact_dot::{CompactDot, Writer, Writers};
 use crate::lease::LeaseChange;
-use crate::{Dot, Run};
+use crate::{Dot, IncrementRun};
 use chinwag_base::{Digest, Key, ReplicaId};
 
 /// Builds the bytes that are hashed into one term of a digest. Variable-length fields are length-prefixed, so different items
@@ -45,7 +45,7 @@ impl TermBuilder {
         self.replica(dot.replica).number(dot.counter)
     }
 
-    pub(crate) fn run(self, run: Run) -> Self {
+    pub(crate) fn run(self, run: IncrementRun) -> Self {
         self.number(run.start).number(run.last).number(run.plus).number(run.minus)
     }
 

@@ -45,12 +45,12 @@ pub enum Effect {
     /// increments of its run.
     Count {
         /// The writer's running sum as of this entry; `run.last` is the counter of the entry's own dot.
-        run: Run,
+        run: IncrementRun,
     },
     /// A reset of a counter, which removes the increments that its writer had seen. Concurrent increments still count.
     Reset {
         /// The reset baselines: each replica's running sum of increments, as the writer of the reset saw it.
-        floors: BTreeMap<ReplicaId, Run>,
+        floors: BTreeMap<ReplicaId, IncrementRun>,
     },
     /// Enables a flag. (Disabling it is a [`Delete`](Effect::Delete).)
     Enable,
@@ -67,7 +67,7 @@ pub enum Effect {
 /// replaces the earlier ones. Ordered by age: a higher `start` is a later run, a higher `last` is a later state of the same
 /// run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Run {
+pub struct IncrementRun {
     /// The counter of the dot that started the run.
     pub start: u64,
     /// The counter of the last dot that extended the run.
@@ -92,14 +92,14 @@ impl Effect {
     }
 }
 
-impl Run {
+impl IncrementRun {
     /// Whether the run is valid: `1 <= start <= last`.
     pub(crate) fn is_possible(&self) -> bool {
         1 <= self.start && self.start <= self.last
     }
 
     /// Whether this run is later than `other`, or a later state of the same run.
-    pub(crate) fn is_after(&self, other: &Run) -> bool {
+    pub(crate) fn is_after(&self, other: &IncrementRun) -> bool {
         (self.start, self.last) > (other.start, other.last)
     }
 }
@@ -117,7 +117,7 @@ pub enum Refusal {
     #[error("a counter's run from {} to {} is not possible", run.start, run.last)]
     RunImpossible {
         /// The invalid run of increments.
-        run: Run,
+        run: IncrementRun,
     },
     /// A set element exceeds the size limit.
     #[error("an element has at most {ELEMENT_BYTES_MAX} bytes, this one has {len}")]
@@ -278,7 +278,7 @@ mod tests {
     fn the_size_estimate_of_an_entry_is_a_close_upper_bound_of_its_encoded_size() {
         let replica =
             |n: u8| ReplicaId { node: NodeId::from_bytes([n; 32]), generation: Generation::new(u64::MAX) };
-        let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
+        let run = IncrementRun { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
         let large = Value::new(vec![7; VALUE_BYTES_MAX]).unwrap();
         let effects = [
             Effect::Delete,

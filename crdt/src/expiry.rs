@@ -1,7 +1,7 @@
 //! Queries about leases: the visible values that expire, and their deadlines.
 
 use crate::lease::LeaseIndex;
-use crate::{Cell, Dot, Kind, Lease, LeaseAges, Read, Replica};
+use crate::{Cell, Dot, KeyContent, Kind, Lease, LeaseAges, Replica};
 use chinwag_base::{Digest, Key, Uptime, Value, WallTime};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ impl Replica {
 
     /// The visible content of one cell, without the fields beneath it, and whether the cell also has values whose lease is
     /// over.
-    pub fn visible_cell(&self, key: &Key) -> (Option<Read>, bool) {
+    pub fn visible_cell(&self, key: &Key) -> (Option<KeyContent>, bool) {
         let shown = self.store().shown(key);
         (shown.read(), matches!(shown, Cow::Owned(_)))
     }
@@ -104,17 +104,17 @@ fn longer_lease(one: Option<Lease>, other: Option<Lease>) -> Option<Lease> {
 mod tests {
     use super::*;
     use crate::tests::world::{World, add, key, value};
-    use crate::{Op, Term};
+    use crate::{LeaseDuration, Op};
 
     #[test]
     fn a_set_element_expires_with_the_longest_lease_of_its_concurrent_adds() {
         let mut world = World::new(2);
         let with_lease = |term, element| Op::Leased { term, op: Box::new(add("s", element)) };
         world.write(0, add("s", "lasting")).unwrap();
-        world.write(0, with_lease(Term::Ephemeral, "ephemeral")).unwrap();
-        world.write(0, with_lease(Term::Ephemeral, "timed")).unwrap();
+        world.write(0, with_lease(LeaseDuration::Ephemeral, "ephemeral")).unwrap();
+        world.write(0, with_lease(LeaseDuration::Ephemeral, "timed")).unwrap();
         for element in ["lasting", "timed"] {
-            let concurrent = world.write(1, with_lease(Term::Ms(5_000), element)).unwrap();
+            let concurrent = world.write(1, with_lease(LeaseDuration::Ms(5_000), element)).unwrap();
             world.deliver(&concurrent, 0);
         }
         let expiries = world.replicas[0].expiries(&key("s"));

@@ -35,7 +35,7 @@ use std::collections::BTreeMap;
 
 /// The requested duration of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Term {
+pub enum LeaseDuration {
     /// A ttl in milliseconds.
     Ms(u64),
     /// The lease lasts as long as the writing process is a live member.

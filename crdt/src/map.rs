@@ -10,7 +10,7 @@
 //! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
 
 use crate::set::Set;
-use crate::{Cell, Kind, Read, Replica};
+use crate::{Cell, KeyContent, Kind, Replica};
 use chinwag_base::{Digest, Key, Value};
 use std::borrow::Cow;
 use std::iter::Peekable;
@@ -19,7 +19,7 @@ use std::ops::{Add as _, Bound};
 /// Reading keys and maps.
 impl Replica {
     /// The value of a key; `None` if nothing is visible.
-    pub fn get(&self, key: &Key) -> Option<Read> {
+    pub fn get(&self, key: &Key) -> Option<KeyContent> {
         self.read(key, self.store().cell(key), &mut self.store().beneath(key).peekable())
     }
 
@@ -29,7 +29,7 @@ impl Replica {
         key: &Key,
         cell: &Cell,
         rest: &mut Peekable<impl Iterator<Item = (&'a Key, &'a Cell)>>,
-    ) -> Option<Read> {
+    ) -> Option<KeyContent> {
         let own = self.store().lease_index().shown(key, cell).read();
         let mut fields = Vec::new();
         while let Some(&(next, cell)) = rest.peek()
@@ -49,11 +49,11 @@ impl Replica {
             return own;
         }
         let mut reads = match own {
-            Some(Read::Conflict(reads)) => reads,
+            Some(KeyContent::Conflict(reads)) => reads,
             read => read.into_iter().collect(),
         };
-        reads.push(Read::Map(fields.into_iter().collect()));
-        if reads.len() > 1 { Some(Read::Conflict(reads)) } else { reads.pop() }
+        reads.push(KeyContent::Map(fields.into_iter().collect()));
+        if reads.len() > 1 { Some(KeyContent::Conflict(reads)) } else { reads.pop() }
     }
 
     /// The visible kinds of a key: one, several in conflict, or none.

@@ -4,7 +4,7 @@ mod error;
 
 pub use error::OpError;
 
-use crate::{Cell, Condition, Dot, Dots, Effect, Term};
+use crate::{Cell, Condition, Dot, Dots, Effect, LeaseDuration};
 use chinwag_base::limits::{ELEMENT_BYTES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ pub enum Op {
     /// Writes a value, an element or a flag with a lease.
     Leased {
         /// The lease's duration.
-        term: Term,
+        term: LeaseDuration,
         /// The wrapped operation.
         op: Box<Op>,
     },
@@ -95,7 +95,7 @@ impl Op {
     }
 
     /// Splits the operation into its conditions, its lease duration and the innermost operation.
-    pub(crate) fn split_conditions_and_lease(&self) -> (Vec<&Condition>, Option<Term>, &Op) {
+    pub(crate) fn split_conditions_and_lease(&self) -> (Vec<&Condition>, Option<LeaseDuration>, &Op) {
         let (mut conditions, mut term, mut op) = (Vec::new(), None, self);
         loop {
             op = match op {

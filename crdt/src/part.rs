@@ -1,6 +1,6 @@
 //! Parts: the items of a cell, as sent in a state transfer and stored in a checkpoint.
 
-use crate::{Dot, Hlc, Lease, Refusal, Run, Sibling};
+use crate::{Dot, Hlc, IncrementRun, Lease, Refusal, Sibling};
 use chinwag_base::limits::ELEMENT_BYTES_MAX;
 use chinwag_base::{ReplicaId, Value};
 use serde::{Deserialize, Serialize};
@@ -29,9 +29,9 @@ pub enum Part {
         /// The replica that made the increments.
         replica: ReplicaId,
         /// The sum of the replica's increments.
-        run: Option<Run>,
+        run: Option<IncrementRun>,
         /// The reset baseline: how much of that sum resets have removed.
-        floor: Option<Run>,
+        floor: Option<IncrementRun>,
     },
     /// One of the writes that enabled a flag.
     Flag {

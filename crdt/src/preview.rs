@@ -4,7 +4,10 @@ use crate::lease::cap_lease_expired_dots;
 use crate::op::{Plan, plan_delete};
 use crate::staging::Staging;
 use crate::store::CellStore;
-use crate::{Cell, Dot, Dots, Effect, Found, Hlc, Kind, Lease, LeasedContent, Op, OpError, Outcome, Term};
+use crate::{
+    ActualContent, Cell, Dot, Dots, Effect, Hlc, Kind, Lease, LeaseDuration, LeasedContent, Op, OpError,
+    Outcome,
+};
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Digest, Key};
 use std::borrow::Cow;
@@ -29,11 +32,11 @@ impl Subtree {
         cells.filter(|(_, cell)| cell.is_live()).map(|(key, cell)| cell.digest(key)).reduce(Digest::add)
     }
 
-    pub(crate) fn found(&self) -> Found {
+    pub(crate) fn found(&self) -> ActualContent {
         match self.kinds()[..] {
-            [Kind::Map] => Found::Map(self.beneath.len()),
-            ref kinds if kinds.contains(&Kind::Map) => Found::Conflict,
-            _ => Found::in_cell(&self.cell),
+            [Kind::Map] => ActualContent::Map(self.beneath.len()),
+            ref kinds if kinds.contains(&Kind::Map) => ActualContent::Conflict,
+            _ => ActualContent::in_cell(&self.cell),
         }
     }
 }
@@ -208,11 +211,11 @@ impl<'a> Preview<'a> {
 }
 
 /// Adds a lease to an effect.
-fn with_lease(key: &Key, effect: &Effect, term: Term, now: Hlc) -> Result<Effect, OpError> {
+fn with_lease(key: &Key, effect: &Effect, term: LeaseDuration, now: Hlc) -> Result<Effect, OpError> {
     let content = LeasedContent::of(effect).ok_or_else(|| OpError::NotLeasable { key: key.clone() })?;
     let lease = match term {
-        Term::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms), ttl_ms: ms },
-        Term::Ephemeral => Lease::Ephemeral,
+        LeaseDuration::Ms(ms) => Lease::Until { unix_ms: now.millis().saturating_add(ms), ttl_ms: ms },
+        LeaseDuration::Ephemeral => Lease::Ephemeral,
     };
     Ok(Effect::Leased { content, lease })
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// The visible content of a key, as a read returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Read {
+pub enum KeyContent {
     /// A register.
     Register {
         /// The value shown among concurrent ones: the highest timestamp, then the highest replica id.
@@ -21,31 +21,31 @@ pub enum Read {
     /// A flag that is on.
     Flag,
     /// A map's fields, by name.
-    Map(BTreeMap<String, Read>),
+    Map(BTreeMap<String, KeyContent>),
     /// Values of several kinds, written concurrently, until one kind is deleted.
-    Conflict(Vec<Read>),
+    Conflict(Vec<KeyContent>),
 }
 
-impl Read {
+impl KeyContent {
     /// Number of values in this result; each element of a set and each field of a map counts.
     pub fn values(&self) -> usize {
         match self {
-            Read::Register { .. } | Read::Counter(_) | Read::Flag => 1,
-            Read::Set(elements) => elements.len(),
-            Read::Map(fields) => fields.values().map(Read::values).sum(),
-            Read::Conflict(reads) => reads.iter().map(Read::values).sum(),
+            KeyContent::Register { .. } | KeyContent::Counter(_) | KeyContent::Flag => 1,
+            KeyContent::Set(elements) => elements.len(),
+            KeyContent::Map(fields) => fields.values().map(KeyContent::values).sum(),
+            KeyContent::Conflict(reads) => reads.iter().map(KeyContent::values).sum(),
         }
     }
 
     /// The kind of the value; `None` for a conflict.
     pub fn kind(&self) -> Option<Kind> {
         match self {
-            Read::Register { .. } => Some(Kind::Register),
-            Read::Counter(_) => Some(Kind::Counter),
-            Read::Set(_) => Some(Kind::Set),
-            Read::Flag => Some(Kind::Flag),
-            Read::Map(_) => Some(Kind::Map),
-            Read::Conflict(_) => None,
+            KeyContent::Register { .. } => Some(Kind::Register),
+            KeyContent::Counter(_) => Some(Kind::Counter),
+            KeyContent::Set(_) => Some(Kind::Set),
+            KeyContent::Flag => Some(Kind::Flag),
+            KeyContent::Map(_) => Some(Kind::Map),
+            KeyContent::Conflict(_) => None,
         }
     }
 }

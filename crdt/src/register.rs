@@ -5,7 +5,7 @@
 
 use crate::compact_dot::CompactDot;
 use crate::delta::{CellDelta, TermBuilder};
-use crate::read::{Read, Sibling};
+use crate::read::{KeyContent, Sibling};
 use crate::{Dot, Hlc};
 use chinwag_base::{Digest, Key, Value};
 use std::cmp::Reverse;
@@ -120,11 +120,11 @@ impl Register {
         self.stored().iter().max_by_key(|stored| stored.rank())
     }
 
-    pub(crate) fn read(&self) -> Option<Read> {
+    pub(crate) fn read(&self) -> Option<KeyContent> {
         let mut stored: Vec<&StoredValue> = self.stored().iter().collect();
         stored.sort_by_key(|stored| Reverse(stored.rank()));
         let siblings: Vec<Sibling> = stored.into_iter().map(StoredValue::sibling).collect();
-        Some(Read::Register { value: siblings.first()?.value.clone(), siblings })
+        Some(KeyContent::Register { value: siblings.first()?.value.clone(), siblings })
     }
 
     /// Recomputes the register's digest from its values.

@@ -20,8 +20,8 @@ use crate::staging::Staging;
 use crate::store::{CellStore, CellStoreBuilder};
 use crate::transfer::{Extent, Session, Slice, TransferContext};
 use crate::{
-    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, Op, OpError, Outcome,
-    Read, Refusal, Replaced, Row, Signer,
+    Bundle, Change, ChangeKind, Checkpoint, Clock, Dot, Effect, Entry, Hlc, HlcClock, KeyContent, Op,
+    OpError, Outcome, Refusal, Replaced, Row, Signer,
 };
 use chinwag_base::limits::{
     BATCH_OPS_MAX, CLOCK_GAPS_MAX, ENTRY_BYTES_MAX, GENERATIONS_MAX, STAGED_BYTES_MAX, STAGED_ENTRIES_MAX,
@@ -593,7 +593,7 @@ impl Replica {
     /// No [`Change`] reports this, nor the removal of a hidden value, so a watcher must re-read these keys; some may be
     /// unchanged. Each key comes with the contents that a watcher may have inferred from earlier changes: the cell before each
     /// entry that removed values of another kind, and the stored cell including hidden values.
-    pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<Read>)> {
+    pub fn take_keys_hidden_or_shown_by_leases(&mut self) -> Vec<(Key, Vec<KeyContent>)> {
         let mut hidden_or_shown = self.cells.lease_index_mut().take_keys_hidden_or_shown_by_leases();
         hidden_or_shown.iter_mut().for_each(|(key, contents)| contents.extend(self.cells.cell(key).read()));
         hidden_or_shown.into_iter().collect()

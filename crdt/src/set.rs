@@ -7,7 +7,7 @@
 use crate::Dot;
 use crate::compact_dot::{CompactDot, Writer};
 use crate::delta::{CellDelta, TermBuilder};
-use crate::read::Read;
+use crate::read::KeyContent;
 use chinwag_base::{Digest, Key, Value};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -150,8 +150,8 @@ impl Set {
         self.dots.binary_search_by(|(writer, _)| writer.id().cmp(&dot.replica))
     }
 
-    pub(crate) fn read(&self) -> Option<Read> {
-        (!self.is_empty()).then(|| Read::Set(self.elements.keys().cloned().collect()))
+    pub(crate) fn read(&self) -> Option<KeyContent> {
+        (!self.is_empty()).then(|| KeyContent::Set(self.elements.keys().cloned().collect()))
     }
 
     /// Recomputes the set's digest from its elements and their dots.

@@ -13,7 +13,7 @@ use crate::dirty::DirtyKeys;
 use crate::index::CellIndex;
 use crate::lease::LeaseIndex;
 use crate::pending_removals::PendingRemovals;
-use crate::{Cell, Dot, Hlc, Part, Run, Sketch};
+use crate::{Cell, Dot, Hlc, IncrementRun, Part, Sketch};
 use chinwag_base::{Digest, Key, ReplicaId};
 use std::borrow::Cow;
 use std::collections::btree_map::{Entry, Range};
@@ -162,7 +162,7 @@ impl CellStore {
     }
 
     /// The counters' reset baselines without increments above them, each with its key and replica.
-    pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, Run)> {
+    pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, IncrementRun)> {
         let shares = |key| self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
         let shares =
             self.derived.floors.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));

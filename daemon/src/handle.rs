@@ -17,7 +17,7 @@ use chinwag_api::{
     Failure, Health, Kind,
 };
 use chinwag_base::{Address, Invite, Key, Name, NodeId, Tags};
-use chinwag_crdt::{Op, Read};
+use chinwag_crdt::{KeyContent, Op};
 use chinwag_gossip::{Wait, Written};
 use std::sync::Arc;
 use std::time::Duration;
@@ -158,7 +158,7 @@ impl Handle {
     ///
     /// # Errors
     /// If the node is no longer a member, or the daemon is stopping or overloaded.
-    pub async fn get(&self, key: &Key) -> Result<Option<Read>, Failure> {
+    pub async fn get(&self, key: &Key) -> Result<Option<KeyContent>, Failure> {
         ops::read::get(&self.state, key.clone()).await
     }
 

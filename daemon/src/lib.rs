@@ -40,7 +40,7 @@ mod tasks;
 
 // For programs that embed a daemon.
 pub use chinwag_api::{Failure, Kind as FailureKind};
-pub use chinwag_crdt::{Op, Read};
+pub use chinwag_crdt::{KeyContent, Op};
 pub use chinwag_gossip::{Wait, Written};
 pub use config::Config;
 pub use engine::StopMode;

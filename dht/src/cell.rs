@@ -32,7 +32,7 @@ use chinwag_base::WallTime;
 use chinwag_base::limits::{
     CELL_ITEMS_MAX, CELL_REMOVALS_MAX, ELEMENT_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX,
 };
-use chinwag_crdt::{Dot, Hlc, Kind, Read, Sibling};
+use chinwag_crdt::{Dot, Hlc, KeyContent, Kind, Sibling};
 use item::{Item, Payload};
 use removals::Removals;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -186,7 +186,7 @@ impl Cell {
     }
 
     /// The value that readers see; `None` if nothing is live.
-    pub fn read(&self) -> Option<Read> {
+    pub fn read(&self) -> Option<KeyContent> {
         let mut siblings = Vec::new();
         let mut elements = Vec::new();
         for (dot, item) in &self.items {
@@ -201,10 +201,10 @@ impl Cell {
         elements.sort();
         elements.dedup();
         let register = siblings.first().map(|first| first.value.clone());
-        let register = register.map(|value| Read::Register { value, siblings });
-        let set = (!elements.is_empty()).then_some(Read::Set(elements));
+        let register = register.map(|value| KeyContent::Register { value, siblings });
+        let set = (!elements.is_empty()).then_some(KeyContent::Set(elements));
         match (register, set) {
-            (Some(register), Some(set)) => Some(Read::Conflict(vec![register, set])),
+            (Some(register), Some(set)) => Some(KeyContent::Conflict(vec![register, set])),
             (register, set) => register.or(set),
         }
     }

@@ -1,7 +1,7 @@
 //! Events of the replicated state: the source of logs, metrics, `watch` and the simulator's checkers.
 
 use chinwag_base::{Digest, Key, NodeId};
-use chinwag_crdt::{Change, Dot, Read};
+use chinwag_crdt::{Change, Dot, KeyContent};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub enum Event {
         key: Key,
         /// The cell contents that a watcher may have inferred from earlier changes: see
         /// [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
-        stored: Vec<Read>,
+        stored: Vec<KeyContent>,
     },
     /// An anti-entropy exchange that this node started is complete: this node has every entry that the peer reported.
     ExchangeDone {

@@ -229,7 +229,7 @@ pub struct Report {
 mod compact_context {
     use chinwag_base::{Key, ReplicaId};
     use chinwag_crdt::clock::compact;
-    use chinwag_crdt::{Clock, Dot, Run, TransferContext};
+    use chinwag_crdt::{Clock, Dot, IncrementRun, TransferContext};
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize)]
@@ -237,7 +237,7 @@ mod compact_context {
         #[serde(serialize_with = "compact::serialize")]
         clock: &'a Clock,
         pending_removals: &'a [(Dot, Key)],
-        floors: &'a [(Key, ReplicaId, Run)],
+        floors: &'a [(Key, ReplicaId, IncrementRun)],
     }
 
     #[derive(Deserialize)]
@@ -245,7 +245,7 @@ mod compact_context {
         #[serde(deserialize_with = "compact::deserialize")]
         clock: Clock,
         pending_removals: Vec<(Dot, Key)>,
-        floors: Vec<(Key, ReplicaId, Run)>,
+        floors: Vec<(Key, ReplicaId, IncrementRun)>,
     }
 
     pub(super) fn serialize<S: Serializer>(

@@ -9,7 +9,7 @@ use chinwag_base::{
     Core, Generation, Grant, Keypair, Lane, Moment, NodeId, OverlayId, PROTOCOL_VERSION, RequestId, Role,
     WallTime,
 };
-use chinwag_crdt::{Bundle, Dot, Entry, Op, Read, Row, Signer, Verifier};
+use chinwag_crdt::{Bundle, Dot, Entry, KeyContent, Op, Row, Signer, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_gossip::Input as Gossip;
 use chinwag_gossip::Reply::Written;
@@ -301,7 +301,7 @@ fn a_write_reaches_both_of_two_connected_nodes() {
         matches!(&world.replies[&(a, RequestId(1))], Reply::Gossip(Written(Ok(w))) if w.met && w.holders == 2)
     );
     let read = world.node(b).gossip().replica().get(&"k".parse().unwrap());
-    assert!(matches!(read, Some(Read::Register { value, .. }) if value.as_bytes() == b"v"));
+    assert!(matches!(read, Some(KeyContent::Register { value, .. }) if value.as_bytes() == b"v"));
     let converged = |e: &(NodeId, Event)| {
         matches!(e.1, Event::Gossip(chinwag_gossip::Event::Converged { members: 2, .. }))
     };
@@ -555,7 +555,7 @@ fn a_dht_record_is_readable_on_every_node_and_a_reader_cannot_write_records() {
         let reply = world.request_record_op(id, get.clone());
         let Ok(Outcome::Found(Some(record))) = &reply.result else { panic!("{reply:?}") };
         let chinwag_dht::Content::Cell(cell) = &record.content else { panic!("{record:?}") };
-        assert!(matches!(cell.read(), Some(Read::Register { value: stored, .. }) if stored == value));
+        assert!(matches!(cell.read(), Some(KeyContent::Register { value: stored, .. }) if stored == value));
     }
     assert_eq!(world.request_record_op(ids[2], put).result, Err(DhtError::Reader));
     // Neither a reader nor a stopped member owns records.

@@ -6,7 +6,7 @@ mod ages;
 pub use ages::LeaseAges;
 
 use super::Lease;
-use crate::{Cell, Dot, Dots, Read};
+use crate::{Cell, Dot, Dots, KeyContent};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, Uptime, WallTime};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +40,7 @@ pub(crate) struct LeaseIndex {
     ephemeral: BTreeMap<Dot, Key>,
     /// Keys whose values a lease may have hidden from readers or shown again, which no `Change` reports. Each has the cell's
     /// contents from before any entry that removed hidden values.
-    hidden_or_shown: BTreeMap<Key, Vec<Read>>,
+    hidden_or_shown: BTreeMap<Key, Vec<KeyContent>>,
 }
 
 /// The two deadlines of a lease on this replica: its writer's wall-clock time, and its ttl counted from arrival.
@@ -150,11 +150,11 @@ impl LeaseIndex {
 
     /// Records that a lease may have hidden values of `key` from readers, or shown them again. Returns the list to which the
     /// caller can add the cell's earlier content.
-    pub(crate) fn mark_hidden_or_shown(&mut self, key: &Key) -> &mut Vec<Read> {
+    pub(crate) fn mark_hidden_or_shown(&mut self, key: &Key) -> &mut Vec<KeyContent> {
         self.hidden_or_shown.entry(key.clone()).or_default()
     }
 
-    pub(crate) fn take_keys_hidden_or_shown_by_leases(&mut self) -> BTreeMap<Key, Vec<Read>> {
+    pub(crate) fn take_keys_hidden_or_shown_by_leases(&mut self) -> BTreeMap<Key, Vec<KeyContent>> {
         std::mem::take(&mut self.hidden_or_shown)
     }
 

@@ -1,6 +1,6 @@
 //! The reasons for refusing an operation.
 
-use crate::{Found, Kind};
+use crate::{ActualContent, Kind};
 use chinwag_base::limits::{
     BATCH_OPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, STAGED_BYTES_MAX,
 };
@@ -96,7 +96,7 @@ pub enum OpError {
         /// The key of the refused operation.
         key: Key,
         /// The actual content.
-        found: Found,
+        found: ActualContent,
         /// The key's actual version.
         version: Option<Digest>,
     },

@@ -2,7 +2,7 @@
 //! one.
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
-use crate::{Bundle, Dot, Dots, Effect, Entry, Lease, LeasedContent, Run};
+use crate::{Bundle, Dot, Dots, Effect, Entry, IncrementRun, Lease, LeasedContent};
 use chinwag_base::limits::CHUNK_ENTRIES_MAX;
 use chinwag_base::{ReplicaId, Signature, Value};
 use serde::ser::SerializeSeq as _;
@@ -28,8 +28,8 @@ enum WireEffect {
     Set { value: Value },
     Add { element: Value },
     Remove,
-    Count { run: Run },
-    Reset { floors: Vec<(u32, Run)> },
+    Count { run: IncrementRun },
+    Reset { floors: Vec<(u32, IncrementRun)> },
     Enable,
     Leased { content: LeasedContent, lease: Lease },
 }

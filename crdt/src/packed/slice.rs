@@ -2,7 +2,7 @@
 
 use super::{Decoder, Encoder, ReplicaTable, WireDot, WireHlc, WireKey};
 use crate::transfer::CELL_HEAD_BYTES;
-use crate::{Extent, Lease, Part, Run, Slice};
+use crate::{Extent, IncrementRun, Lease, Part, Slice};
 use chinwag_base::{Key, ReplicaId, Value};
 use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -13,7 +13,7 @@ enum WirePart<'a> {
     Cell { key: WireKey<'a> },
     Sibling { dot: WireDot, hlc: WireHlc, value: Value },
     Element { dot: WireDot, element: Value },
-    Share { replica: u32, run: Option<Run>, floor: Option<Run> },
+    Share { replica: u32, run: Option<IncrementRun>, floor: Option<IncrementRun> },
     Flag { dot: WireDot },
     Lease { dot: WireDot, lease: Lease },
 }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::tests::world::key;
-use crate::{Bundle, Dots, Effect, Entry, Extent, Lease, LeasedContent, Part, Run, Slice, Symbol};
+use crate::{Bundle, Dots, Effect, Entry, Extent, IncrementRun, Lease, LeasedContent, Part, Slice, Symbol};
 use chinwag_base::codec::{self, DecodeError};
 use chinwag_base::limits::{BUNDLE_ENTRIES_MAX, CHUNK_ENTRIES_MAX};
 use chinwag_base::{Signature, Value};
@@ -56,13 +56,9 @@ fn any_value() -> impl Strategy<Value = Value> {
     vec(any::<u8>(), 0..20).prop_map(|bytes| Value::new(bytes).unwrap())
 }
 
-fn any_increment_run() -> impl Strategy<Value = Run> {
-    [any_number(), any_number(), any_number(), any_number()].prop_map(|[start, last, plus, minus]| Run {
-        start,
-        last,
-        plus,
-        minus,
-    })
+fn any_increment_run() -> impl Strategy<Value = IncrementRun> {
+    [any_number(), any_number(), any_number(), any_number()]
+        .prop_map(|[start, last, plus, minus]| IncrementRun { start, last, plus, minus })
 }
 
 fn any_lease() -> impl Strategy<Value = Lease> {
@@ -211,7 +207,7 @@ proptest! {
 /// The worst case: every number has its maximum value, and the replica table is large.
 #[test]
 fn the_size_estimate_bounds_the_encoded_size_even_with_maximal_numbers() {
-    let run = Run { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
+    let run = IncrementRun { start: u64::MAX, last: u64::MAX, plus: u64::MAX, minus: u64::MAX };
     let names = |from: u64| (from..from + 300).map(|n| replica((n % 256) as u8, u64::MAX - n * n));
     let entry = |n: u64, effect| Entry {
         dot: Dot::new(replica(n as u8, u64::MAX - n), u64::MAX / (n + 1)),

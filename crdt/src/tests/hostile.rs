@@ -2,8 +2,8 @@
 
 use super::world::*;
 use crate::{
-    Bundle, Clock, Dot, Dots, Effect, Entry, Extent, Hlc, Lease, Part, Refusal, Replica, Run, Slice, Staged,
-    TransferContext,
+    Bundle, Clock, Dot, Dots, Effect, Entry, Extent, Hlc, IncrementRun, Lease, Part, Refusal, Replica, Slice,
+    Staged, TransferContext,
 };
 use chinwag_base::limits::{
     CLOCK_GAPS_MAX, COUNTER_AHEAD_MAX, ELEMENT_BYTES_MAX, PENDING_REMOVALS_MAX, REMOVED_DOTS_MAX,
@@ -76,10 +76,10 @@ fn malformed_entries_are_refused() {
     assert!(matches!(refusal(removing(of_two.collect())), Refusal::TooLarge { .. }));
 
     for (start, last) in [(0, 5), (6, 5), (1, 4), (1, 6)] {
-        let run = Run { start, last, plus: 1, minus: 0 };
+        let run = IncrementRun { start, last, plus: 1, minus: 0 };
         assert_eq!(refusal(entry(5, Effect::Count { run })), Refusal::RunImpossible { run });
     }
-    let floor = Run { start: 3, last: 2, plus: 0, minus: 0 };
+    let floor = IncrementRun { start: 3, last: 2, plus: 0, minus: 0 };
     let floors = BTreeMap::from([(replica_id(4), floor)]);
     assert_eq!(refusal(entry(5, Effect::Reset { floors })), Refusal::RunImpossible { run: floor });
     let element = Value::new(vec![0; ELEMENT_BYTES_MAX + 1]).unwrap();
@@ -103,7 +103,7 @@ fn entries_that_use_or_remove_our_unused_dots_are_refused() {
     assert_eq!(refusal(ours), Refusal::OwnReplicaId);
     let removed = Dots::from_iter([Dot::new(replica_id(2), 2)]);
     assert_eq!(refusal(Entry { removed, ..entry(1, Effect::Delete) }), Refusal::FromOurFuture { counter: 2 });
-    let floor = Run { start: 1, last: u64::MAX, plus: 0, minus: 0 };
+    let floor = IncrementRun { start: 1, last: u64::MAX, plus: 0, minus: 0 };
     let floors = BTreeMap::from([(replica_id(2), floor)]);
     assert_eq!(refusal(entry(1, Effect::Reset { floors })), Refusal::FromOurFuture { counter: u64::MAX });
 }
@@ -217,12 +217,8 @@ fn our_own_entry_from_a_peer_is_a_duplicate() {
 fn any_entry() -> impl Strategy<Value = Entry> {
     // Counters stay at or below the limit, because the acceptance of higher counters depends on the order of arrival.
     let number = prop_oneof![1_u64..6, Just(COUNTER_AHEAD_MAX), Just(COUNTER_AHEAD_MAX - 1)];
-    let run = (1_u64..6, 0_u64..3, any::<u64>(), any::<u64>()).prop_map(|(start, more, plus, minus)| Run {
-        start,
-        last: start + more,
-        plus,
-        minus,
-    });
+    let run = (1_u64..6, 0_u64..3, any::<u64>(), any::<u64>())
+        .prop_map(|(start, more, plus, minus)| IncrementRun { start, last: start + more, plus, minus });
     let effect = prop_oneof![
         Just(Effect::Delete),
         Just(Effect::Remove),

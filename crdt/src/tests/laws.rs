@@ -2,7 +2,7 @@
 //! definition says.
 
 use super::world::*;
-use crate::{Entry, Kind, Op, Replica, Staged, Term};
+use crate::{Entry, Kind, LeaseDuration, Op, Replica, Staged};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ pub(crate) fn leased() -> BoxedStrategy<Op> {
         1 => (any_test_key(), any_word()).prop_map(|(k, e)| add(k, e)),
         1 => any_test_key().prop_map(enable),
     ];
-    let leased = (1..5_u64, op).prop_map(|(ms, op)| with_lease(Term::Ms(ms), op));
+    let leased = (1..5_u64, op).prop_map(|(ms, op)| with_lease(LeaseDuration::Ms(ms), op));
     prop_oneof![3 => leased, 2 => register(), 1 => elements(), 1 => flag()].boxed()
 }
 
@@ -223,15 +223,15 @@ fn batches_are_all_or_nothing(steps: Vec<Step>, ops: Vec<Op>, cut: usize) -> Res
 }
 
 /// Formats a read without timestamps, which may differ between two runs of the same operations.
-fn format_without_timestamps(read: &crate::Read) -> String {
+fn format_without_timestamps(read: &crate::KeyContent) -> String {
     match read {
-        crate::Read::Register { value, siblings } => {
+        crate::KeyContent::Register { value, siblings } => {
             let mut dots: Vec<_> = siblings.iter().map(|s| (s.dot, s.value.clone())).collect();
             dots.sort();
             format!("{value:?} {dots:?}")
         }
-        crate::Read::Conflict(reads) => reads.iter().map(format_without_timestamps).collect(),
-        crate::Read::Map(fields) => {
+        crate::KeyContent::Conflict(reads) => reads.iter().map(format_without_timestamps).collect(),
+        crate::KeyContent::Map(fields) => {
             fields.iter().map(|(name, read)| format!("{name} {}", format_without_timestamps(read))).collect()
         }
         other => format!("{other:?}"),

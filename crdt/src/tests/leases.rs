@@ -1,7 +1,10 @@
 //! Leases combined with other writes, and with malicious entries.
 
 use super::world::*;
-use crate::{Cursor, Dot, Entry, Extent, Lease, Part, PartId, Read, Replica, Slice, Term, TransferContext};
+use crate::{
+    Cursor, Dot, Entry, Extent, KeyContent, Lease, LeaseDuration, Part, PartId, Replica, Slice,
+    TransferContext,
+};
 use chinwag_base::limits::{ENTRY_BYTES_MAX, REMOVED_DOTS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Uptime, WallTime};
 use proptest::prelude::*;
@@ -12,7 +15,7 @@ fn uptime_from_ms(ms: u64) -> Uptime {
 
 fn elements(replica: &Replica) -> Vec<String> {
     match replica.get(&key("s")) {
-        Some(Read::Set(elements)) => elements.iter().map(|e| e.as_text().unwrap().to_owned()).collect(),
+        Some(KeyContent::Set(elements)) => elements.iter().map(|e| e.as_text().unwrap().to_owned()).collect(),
         None => Vec::new(),
         other => panic!("{other:?}"),
     }
@@ -21,8 +24,8 @@ fn elements(replica: &Replica) -> Vec<String> {
 #[test]
 fn an_element_hidden_by_its_lease_survives_writes_to_other_elements() {
     let mut world = World::new(2);
-    let here = world.write(0, with_lease(Term::Ephemeral, add("s", "one"))).unwrap();
-    let passing = world.write(0, with_lease(Term::Ms(1_000), add("s", "passing"))).unwrap();
+    let here = world.write(0, with_lease(LeaseDuration::Ephemeral, add("s", "one"))).unwrap();
+    let passing = world.write(0, with_lease(LeaseDuration::Ms(1_000), add("s", "passing"))).unwrap();
     world.deliver(&here, 1);
     world.deliver(&passing, 1);
     // Replica 1 considers the writer down, and its own clock is an hour ahead.
@@ -48,7 +51,7 @@ fn an_element_hidden_by_its_lease_survives_writes_to_other_elements() {
 fn expired_elements_do_not_count_towards_a_sets_size_limit() {
     let mut replica = Replica::new(replica_id(1));
     let lot = |from: usize| {
-        let name = |n: usize| with_lease(Term::Ms(1_000), add("s", &format!("e{n}")));
+        let name = |n: usize| with_lease(LeaseDuration::Ms(1_000), add("s", &format!("e{n}")));
         (from..from + SET_ELEMENTS_MAX).map(name).collect::<Vec<_>>()
     };
     for ops in lot(0).chunks(1_000) {
@@ -97,7 +100,7 @@ fn overwriting_many_expired_dots_stays_within_entry_limits() {
 fn parents_and_fields_hidden_by_a_lease_do_not_reappear_after_a_write() {
     let mut world = World::new(2);
     for (leased, kept) in [("a", "a.f"), ("b.f", "b"), ("c.f.g", "c.f")] {
-        let entry = world.write(0, with_lease(Term::Ephemeral, set(leased, "lent"))).unwrap();
+        let entry = world.write(0, with_lease(LeaseDuration::Ephemeral, set(leased, "lent"))).unwrap();
         world.deliver(&entry, 1);
         world.write(1, set(kept, "kept")).unwrap();
         let writer = entry.dot.replica;
@@ -112,7 +115,11 @@ fn parents_and_fields_hidden_by_a_lease_do_not_reappear_after_a_write() {
 #[test]
 fn expiry_deletes_only_elements_whose_ttl_has_elapsed() {
     let mut world = World::new(2);
-    let terms = [(Term::Ms(1_000), "short"), (Term::Ms(60_000), "long"), (Term::Ephemeral, "here")];
+    let terms = [
+        (LeaseDuration::Ms(1_000), "short"),
+        (LeaseDuration::Ms(60_000), "long"),
+        (LeaseDuration::Ephemeral, "here"),
+    ];
     let entries = terms.map(|(term, element)| world.write(0, with_lease(term, add("s", element))).unwrap());
     entries.iter().for_each(|entry| assert!(world.deliver(entry, 1)));
     let replica = &mut world.replicas[1];
@@ -131,7 +138,7 @@ proptest! {
         let mut replica = Replica::new(replica_id(1));
         let (mut now, mut written) = (0, Vec::new());
         for (n, gap) in gaps.into_iter().enumerate() {
-            replica.stage_local(&[with_lease(Term::Ms(TTL_MS), set(&format!("k{n}"), "x"))], NOON).unwrap();
+            replica.stage_local(&[with_lease(LeaseDuration::Ms(TTL_MS), set(&format!("k{n}"), "x"))], NOON).unwrap();
             replica.commit();
             written.push(now);
             now += gap;
@@ -158,7 +165,7 @@ proptest! {
         let written = NOON.unix_ms().saturating_add_signed(ahead);
         let mut writer = Replica::new(replica_id(1));
         writer.pass_time(ms(written));
-        writer.stage_local(&[with_lease(Term::Ms(length), set("k", "lent"))], ms(written)).unwrap();
+        writer.stage_local(&[with_lease(LeaseDuration::Ms(length), set("k", "lent"))], ms(written)).unwrap();
         writer.commit();
         let mut reader = Replica::new(replica_id(2));
         let arrived = NOON.unix_ms() + late;

@@ -3,7 +3,7 @@
 //! Ids are chosen so that replicas aren't first seen in id order.
 
 use super::world::*;
-use crate::{Change, Entry, Replica, Term};
+use crate::{Change, Entry, LeaseDuration, Replica};
 use chinwag_base::codec::encode;
 use chinwag_base::{Digest, Key};
 
@@ -34,8 +34,8 @@ fn history() -> (World, Vec<Change>) {
             8 => delete("count", None),
             9 => enable(&format!("flag{n}")),
             10 => disable(&format!("flag{n}")),
-            11 => with_lease(Term::Ms(1_000_000), set("lent/r", "for a time")),
-            12 => with_lease(Term::Ephemeral, add("app/set", &format!("element {}", choose(30)))),
+            11 => with_lease(LeaseDuration::Ms(1_000_000), set("lent/r", "for a time")),
+            12 => with_lease(LeaseDuration::Ephemeral, add("app/set", &format!("element {}", choose(30)))),
             _ => enable("m"),
         };
         // Some random operations are invalid; their errors are ignored.

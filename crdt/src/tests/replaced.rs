@@ -1,7 +1,10 @@
 //! Values that a malicious peer's state transfer would remove are reported first.
 
 use super::world::*;
-use crate::{Dot, Extent, Hlc, Op, Part, Read, Replaced, Replica, Row, Run, Slice, Term, TransferContext};
+use crate::{
+    Dot, Extent, Hlc, IncrementRun, KeyContent, LeaseDuration, Op, Part, Replaced, Replica, Row, Slice,
+    TransferContext,
+};
 
 /// A replica that has received these writes, each by a replica of its own.
 fn replica(ops: &[Op]) -> Replica {
@@ -38,13 +41,14 @@ fn a_value_overwritten_by_a_forged_transfer_is_reported_as_replaced() {
         let mut replica = replica(&[set("k", "v")]);
         let junk = Part::Sibling { dot: unreceived_dot(), hlc, value: value("junk") };
         let replaced = replaced_by_transfer(&mut replica, |_| vec![junk]);
-        let [Replaced { was: Read::Register { value: was, .. }, is_overwritten: true, .. }] = &replaced[..]
+        let [Replaced { was: KeyContent::Register { value: was, .. }, is_overwritten: true, .. }] =
+            &replaced[..]
         else {
             panic!("{replaced:?}")
         };
         assert_eq!(was, &value("v"));
         assert!(
-            matches!(replica.get(&key("k")), Some(Read::Register { value: now, .. }) if now == value("junk"))
+            matches!(replica.get(&key("k")), Some(KeyContent::Register { value: now, .. }) if now == value("junk"))
         );
     }
 }
@@ -54,7 +58,7 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
     let counter = || replica(&[increment("k", 5), increment("k", 7)]);
     let saved = |replaced: &[Replaced], is_overwritten| {
         assert!(
-            matches!(replaced, [one] if one.was == Read::Counter(12) && one.is_overwritten == is_overwritten),
+            matches!(replaced, [one] if one.was == KeyContent::Counter(12) && one.is_overwritten == is_overwritten),
             "{replaced:?}"
         );
     };
@@ -63,14 +67,14 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
     // A later run of increments resets the earlier one.
     let again = |part: &Part| match part {
         Part::Share { replica, .. } => {
-            let run = Some(Run { start: 2, last: 2, plus: 0, minus: 0 });
+            let run = Some(IncrementRun { start: 2, last: 2, plus: 0, minus: 0 });
             Part::Share { replica: *replica, run, floor: None }
         }
         other => panic!("{other:?}"),
     };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.iter().map(again).collect()), false);
     // The peer invents a share for another replica.
-    let run = Some(Run { start: 1, last: 1, plus: 0, minus: 12 });
+    let run = Some(IncrementRun { start: 1, last: 1, plus: 0, minus: 12 });
     let invented = Part::Share { replica: unreceived_dot().replica, run, floor: None };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.into_iter().chain([invented]).collect()), true);
     assert_eq!(replaced_by_transfer(&mut counter(), |parts| parts), []);
@@ -78,13 +82,13 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
 
 #[test]
 fn values_removed_by_a_transfer_are_reported_as_replaced_unless_ephemeral() {
-    let ephemeral = with_lease(Term::Ephemeral, add("k", "passing"));
+    let ephemeral = with_lease(LeaseDuration::Ephemeral, add("k", "passing"));
     let mut set_of_two = replica(&[add("k", "stays"), ephemeral.clone()]);
     let present = set_of_two.clock().replicas().collect::<Vec<_>>();
     present.iter().for_each(|id| set_of_two.set_present(id.node, Some(id.generation)));
     let replaced = replaced_by_transfer(&mut set_of_two, |_| Vec::new());
     assert!(
-        matches!(&replaced[..], [Replaced { was: Read::Set(was), .. }] if was[..] == [value("stays")]),
+        matches!(&replaced[..], [Replaced { was: KeyContent::Set(was), .. }] if was[..] == [value("stays")]),
         "{replaced:?}"
     );
     let mut alone = replica(&[ephemeral]);
@@ -95,7 +99,7 @@ fn values_removed_by_a_transfer_are_reported_as_replaced_unless_ephemeral() {
 
 #[test]
 fn a_value_removed_by_a_transfer_is_reported_with_its_lease() {
-    let mut replica = replica(&[with_lease(Term::Ms(5_000), set("k", "v"))]);
+    let mut replica = replica(&[with_lease(LeaseDuration::Ms(5_000), set("k", "v"))]);
     let replaced = replaced_by_transfer(&mut replica, |_| Vec::new());
     assert_eq!(
         replaced[0].expiries[0].lease,

@@ -1,21 +1,21 @@
 //! The guarantees of each CRDT, as scenarios.
 
 use super::world::*;
-use crate::{Change, ChangeKind, Effect, Entry, Kind, OpError, Read, Replica, Staged, Term};
+use crate::{Change, ChangeKind, Effect, Entry, KeyContent, Kind, LeaseDuration, OpError, Replica, Staged};
 use chinwag_base::limits::{BATCH_OPS_MAX, ELEMENT_BYTES_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Digest, Value};
 use std::sync::Arc;
 
 fn shown(world: &World, at: usize, k: &str) -> Option<String> {
     match world.replicas[at].get(&key(k))? {
-        Read::Register { value, .. } => Some(value.as_text().unwrap().to_owned()),
+        KeyContent::Register { value, .. } => Some(value.as_text().unwrap().to_owned()),
         other => panic!("{other:?}"),
     }
 }
 
 fn total(world: &World, at: usize, k: &str) -> Option<i128> {
     match world.replicas[at].get(&key(k))? {
-        Read::Counter(total) => Some(total),
+        KeyContent::Counter(total) => Some(total),
         other => panic!("{other:?}"),
     }
 }
@@ -40,7 +40,7 @@ fn a_causally_later_write_wins_despite_an_earlier_timestamp() {
     for at in 0..2 {
         assert_eq!(shown(&world, at, "k").as_deref(), Some("later"));
         assert!(
-            matches!(world.replicas[at].get(&key("k")), Some(Read::Register { siblings, .. }) if siblings.len() == 1)
+            matches!(world.replicas[at].get(&key("k")), Some(KeyContent::Register { siblings, .. }) if siblings.len() == 1)
         );
     }
 }
@@ -54,7 +54,9 @@ fn concurrent_writes_all_survive_and_the_later_one_is_shown() {
     assert_eq!(seen, ChangeKind::Set { value: value("late"), was: vec![], concurrent: true, shown: true });
     let seen = deliver_and_get_change(&mut world, &early, 1);
     assert_eq!(seen, ChangeKind::Set { value: value("early"), was: vec![], concurrent: true, shown: false });
-    let Some(Read::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else { panic!() };
+    let Some(KeyContent::Register { value: shown, siblings }) = world.replicas[0].get(&key("k")) else {
+        panic!()
+    };
     assert_eq!(shown, value("late"));
     assert_eq!(siblings.iter().map(|s| s.dot).collect::<Vec<_>>(), [late.dot, early.dot]);
     // A write that has seen both concurrent values replaces them.
@@ -112,7 +114,7 @@ fn an_entry_removed_before_arrival_still_applies_its_removals() {
 
     world.deliver(&z, 2);
     world.deliver(&b, 2);
-    let Some(Read::Register { siblings, .. }) = world.replicas[2].get(&key("k")) else { panic!() };
+    let Some(KeyContent::Register { siblings, .. }) = world.replicas[2].get(&key("k")) else { panic!() };
     assert_eq!(siblings.len(), 2, "no received entry replaces Z");
     assert!(!world.replicas[2].clock().covers(a.dot), "the clock does not cover what has not come");
     assert_eq!(world.replicas[2].pending_removals(), 1);
@@ -159,7 +161,7 @@ fn an_add_wins_over_a_concurrent_remove() {
     assert_eq!(deliver_and_get_change(&mut world, &again, 0), ChangeKind::Added { element: value("apple") });
     assert_eq!(deliver_and_get_change(&mut world, &removed, 1), ChangeKind::NoEffect);
     for at in 0..2 {
-        assert_eq!(world.replicas[at].get(&key("s")), Some(Read::Set(vec![value("apple")])));
+        assert_eq!(world.replicas[at].get(&key("s")), Some(KeyContent::Set(vec![value("apple")])));
     }
     let removed = world.write(0, remove("s", "apple")).unwrap();
     assert_eq!(
@@ -184,7 +186,7 @@ fn an_enable_wins_over_a_concurrent_disable() {
     let again = world.write(1, enable("f")).unwrap();
     assert_eq!(deliver_and_get_change(&mut world, &again, 0), ChangeKind::Enabled);
     assert_eq!(deliver_and_get_change(&mut world, &off, 1), ChangeKind::NoEffect);
-    world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(Read::Flag)));
+    world.replicas.iter().for_each(|replica| assert_eq!(replica.get(&key("f")), Some(KeyContent::Flag)));
     // Both replicas disable the flag: nothing is left of the key, not even its kind.
     let (one, other) = (world.write(0, disable("f")).unwrap(), world.write(1, disable("f")).unwrap());
     assert_eq!(deliver_and_get_change(&mut world, &one, 1), ChangeKind::NoEffect);
@@ -204,11 +206,13 @@ fn a_map_merges_field_by_field() {
         world.write(0, op).unwrap();
     }
     world.converge();
-    let Some(Read::Map(fields)) = world.replicas[1].get(&key("m")) else { panic!() };
+    let Some(KeyContent::Map(fields)) = world.replicas[1].get(&key("m")) else { panic!() };
     assert_eq!(fields.keys().collect::<Vec<_>>(), ["address", "name", "tags", "visits"]);
-    assert_eq!(fields["visits"], Read::Counter(2));
-    let Read::Map(address) = &fields["address"] else { panic!() };
-    assert!(matches!(&address["city"], Read::Register { value, .. } if value.as_text() == Some("rome")));
+    assert_eq!(fields["visits"], KeyContent::Counter(2));
+    let KeyContent::Map(address) = &fields["address"] else { panic!() };
+    assert!(
+        matches!(&address["city"], KeyContent::Register { value, .. } if value.as_text() == Some("rome"))
+    );
     assert_eq!(world.replicas[1].kinds(&key("m")), [Kind::Map]);
     assert_eq!(world.replicas[1].len(), 1, "one key");
     let (one, other) = (world.replicas[0].version(&key("m")), world.replicas[1].version(&key("m")));
@@ -232,9 +236,9 @@ fn a_map_merges_field_by_field() {
     }
     world.converge();
     for replica in &world.replicas {
-        let Some(Read::Map(fields)) = replica.get(&key("m")) else { panic!() };
+        let Some(KeyContent::Map(fields)) = replica.get(&key("m")) else { panic!() };
         assert_eq!(fields.keys().collect::<Vec<_>>(), ["name", "new", "visits"], "what was seen is gone");
-        assert_eq!(fields["visits"], Read::Counter(5));
+        assert_eq!(fields["visits"], KeyContent::Counter(5));
     }
     assert_ne!(world.replicas[0].version(&key("m")), one);
 }
@@ -247,7 +251,9 @@ fn a_key_that_is_both_register_and_map_conflicts_until_one_kind_is_deleted() {
     world.write(1, set("k.b", "2")).unwrap();
     world.converge();
     assert_eq!(world.replicas[0].kinds(&key("k")), [Kind::Register, Kind::Map]);
-    assert!(matches!(world.replicas[0].get(&key("k")), Some(Read::Conflict(reads)) if reads.len() == 2));
+    assert!(
+        matches!(world.replicas[0].get(&key("k")), Some(KeyContent::Conflict(reads)) if reads.len() == 2)
+    );
     assert!(matches!(world.write(0, delete("k", None)), Err(OpError::Conflict { .. })));
     assert!(matches!(world.write(0, set("k.c", "3")), Err(OpError::WrongKind { is: Kind::Register, .. })));
     world.write(0, delete("k", Some(Kind::Map))).unwrap();
@@ -307,7 +313,7 @@ fn value_of_k(world: &World, at: usize) -> Option<String> {
 #[test]
 fn an_expired_value_is_hidden_by_local_time_and_then_deleted_by_one_write() {
     let mut world = World::new(2);
-    let entry = world.write(0, with_lease(Term::Ms(5_000), set("k", "lent"))).unwrap();
+    let entry = world.write(0, with_lease(LeaseDuration::Ms(5_000), set("k", "lent"))).unwrap();
     assert!(world.deliver(&entry, 1));
     let until = NOON.plus_ms(5_001);
     assert_eq!(world.replicas[1].next_expiry(), Some(until));
@@ -341,25 +347,25 @@ fn an_expired_value_is_hidden_by_local_time_and_then_deleted_by_one_write() {
 #[test]
 fn a_write_removes_the_expired_values_of_its_key() {
     let mut world = World::new(2);
-    let leased = world.write(0, with_lease(Term::Ms(10), enable("k"))).unwrap();
+    let leased = world.write(0, with_lease(LeaseDuration::Ms(10), enable("k"))).unwrap();
     world.deliver(&leased, 1);
     world.replicas[1].pass_time(NOON.plus_ms(60_000));
     // Nothing is visible, so a counter may be written. On the other replica, whose clock is behind, the flag is still
     // on.
     let counted = world.write(1, increment("k", 3)).unwrap();
     assert!(counted.removed.contains(leased.dot));
-    assert_eq!(world.replicas[0].get(&key("k")), Some(Read::Flag));
+    assert_eq!(world.replicas[0].get(&key("k")), Some(KeyContent::Flag));
     world.deliver(&counted, 0);
-    assert!(world.replicas.iter().all(|replica| replica.get(&key("k")) == Some(Read::Counter(3))));
+    assert!(world.replicas.iter().all(|replica| replica.get(&key("k")) == Some(KeyContent::Counter(3))));
     // A new write replaces the lease: permanently, or with a new duration.
-    world.write(0, with_lease(Term::Ms(10), set("r", "lent"))).unwrap();
+    world.write(0, with_lease(LeaseDuration::Ms(10), set("r", "lent"))).unwrap();
     world.write(0, set("r", "kept")).unwrap();
     assert_eq!(world.replicas[0].next_expiry(), None);
     for op in [increment("k", 1), delete("k", None), remove("k", "x")] {
-        assert!(world.write(0, with_lease(Term::Ephemeral, op)).is_err());
+        assert!(world.write(0, with_lease(LeaseDuration::Ephemeral, op)).is_err());
     }
     assert_eq!(
-        world.write(0, with_lease(Term::Ephemeral, increment("k", 1))),
+        world.write(0, with_lease(LeaseDuration::Ephemeral, increment("k", 1))),
         Err(OpError::NotLeasable { key: key("k") })
     );
 }
@@ -367,7 +373,7 @@ fn a_write_removes_the_expired_values_of_its_key() {
 #[test]
 fn an_ephemeral_value_is_visible_while_its_writer_is_a_member() {
     let mut world = World::new(2);
-    let entry = world.write(0, with_lease(Term::Ephemeral, set("k", "here"))).unwrap();
+    let entry = world.write(0, with_lease(LeaseDuration::Ephemeral, set("k", "here"))).unwrap();
     let generation = entry.dot.replica.generation;
     assert_eq!(value_of_k(&world, 0).as_deref(), Some("here"), "a writer is there for itself");
     world.deliver(&entry, 1);
@@ -399,7 +405,7 @@ fn deleting_a_set_keeps_concurrently_added_elements() {
         ChangeKind::Deleted { kind: Kind::Set, was, survives: true }
     );
     world.converge();
-    assert_eq!(world.replicas[0].get(&key("s")), Some(Read::Set(vec![value("c")])));
+    assert_eq!(world.replicas[0].get(&key("s")), Some(KeyContent::Set(vec![value("c")])));
     assert_eq!(world.replicas[0].set_len(&key("s")), 1);
     assert!(world.replicas[0].contains(&key("s"), &value("c")));
     assert!(!world.replicas[0].contains(&key("s"), &value("a")));
@@ -452,7 +458,7 @@ fn a_counter_refuses_to_overflow() {
     // Decrements have their own 64-bit limit.
     replica.stage_local(&[increment("n", i64::MIN)], NOON).unwrap();
     replica.commit();
-    assert_eq!(replica.get(&key("n")), Some(Read::Counter(i128::from(u64::MAX) - (1 << 63))));
+    assert_eq!(replica.get(&key("n")), Some(KeyContent::Counter(i128::from(u64::MAX) - (1 << 63))));
 }
 
 #[test]
@@ -463,8 +469,8 @@ fn a_type_mismatch_is_an_error_locally_and_a_conflict_if_received() {
     assert_eq!(error.to_string(), "`k` is a counter, not a register");
     world.write(1, set("k", "x")).unwrap();
     world.converge();
-    let Some(Read::Conflict(reads)) = world.replicas[0].get(&key("k")) else { panic!() };
-    let kinds: Vec<Option<Kind>> = reads.iter().map(Read::kind).collect();
+    let Some(KeyContent::Conflict(reads)) = world.replicas[0].get(&key("k")) else { panic!() };
+    let kinds: Vec<Option<Kind>> = reads.iter().map(KeyContent::kind).collect();
     assert_eq!(kinds, [Some(Kind::Register), Some(Kind::Counter)]);
 
     for op in [set("k", "y"), increment("k", 1), delete("k", None)] {
@@ -483,7 +489,7 @@ fn a_type_mismatch_is_an_error_locally_and_a_conflict_if_received() {
     // Nothing is live, so the key may get any kind.
     world.write(1, add("k", "x")).unwrap();
     world.converge();
-    assert_eq!(world.replicas[0].get(&key("k")), Some(Read::Set(vec![value("x")])));
+    assert_eq!(world.replicas[0].get(&key("k")), Some(KeyContent::Set(vec![value("x")])));
 }
 
 #[test]
@@ -620,7 +626,7 @@ fn a_failed_batch_keeps_earlier_staged_entries() {
     assert_eq!(counters, [1, 2, 3, 4], "the dots of the failed batch are used again");
     replica.commit();
     assert_eq!(replica.get(&key("s")), None);
-    assert_eq!(replica.get(&key("n")), Some(Read::Counter(3)));
+    assert_eq!(replica.get(&key("n")), Some(KeyContent::Counter(3)));
 }
 
 #[test]

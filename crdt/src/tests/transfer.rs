@@ -190,7 +190,7 @@ impl Cluster {
     }
 }
 
-type ObservableState = (BTreeMap<Key, crate::Read>, Digest, Digest, usize);
+type ObservableState = (BTreeMap<Key, crate::KeyContent>, Digest, Digest, usize);
 
 fn shown(replica: &Replica) -> ObservableState {
     let (reads, digest, clock, _, pending_removals) = state(replica);
@@ -457,7 +457,7 @@ fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
     assert_eq!((absent.len(), absent.digest()), (0, a.digest()));
     write(&mut a, increment("n", 7));
     session(&mut b, &a);
-    assert_eq!(b.get(&key("n")), Some(crate::Read::Counter(7)));
+    assert_eq!(b.get(&key("n")), Some(crate::KeyContent::Counter(7)));
 }
 
 #[test]
@@ -478,7 +478,7 @@ fn invalid_slices_are_refused() {
     assert_eq!(refused(keys(vec![("a", vec![element(1, 1)])])), Refusal::FromOurFuture { counter: 1 });
     let share = |run, floor| Part::Share { replica: replica_id(2), run, floor };
     assert_eq!(refused(keys(vec![("a", vec![share(None, None)])])), Refusal::SliceMalformed);
-    let run = crate::Run { start: 3, last: 2, plus: 0, minus: 0 };
+    let run = crate::IncrementRun { start: 3, last: 2, plus: 0, minus: 0 };
     assert_eq!(refused(keys(vec![("a", vec![share(Some(run), None)])])), Refusal::RunImpossible { run });
     let mut outside = keys(vec![("b", vec![element(2, 1)])]);
     outside.extent = Extent::Range { after: None, until: Some(Cursor::end_of(key("a"))) };

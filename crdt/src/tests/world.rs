@@ -1,6 +1,6 @@
 //! Replicas that exchange entries manually, and a reference definition of what each must show.
 
-use crate::{Dot, Entry, Hlc, Kind, Lease, Op, OpError, Read, Replica, Sibling, Staged, Term};
+use crate::{Dot, Entry, Hlc, KeyContent, Kind, Lease, LeaseDuration, Op, OpError, Replica, Sibling, Staged};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(crate) fn disable(k: &str) -> Op {
     Op::Disable { key: key(k) }
 }
 
-pub(crate) fn with_lease(term: Term, op: Op) -> Op {
+pub(crate) fn with_lease(term: LeaseDuration, op: Op) -> Op {
     Op::Leased { term, op: Box::new(op) }
 }
 
@@ -233,7 +233,7 @@ impl World {
 
     /// The values that replica `at` must show by the reference definition: written, and not removed by any entry that it has.
     /// For counters this is exact only on a replica with all entries, because their entries carry sums.
-    pub(crate) fn expected(&self, at: usize) -> BTreeMap<Key, Read> {
+    pub(crate) fn expected(&self, at: usize) -> BTreeMap<Key, KeyContent> {
         let seen = self.seen(at);
         let removed_by = self.removed_by(&seen);
         let mut cells: BTreeMap<Key, BTreeMap<Kind, Vec<Dot>>> = BTreeMap::new();
@@ -248,13 +248,14 @@ impl World {
             }
         }
         let read = |(key, kinds): (Key, BTreeMap<Kind, Vec<Dot>>)| {
-            let mut reads: Vec<Read> = kinds.into_iter().map(|(kind, dots)| self.read(kind, &dots)).collect();
-            (key, if reads.len() > 1 { Read::Conflict(reads) } else { reads.remove(0) })
+            let mut reads: Vec<KeyContent> =
+                kinds.into_iter().map(|(kind, dots)| self.read(kind, &dots)).collect();
+            (key, if reads.len() > 1 { KeyContent::Conflict(reads) } else { reads.remove(0) })
         };
         cells.into_iter().map(read).collect()
     }
 
-    fn read(&self, kind: Kind, dots: &[Dot]) -> Read {
+    fn read(&self, kind: Kind, dots: &[Dot]) -> KeyContent {
         let (mut siblings, mut elements, mut total) = (Vec::new(), BTreeSet::new(), 0);
         for &dot in dots {
             match &self.reference_writes[&dot].content {
@@ -268,18 +269,18 @@ impl World {
         }
         siblings.sort_by_key(|s| std::cmp::Reverse((s.hlc, s.dot)));
         match kind {
-            Kind::Register => Read::Register { value: siblings[0].value.clone(), siblings },
-            Kind::Set => Read::Set(elements.into_iter().collect()),
-            Kind::Counter => Read::Counter(total),
-            Kind::Flag => Read::Flag,
+            Kind::Register => KeyContent::Register { value: siblings[0].value.clone(), siblings },
+            Kind::Set => KeyContent::Set(elements.into_iter().collect()),
+            Kind::Counter => KeyContent::Counter(total),
+            Kind::Flag => KeyContent::Flag,
             Kind::Map => unreachable!("no write brings one"),
         }
     }
 }
 
 /// All cells as readers see them.
-pub(crate) fn reads(replica: &Replica) -> BTreeMap<Key, Read> {
-    let reads: BTreeMap<Key, Read> =
+pub(crate) fn reads(replica: &Replica) -> BTreeMap<Key, KeyContent> {
+    let reads: BTreeMap<Key, KeyContent> =
         replica.store().range(..).filter_map(|(key, cell)| Some((key.clone(), cell.read()?))).collect();
     let roots: BTreeSet<Key> = reads.keys().map(Key::root).collect();
     assert_eq!(roots.len(), replica.len());
@@ -287,7 +288,7 @@ pub(crate) fn reads(replica: &Replica) -> BTreeMap<Key, Read> {
 }
 
 /// Audits the replica, and returns its reads, state digest, clock digest, size and number of pending removals.
-pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, Read>, Digest, Digest, usize, usize) {
+pub(crate) fn state(replica: &Replica) -> (BTreeMap<Key, KeyContent>, Digest, Digest, usize, usize) {
     assert_eq!(replica.audit().faults, []);
     assert!(replica.store().lease_index().matches_cells(replica.store().range(..)));
     (

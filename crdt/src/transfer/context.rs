@@ -5,7 +5,7 @@
 //! Markers may be applied before the session opens, as after an abandoned session. The clock counts only as a whole: a part of
 //! it could cover a removal but not the removed write, for which the context has no marker.
 
-use crate::{Clock, Dot, Run};
+use crate::{Clock, Dot, IncrementRun};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
 use chinwag_base::{Key, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,7 @@ pub struct TransferContext {
     pub pending_removals: Vec<(Dot, Key)>,
     /// The reset baselines of counters whose reset increments this clock doesn't fully cover: the key, the replica that made
     /// the increments, and how much of their sum was reset.
-    pub floors: Vec<(Key, ReplicaId, Run)>,
+    pub floors: Vec<(Key, ReplicaId, IncrementRun)>,
 }
 
 /// Upper bounds of encoded sizes: a replica's id with its base and lengths, or a dot with the length of a key.
@@ -78,7 +78,7 @@ fn removal_weight((_, key): &(Dot, Key)) -> usize {
     REPLICA_BYTES + key.as_str().len()
 }
 
-fn baseline_weight((key, ..): &(Key, ReplicaId, Run)) -> usize {
+fn baseline_weight((key, ..): &(Key, ReplicaId, IncrementRun)) -> usize {
     REPLICA_BYTES + RUN_BYTES + key.as_str().len()
 }
 

@@ -8,7 +8,7 @@ use crate::counter::{Counter, Share};
 use crate::delta::CellDelta;
 use crate::store::CellStore;
 use crate::transfer::{Extent, Session, Slice, keys_after};
-use crate::{Cell, Clock, Expiry, Kind, Part, PartId, Read, Row, expiry};
+use crate::{Cell, Clock, Expiry, KeyContent, Kind, Part, PartId, Row, expiry};
 use chinwag_base::Key;
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub struct Replaced {
     /// The key or field that loses a value.
     pub key: Key,
     /// The key's content before the transfer.
-    pub was: Read,
+    pub was: KeyContent,
     /// The leases of the values in `was`.
     pub expiries: Vec<Expiry>,
     /// Whether another write replaces the content. Otherwise the content is deleted, at least in part.
@@ -114,11 +114,11 @@ impl CellStore {
         let is_deleted = before.is_deleted_in(&after);
         if is_deleted || before.is_overwritten_in(&after) {
             let reads = match before.read() {
-                Some(Read::Conflict(reads)) => reads,
+                Some(KeyContent::Conflict(reads)) => reads,
                 read => read.into_iter().collect(),
             };
             let expiries = expiry::of_cell(key, &before, self.lease_index());
-            let replaced_as = |was: Read| {
+            let replaced_as = |was: KeyContent| {
                 let expiries =
                     expiries.iter().filter(|expiry| was.kind() == Some(expiry.kind)).cloned().collect();
                 Replaced { key: key.clone(), was, expiries, is_overwritten: !is_deleted }

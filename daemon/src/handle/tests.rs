@@ -7,7 +7,7 @@ use crate::config::InviteSource;
 use chinwag_api::{DhtOp, Index, paths};
 use chinwag_base::Role;
 use chinwag_base::limits::{RECORD_BYTES_MAX, TTL_MS_MAX};
-use chinwag_crdt::Term;
+use chinwag_crdt::LeaseDuration;
 use chinwag_os::socket::LocalStream;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -101,7 +101,7 @@ async fn the_library_and_http_enforce_the_same_limits() {
     .await;
 
     for ttl_ms in [0, TTL_MS_MAX + 1] {
-        let leased = Op::Leased { term: Term::Ms(ttl_ms), op: Box::new(set()) };
+        let leased = Op::Leased { term: LeaseDuration::Ms(ttl_ms), op: Box::new(set()) };
         let refused = ada.write(vec![leased], Wait::Local, None).await;
         let body = SET_BODY.replace("}]", &format!(r#","ttl_ms":{ttl_ms}}}]"#));
         assert_same_error(&ada, refused, Kind::BadRequest, paths::WRITE, &body).await;

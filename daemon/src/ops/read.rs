@@ -12,7 +12,7 @@ use chinwag_api::{
 };
 use chinwag_base::Key;
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use chinwag_node::Node;
 use tokio::task::yield_now;
 
@@ -26,7 +26,7 @@ pub(crate) struct CellRequest {
 }
 
 /// Returns the value of `key` in the replica's own types.
-pub(crate) async fn get(state: &State, key: Key) -> Result<Option<Read>, Failure> {
+pub(crate) async fn get(state: &State, key: Key) -> Result<Option<KeyContent>, Failure> {
     let engine = state.member_engine().await?;
     Ok(engine.query(move |node, _, _| node.gossip().replica().get(&key)).await?)
 }
@@ -67,7 +67,13 @@ fn no_such_key(key: &Key, candidates: &[Key], may_be_unescaped: bool) -> Failure
 }
 
 /// Converts the value of `key` to the API's type, and adds its version and expiry times.
-pub(crate) fn to_cell(node: &Node, reporter: &Reporter, key: &Key, read: &Read, siblings: bool) -> Cell {
+pub(crate) fn to_cell(
+    node: &Node,
+    reporter: &Reporter,
+    key: &Key,
+    read: &KeyContent,
+    siblings: bool,
+) -> Cell {
     let replica = node.gossip().replica();
     let content = content(read, siblings, &|dot| reporter.name(&dot.replica.node));
     Cell { version: replica.version(key), ..to_api_cell(key, content, &replica.expiries(key)) }

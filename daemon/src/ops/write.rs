@@ -12,7 +12,7 @@ use crate::engine::{Engine, State};
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{Op, Term};
+use chinwag_crdt::{LeaseDuration, Op};
 use chinwag_gossip::{self as gossip, Wait, Written};
 use chinwag_node::Reply;
 use chinwag_os::clock;
@@ -87,7 +87,7 @@ fn check_limits(ops: &[Op]) -> Result<(), Failure> {
 
 fn has_valid_ttl(op: &Op) -> bool {
     match op {
-        Op::Leased { term: Term::Ms(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => false,
+        Op::Leased { term: LeaseDuration::Ms(ms), .. } if !(1..=TTL_MS_MAX).contains(ms) => false,
         Op::Leased { op, .. } | Op::If { op, .. } => has_valid_ttl(op),
         _ => true,
     }

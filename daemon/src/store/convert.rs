@@ -2,7 +2,7 @@
 
 use chinwag_api::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling};
 use chinwag_base::{Key, NodeId};
-use chinwag_crdt::{Dot, Kind, Lease, Read};
+use chinwag_crdt::{Dot, KeyContent, Kind, Lease};
 
 /// The length of an [`id_suffix`].
 pub(crate) const ID_SUFFIX_CHARS: usize = 4;
@@ -22,9 +22,9 @@ pub(crate) fn to_api_cell(key: &Key, content: Content, expiries: &[chinwag_crdt:
 }
 
 /// Converts a CRDT value to its API form. `author` returns the name of the member that wrote a dot.
-pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> String) -> Content {
+pub(crate) fn content(read: &KeyContent, siblings: bool, author: &dyn Fn(&Dot) -> String) -> Content {
     match read {
-        Read::Register { value, siblings: all } => Content::Register {
+        KeyContent::Register { value, siblings: all } => Content::Register {
             value: value.into(),
             siblings: all
                 .iter()
@@ -38,14 +38,14 @@ pub(crate) fn content(read: &Read, siblings: bool, author: &dyn Fn(&Dot) -> Stri
                 })
                 .collect(),
         },
-        Read::Counter(sum) => Content::Counter { count: Count(*sum) },
-        Read::Set(elements) => Content::Set { elements: elements.iter().map(Bytes::from).collect() },
-        Read::Flag => Content::Flag { on: true },
-        Read::Map(fields) => {
+        KeyContent::Counter(sum) => Content::Counter { count: Count(*sum) },
+        KeyContent::Set(elements) => Content::Set { elements: elements.iter().map(Bytes::from).collect() },
+        KeyContent::Flag => Content::Flag { on: true },
+        KeyContent::Map(fields) => {
             let fields = fields.iter().map(|(field, read)| (field.clone(), content(read, siblings, author)));
             Content::Map { fields: fields.collect() }
         }
-        Read::Conflict(reads) => {
+        KeyContent::Conflict(reads) => {
             Content::Conflict { contents: reads.iter().map(|r| content(r, siblings, author)).collect() }
         }
     }

@@ -23,8 +23,8 @@ fn readable_values(cell: &Cell) -> Vec<String> {
     let text = |value: &Value| value.as_text().unwrap().to_owned();
     match cell.read() {
         None => Vec::new(),
-        Some(Read::Register { siblings, .. }) => siblings.iter().map(|s| text(&s.value)).collect(),
-        Some(Read::Set(elements)) => elements.iter().map(text).collect(),
+        Some(KeyContent::Register { siblings, .. }) => siblings.iter().map(|s| text(&s.value)).collect(),
+        Some(KeyContent::Set(elements)) => elements.iter().map(text).collect(),
         Some(other) => panic!("{other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 use crate::testing::{NOW, change, node, put, replica, signer};
 use crate::*;
 use chinwag_base::{Core, Moment, Role, Value};
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn values_after_put(dht: &mut Dht, from: u8, cell: Cell) -> BTreeSet<String> {
 fn values(cell: &Cell) -> BTreeSet<String> {
     match cell.read() {
         None => BTreeSet::new(),
-        Some(Read::Register { siblings, .. }) => {
+        Some(KeyContent::Register { siblings, .. }) => {
             siblings.iter().map(|sibling| sibling.value.as_text().unwrap().to_owned()).collect()
         }
         Some(other) => panic!("{other:?}"),

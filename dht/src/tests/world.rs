@@ -6,7 +6,7 @@ use crate::{
     BatchId, Change, Config, Dht, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output, RecordOp,
 };
 use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
-use chinwag_crdt::{Read, Verifier};
+use chinwag_crdt::{KeyContent, Verifier};
 use chinwag_world::Hosts;
 pub(super) use chinwag_world::World as _;
 use rand::RngExt;
@@ -340,8 +340,8 @@ pub(super) fn values(reply: &Reply) -> Vec<String> {
         Ok(Outcome::Found(Some(record))) => match &record.content {
             crate::Content::Blob(bytes) => vec![format!("{} bytes", bytes.len())],
             crate::Content::Cell(cell) => match cell.read().unwrap() {
-                Read::Register { siblings, .. } => siblings.iter().map(|s| text(&s.value)).collect(),
-                Read::Set(elements) => elements.iter().map(text).collect(),
+                KeyContent::Register { siblings, .. } => siblings.iter().map(|s| text(&s.value)).collect(),
+                KeyContent::Set(elements) => elements.iter().map(text).collect(),
                 other => panic!("{other:?}"),
             },
         },

@@ -4,7 +4,7 @@ use super::world::*;
 use crate::{Event, RequestId, Wait, WriteError};
 use chinwag_base::Value;
 use chinwag_base::limits::*;
-use chinwag_crdt::{Condition, Found, Op, OpError, Outcome, Read};
+use chinwag_crdt::{ActualContent, Condition, KeyContent, Op, OpError, Outcome};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -18,7 +18,7 @@ fn queued_writes_share_a_commit() {
     // The first write gets an fsync of its own; the remaining writes share the second fsync.
     world.run(20 * MS);
     assert!(requests.iter().all(|r| world.written(*r).met));
-    assert_eq!(world.read(0, "n"), Some(Read::Counter(500)));
+    assert_eq!(world.read(0, "n"), Some(KeyContent::Counter(500)));
     assert_eq!(world.gossip(0).queued_entries(), 0);
 }
 
@@ -38,7 +38,7 @@ fn concurrent_increments_return_distinct_consecutive_sums() {
     assert_eq!(sums, (1_001..=1_500).collect::<Vec<i128>>());
     let both: Vec<i128> = world.written(waits).outcomes.iter().map(|o| sum(o) % 1_000_000).collect();
     assert_eq!(both, [1_501, 1_500]);
-    assert_eq!(world.read(0, "n"), Some(Read::Counter(1_001_500)));
+    assert_eq!(world.read(0, "n"), Some(KeyContent::Counter(1_001_500)));
 }
 
 #[test]
@@ -90,14 +90,14 @@ fn two_conditional_writes_in_one_commit_exclude_each_other() {
     world.run(50 * MS);
     assert_eq!(world.gossip(0).commits(), commits + 2, "all four were judged for one commit");
     assert!(world.written(ada).met && world.written(released).met);
-    let unmet = |request, found: Found, at| {
+    let unmet = |request, found: ActualContent, at| {
         let Some(Err(WriteError::Op(error))) = world.reply(request) else { panic!("it was written") };
         let (index, error) = error.clone().parts();
         let OpError::Unmet { found: is, version, .. } = error else { panic!("{error:?}") };
-        assert_eq!((index, &is, version.is_some()), (at, &found, found != Found::Nothing));
+        assert_eq!((index, &is, version.is_some()), (at, &found, found != ActualContent::Nothing));
     };
-    unmet(bob, Found::Register { value: Value::new(*b"ada").unwrap(), values: 1 }, 1);
-    unmet(again, Found::Nothing, 0);
+    unmet(bob, ActualContent::Register { value: Value::new(*b"ada").unwrap(), values: 1 }, 1);
+    unmet(again, ActualContent::Nothing, 0);
     assert_eq!((world.read(0, "n"), world.read(0, "lock")), (None, None), "all or nothing");
 }
 
@@ -113,14 +113,14 @@ fn a_crash_loses_only_unacknowledged_writes() {
         let queued = world.write(0, vec![increment("n", 100)]);
         world.crash_with(0, survives);
         world.run(100 * MS);
-        assert_eq!(world.read(1, "n"), Some(Read::Counter(1)), "it had not left");
+        assert_eq!(world.read(1, "n"), Some(KeyContent::Counter(1)), "it had not left");
         world.start(0);
         world.connect_all();
         world.run(500 * MS);
         assert!(world.reply(unanswered).is_none() && world.reply(queued).is_none());
         let expected = if survives { 11 } else { 1 };
         for node in 0..3 {
-            assert_eq!(world.read(node, "n"), Some(Read::Counter(expected)));
+            assert_eq!(world.read(node, "n"), Some(KeyContent::Counter(expected)));
         }
         assert_eq!(world.digests().len(), 1);
     }
@@ -154,7 +154,7 @@ fn writes_to_a_full_disk_fail_and_never_reach_a_peer() {
     assert!(world.count(|e| matches!(e, Event::StorageFailed { .. })) >= 2);
     for node in 0..3 {
         assert!(
-            matches!(world.read(node, "k"), Some(Read::Register { value, .. }) if value.as_text() == Some("before"))
+            matches!(world.read(node, "k"), Some(KeyContent::Register { value, .. }) if value.as_text() == Some("before"))
         );
         assert_eq!(world.read(node, "n"), None);
     }
@@ -169,7 +169,7 @@ fn writes_to_a_full_disk_fail_and_never_reach_a_peer() {
     let again = world.write(0, vec![set("k", "after")]);
     world.run_until(3_000 * MS, "all agree again", |w| w.is_settled());
     assert_eq!(world.written(again).token, [dot(0, 1, 2)], "the dots of what never was are used again");
-    assert_eq!(world.read(0, "elsewhere"), Some(Read::Counter(1)));
+    assert_eq!(world.read(0, "elsewhere"), Some(KeyContent::Counter(1)));
 }
 
 fn nth_wait_mode(i: usize) -> Wait {

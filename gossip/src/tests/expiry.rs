@@ -2,12 +2,12 @@
 
 use super::world::*;
 use chinwag_base::Generation;
-use chinwag_crdt::{Op, Term};
+use chinwag_crdt::{LeaseDuration, Op};
 use std::time::Duration;
 
 const S: Duration = Duration::from_secs(1);
 
-fn with_lease(term: Term, op: Op) -> Vec<Op> {
+fn with_lease(term: LeaseDuration, op: Op) -> Vec<Op> {
     vec![Op::Leased { term, op: Box::new(op) }]
 }
 
@@ -23,7 +23,7 @@ fn count_nodes_storing_values(world: &World) -> usize {
 #[test]
 fn the_writer_deletes_an_expired_value() {
     let mut world = World::new(3, 61);
-    world.write(1, with_lease(Term::Ms(5_000), set("k", "for a while")));
+    world.write(1, with_lease(LeaseDuration::Ms(5_000), set("k", "for a while")));
     world.run(4 * S);
     assert!((0..3).all(|node| is_shown(&world, node)));
     world.run(S + S / 5);
@@ -38,7 +38,7 @@ fn the_writer_deletes_an_expired_value() {
 fn another_member_deletes_an_expired_value_if_the_writer_is_down() {
     let mut world = World::new(4, 62);
     world.make_reader(0, &[]);
-    world.write(3, with_lease(Term::Ms(3_000), set("k", "for a while")));
+    world.write(3, with_lease(LeaseDuration::Ms(3_000), set("k", "for a while")));
     world.run(S);
     world.crash(3);
     world.run(4 * S);
@@ -59,8 +59,8 @@ fn a_lease_lasts_no_longer_than_its_ttl_despite_clock_skew() {
     let mut world = World::new(4, 66);
     world.nodes[3].skew_ms = 200 * 24 * 3_600_000;
     world.send_wall(3);
-    world.write(3, with_lease(Term::Ms(3_000), set("k", "mine")));
-    world.write(3, with_lease(Term::Ms(3_000), add("set", "mine")));
+    world.write(3, with_lease(LeaseDuration::Ms(3_000), set("k", "mine")));
+    world.write(3, with_lease(LeaseDuration::Ms(3_000), add("set", "mine")));
     world.run(S);
     world.crash(3);
     assert!((0..3).all(|node| is_shown(&world, node)));
@@ -85,13 +85,13 @@ fn a_lease_ends_although_its_writers_clock_is_set_back() {
         let mut world = World::new(2, 67);
         world.nodes[1].skew_ms = before;
         world.send_wall(1);
-        world.write(1, with_lease(Term::Ms(3_000), set("k", "mine")));
+        world.write(1, with_lease(LeaseDuration::Ms(3_000), set("k", "mine")));
         world.run(S);
         world.nodes[1].skew_ms = after;
         world.send_wall(1);
         world.run_until(4 * S, "one write ends it on all members", |w| count_nodes_storing_values(w) == 0);
         // A lease written after the clock jump is visible and expires normally.
-        world.write(1, with_lease(Term::Ms(3_000), set("k", "again")));
+        world.write(1, with_lease(LeaseDuration::Ms(3_000), set("k", "again")));
         world.run(S);
         assert!(is_shown(&world, 1) && is_shown(&world, 0));
         world.run_until(4 * S, "so does it", |w| count_nodes_storing_values(w) == 0);
@@ -116,7 +116,7 @@ fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
         world.nodes[1 - node].skew_ms = CORRECT_CLOCK_OFFSET_MS;
         world.send_wall(1 - node);
         set_clock(&mut world, at_first);
-        world.write(1, with_lease(Term::Ms(DAY_MS), set("k", "room 7")));
+        world.write(1, with_lease(LeaseDuration::Ms(DAY_MS), set("k", "room 7")));
         world.run(S);
         set_clock(&mut world, then);
         if node == 0 {
@@ -132,7 +132,7 @@ fn a_wall_clock_jump_never_deletes_a_value_before_its_ttl_has_passed() {
 #[test]
 fn an_ephemeral_value_is_hidden_while_its_writer_is_down() {
     let mut world = World::new(3, 63);
-    world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
+    world.write(2, with_lease(LeaseDuration::Ephemeral, set("k", "here")));
     world.run(S);
     assert!((0..3).all(|node| is_shown(&world, node)));
     let present = world.members();
@@ -157,14 +157,14 @@ fn an_ephemeral_value_is_hidden_while_its_writer_is_down() {
 #[test]
 fn an_ephemeral_value_is_deleted_when_its_writer_restarts_or_leaves() {
     let mut world = World::new(3, 64);
-    world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
+    world.write(2, with_lease(LeaseDuration::Ephemeral, set("k", "here")));
     world.run(S);
     world.crash(2);
     world.start(2);
     world.connect_all();
     world.run_until(5 * S, "its next generation deletes it", |w| count_nodes_storing_values(w) == 0);
 
-    world.write(2, with_lease(Term::Ephemeral, set("k", "here again")));
+    world.write(2, with_lease(LeaseDuration::Ephemeral, set("k", "here again")));
     world.run(S);
     world.crash(2);
     let mut left = world.members();
@@ -187,7 +187,7 @@ fn an_ephemeral_value_is_deleted_when_its_writer_restarts_or_leaves() {
 #[test]
 fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
     let mut world = World::new(3, 68);
-    world.write(2, with_lease(Term::Ephemeral, set("k", "here")));
+    world.write(2, with_lease(LeaseDuration::Ephemeral, set("k", "here")));
     world.run(S);
     world.crash(2);
     let mut members = world.members();
@@ -205,8 +205,8 @@ fn a_shutdown_ends_only_the_ephemeral_values_of_its_generation() {
 #[test]
 fn another_member_deletes_the_expired_values_of_a_writer_demoted_to_reader() {
     let mut world = World::new(3, 65);
-    world.write(2, with_lease(Term::Ms(3_000), set("k", "for a while")));
-    world.write(2, with_lease(Term::Ephemeral, set("here", "as long")));
+    world.write(2, with_lease(LeaseDuration::Ms(3_000), set("k", "for a while")));
+    world.write(2, with_lease(LeaseDuration::Ephemeral, set("here", "as long")));
     world.run(S);
     world.crash(2);
     world.make_reader(2, &[]);

@@ -4,7 +4,7 @@ use super::world::*;
 use crate::{Event, Wait};
 use chinwag_base::limits::*;
 use chinwag_base::{Lane, Role};
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -27,14 +27,17 @@ fn both_sides_of_a_partition_keep_their_writes() {
     world.run_until(3 * ROUND, "equal digests within three rounds", |w| w.digests().len() == 1);
     for node in 0..6 {
         assert!(world.read(node, "mine").is_some() && world.read(node, "theirs").is_some());
-        let Some(Read::Set(elements)) = world.read(node, "set") else { panic!("a set") };
+        let Some(KeyContent::Set(elements)) = world.read(node, "set") else { panic!("a set") };
         let elements: Vec<_> = elements.iter().filter_map(|e| e.as_text()).collect();
         assert_eq!(elements, ["kept", "left", "old", "right"], "an add beats a concurrent remove");
         assert!(
-            matches!(world.read(node, "n"), Some(Read::Counter(n)) if n >= 9),
+            matches!(world.read(node, "n"), Some(KeyContent::Counter(n)) if n >= 9),
             "a reset spares what it missed"
         );
-        assert!(matches!(world.read(node, "reg"), Some(Read::Register { .. })), "a write beats a delete");
+        assert!(
+            matches!(world.read(node, "reg"), Some(KeyContent::Register { .. })),
+            "a write beats a delete"
+        );
     }
 }
 
@@ -150,7 +153,7 @@ fn a_node_whose_disk_is_lost_gets_its_own_old_writes_back() {
     world.connect_all();
     world.run_until(1_000 * MS, "all is back", |w| w.is_settled());
     for node in 0..3 {
-        assert_eq!(world.read(node, "n"), Some(Read::Counter(31)));
+        assert_eq!(world.read(node, "n"), Some(KeyContent::Counter(31)));
         assert!(world.read(node, "k0").is_some());
     }
 }

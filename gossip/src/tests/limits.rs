@@ -5,7 +5,7 @@ use super::world::*;
 use crate::{Event, Input, Message};
 use chinwag_base::Key;
 use chinwag_base::limits::*;
-use chinwag_crdt::{Dot, Effect, Entry, Run};
+use chinwag_crdt::{Dot, Effect, Entry, IncrementRun};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ fn a_newcomer_receives_the_maximum_of_pending_removals() {
 #[test]
 #[ignore = "slow"]
 fn a_newcomer_receives_more_counter_reset_markers_than_fit_a_frame() {
-    let run = Run { start: 1, last: 1, plus: 1, minus: 0 };
+    let run = IncrementRun { start: 1, last: 1, plus: 1, minus: 0 };
     let floors = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
     let reset = Entry {
         key: longest_key(0),

@@ -3,7 +3,7 @@
 use super::world::*;
 use crate::{Arrival, Diff, Event, Input, Path, RequestId, Trace, TraceError, TraceStatus, Wait};
 use chinwag_base::limits::TRACED_WRITES_MAX;
-use chinwag_crdt::{Read, Row};
+use chinwag_crdt::{KeyContent, Row};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -229,7 +229,7 @@ fn a_checkpoint_is_written_on_request() {
 fn run_writes_with_skew(
     seed: u64,
     skew_ms: u64,
-) -> (Vec<Option<Read>>, Vec<Vec<chinwag_crdt::Dot>>, Vec<bool>) {
+) -> (Vec<Option<KeyContent>>, Vec<Vec<chinwag_crdt::Dot>>, Vec<bool>) {
     let mut world = World::new(2, seed);
     world.nodes[1].skew_ms = skew_ms;
     world.send_wall(1);
@@ -262,9 +262,9 @@ fn run_writes_with_skew(
         for key in ["seen", "again", "gone", "n", "s"] {
             // Compare only the values, because their timestamps depend on the skew.
             reads.push(world.read(node, key).map(|read| match read {
-                Read::Register { value, siblings } => {
+                KeyContent::Register { value, siblings } => {
                     assert_eq!(siblings.len(), 1, "{key}");
-                    Read::Register { value, siblings: Vec::new() }
+                    KeyContent::Register { value, siblings: Vec::new() }
                 }
                 other => other,
             }));
@@ -302,7 +302,7 @@ fn clock_skew_only_decides_which_concurrent_write_wins() {
         world.run_until(3_000 * MS, "both agree", |w| w.is_settled());
         let shown: BTreeSet<String> = (0..2)
             .map(|node| match world.read(node, "k") {
-                Some(Read::Register { value, siblings }) if siblings.len() == 2 => {
+                Some(KeyContent::Register { value, siblings }) if siblings.len() == 2 => {
                     value.as_text().unwrap().to_owned()
                 }
                 other => panic!("{other:?}"),
@@ -314,9 +314,8 @@ fn clock_skew_only_decides_which_concurrent_write_wins() {
         world.write(0, vec![set("k", "settled")]);
         world.run_until(3_000 * MS, "both agree", |w| w.is_settled());
         for node in 0..2 {
-            assert!(
-                matches!(world.read(node, "k"), Some(Read::Register { value, siblings }) if siblings.len() == 1 && value.as_text() == Some("settled"))
-            );
+            assert!(matches!(world.read(node, "k"), Some(KeyContent::Register { value, siblings })
+                    if siblings.len() == 1 && value.as_text() == Some("settled")));
         }
     }
 }

@@ -4,7 +4,7 @@ use super::world::*;
 use crate::{Event, Input, Message, Path, Wait};
 use chinwag_base::limits::PUSH_PEERS_MAX;
 use chinwag_base::{Digest, Lane};
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -25,7 +25,7 @@ fn a_write_reaches_all_members_by_push() {
     assert_eq!(world.count(pushed), 8);
     assert_eq!(world.traffic.pulled, 0);
     assert_eq!(world.traffic.by_name["push"], 4, "both entries share a frame");
-    assert_eq!(world.read(4, "app/visits"), Some(Read::Counter(3)));
+    assert_eq!(world.read(4, "app/visits"), Some(KeyContent::Counter(3)));
     // Anti-entropy never requests entries that were pushed, not even in later rounds.
     world.run(3_000 * MS);
     assert_eq!(world.traffic.pulled, 0);
@@ -158,7 +158,7 @@ fn a_wait_succeeds_once_enough_members_have_stored_the_write() {
     let request = ask(&mut world, Wait::Majority);
     world.run(3_000 * MS);
     assert!(!world.written(request).met);
-    assert_eq!(world.read(1, "n"), Some(Read::Counter(8)));
+    assert_eq!(world.read(1, "n"), Some(KeyContent::Counter(8)));
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn a_writers_wall_clock_skew_is_reported_occasionally_and_its_writes_are_kept() 
     // A write that has seen an earlier write replaces it, whatever the wall clocks say.
     world.write(1, vec![set("k", "after")]);
     world.run(100 * MS);
-    assert!(matches!(world.read(0, "k"), Some(Read::Register { value, siblings })
+    assert!(matches!(world.read(0, "k"), Some(KeyContent::Register { value, siblings })
         if value.as_text() == Some("after") && siblings.len() == 1));
 }
 

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::{Event, RequestId, Wait};
-use chinwag_crdt::{Op, Read};
+use chinwag_crdt::{KeyContent, Op};
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -70,7 +70,7 @@ fn run(seed: u64, steps: usize) -> Stats {
             // An element that one node removes must stay removed on all nodes.
             62..64 if world.is_up(node) => {
                 world.write(node, vec![add("gone", &format!("g{step}"))]);
-                if let Some(Read::Set(held)) = world.read(node, "gone") {
+                if let Some(KeyContent::Set(held)) = world.read(node, "gone") {
                     let element = held[0].as_text().unwrap().to_owned();
                     let request = world.write(node, vec![remove("gone", &element)]);
                     removals.insert(request, element);
@@ -100,7 +100,7 @@ fn run(seed: u64, steps: usize) -> Stats {
     let gone = world.read(0, "gone");
     for (request, element) in &removals {
         let is_back =
-            matches!(&gone, Some(Read::Set(held)) if held.iter().any(|e| e.as_text() == Some(element)));
+            matches!(&gone, Some(KeyContent::Set(held)) if held.iter().any(|e| e.as_text() == Some(element)));
         assert!(!is_back || !matches!(world.reply(*request), Some(Ok(_))), "{element} is back");
     }
     stats.acknowledged = world.replies.values().filter(|(_, reply)| reply.is_ok()).count();
@@ -157,7 +157,7 @@ fn assert_final_state_matches_writes(
     let wrong = world.events.iter().find(|(_, _, event)| is_protocol_violation(event));
     assert!(wrong.is_none(), "{wrong:?}");
     let held: Vec<String> = match world.read(0, "set") {
-        Some(Read::Set(held)) => held.iter().filter_map(|e| e.as_text()).map(str::to_owned).collect(),
+        Some(KeyContent::Set(held)) => held.iter().filter_map(|e| e.as_text()).map(str::to_owned).collect(),
         _ => Vec::new(),
     };
     let mut total = 0;
@@ -175,7 +175,7 @@ fn assert_final_state_matches_writes(
         }
     }
     let read = match world.read(0, "count") {
-        Some(Read::Counter(n)) => n,
+        Some(KeyContent::Counter(n)) => n,
         None => 0,
         other => panic!("{other:?}"),
     };

@@ -4,7 +4,7 @@ use super::transfer::{settle, with_short_log};
 use super::world::*;
 use crate::{Event, Input, Message, Report, Summary};
 use chinwag_base::Digest;
-use chinwag_crdt::{Clock, Extent, Read, Replaced, Slice, TransferContext};
+use chinwag_crdt::{Clock, Extent, KeyContent, Replaced, Slice, TransferContext};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ fn keys(replaced: &[Replaced]) -> BTreeSet<String> {
     replaced.iter().map(|replaced| replaced.key.to_string()).collect()
 }
 
-fn value(read: &Read) -> &str {
+fn value(read: &KeyContent) -> &str {
     match read {
-        Read::Register { value, .. } => value.as_text().unwrap(),
+        KeyContent::Register { value, .. } => value.as_text().unwrap(),
         other => panic!("{other:?}"),
     }
 }
@@ -168,9 +168,9 @@ fn a_transfer_distinguishes_deleted_from_overwritten_values() {
     let reported = |event: &Event| matches!(event, Event::Replaced { overwritten, .. } if *overwritten > 0);
     assert!(world.count(reported) > 0);
     let was = |key: &str| &replaced.iter().find(|replaced| replaced.key.as_str() == key).unwrap().was;
-    assert_eq!(was("n"), &Read::Counter(7));
+    assert_eq!(was("n"), &KeyContent::Counter(7));
     assert!(
-        matches!(was("set"), Read::Set(elements) if elements.len() == 2),
+        matches!(was("set"), KeyContent::Set(elements) if elements.len() == 2),
         "as it was, so that it can be written again"
     );
     assert!(world.nodes[0].replaced.is_empty());

@@ -3,7 +3,7 @@
 use super::world::*;
 use crate::Event;
 use chinwag_base::Lane;
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -280,8 +280,8 @@ fn a_long_absent_member_keeps_its_writes_and_does_not_revive_deleted_values() {
         expected.extend(["k7", "m", "n", "set"].map(str::to_owned));
         expected.sort();
         assert_eq!(keys, expected);
-        assert_eq!(world.read(node, "n"), Some(Read::Counter(1_000)));
-        let Some(Read::Set(elements)) = world.read(node, "set") else { panic!("a set") };
+        assert_eq!(world.read(node, "n"), Some(KeyContent::Counter(1_000)));
+        let Some(KeyContent::Set(elements)) = world.read(node, "set") else { panic!("a set") };
         assert_eq!(elements.len(), 1);
     }
 }

@@ -10,7 +10,7 @@ use crate::{
 use chinwag_base::codec;
 use chinwag_base::limits::{BULK_FRAME_BYTES_MAX, ENTRY_BYTES_MAX, GOSSIP_QUEUE_FRAMES_MAX};
 use chinwag_base::{Digest, Generation, Keypair, Lane, Moment, NodeId, OverlayId, ReplicaId, Role, WallTime};
-use chinwag_crdt::{Bundle, Checkpoint, Clock, Dot, Entry, Op, Read, Replaced, Row, Signer};
+use chinwag_crdt::{Bundle, Checkpoint, Clock, Dot, Entry, KeyContent, Op, Replaced, Row, Signer};
 pub(super) use chinwag_world::World as _;
 use chinwag_world::{Due, Hosts};
 use rand::{RngExt, SeedableRng};
@@ -465,7 +465,7 @@ impl World {
         self.reply(request).expect("an answer").as_ref().expect("a success")
     }
 
-    pub(super) fn read(&self, node: usize, key: &str) -> Option<Read> {
+    pub(super) fn read(&self, node: usize, key: &str) -> Option<KeyContent> {
         self.gossip(node).replica().get(&key.parse().unwrap())
     }
 

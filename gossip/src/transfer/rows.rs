@@ -2,7 +2,7 @@
 
 use crate::Event;
 use chinwag_base::NodeId;
-use chinwag_crdt::{Extent, Read, Replaced, Row};
+use chinwag_crdt::{Extent, KeyContent, Replaced, Row};
 use std::collections::BTreeSet;
 
 /// Received rows on their way to the disk, in batches of their own, because no other entries may be staged when they are
@@ -30,11 +30,11 @@ pub(super) fn is_already_saved(saved: &Replaced, now: &Replaced, rows: &[(NodeId
     let continues = |(_, row): &(NodeId, Row)| matches!(row, Row::Slice(slice) if matches!(&slice.extent, Extent::Range { after: Some(after), .. } if after.key == now.key));
     saved.key == now.key
         && match (&saved.was, &now.was) {
-            (Read::Set(saved), Read::Set(now)) => {
+            (KeyContent::Set(saved), KeyContent::Set(now)) => {
                 BTreeSet::from_iter(now).is_subset(&BTreeSet::from_iter(saved))
             }
             // A counter that is only partly merged has a sum that no client has seen, so don't save it again.
-            (Read::Counter(_), Read::Counter(_)) if rows.iter().any(continues) => true,
+            (KeyContent::Counter(_), KeyContent::Counter(_)) if rows.iter().any(continues) => true,
             (saved, now) => saved == now,
         }
 }

@@ -77,7 +77,7 @@ impl World {
         self.input(at, Input::Disconnected { peer: node, reason: DisconnectCause::Local });
     }
 
-    pub(super) fn read_key(&self, at: NodeId, key: &str) -> Option<Read> {
+    pub(super) fn read_key(&self, at: NodeId, key: &str) -> Option<KeyContent> {
         self.node(at).gossip().replica().get(&key.parse().unwrap())
     }
 

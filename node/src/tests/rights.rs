@@ -105,7 +105,7 @@ fn a_wall_clock_that_is_ahead_hides_but_keeps_a_guests_ephemeral_values() {
     world.write(
         guest,
         1,
-        Op::Leased { term: chinwag_crdt::Term::Ephemeral, op: Box::new(set("here", "v")) },
+        Op::Leased { term: chinwag_crdt::LeaseDuration::Ephemeral, op: Box::new(set("here", "v")) },
         Wait::All,
     );
     world.run(S);

@@ -209,7 +209,7 @@ mod tests {
         for host in [Host(0), Host(1)] {
             let state = chinwag_base::Digest::of("", b"");
             facts.push(TimedFact::after_logs(90_000, Fact::Digests { host, state, clock: state }));
-            let read = Some(chinwag_crdt::Read::Set(vec![value.clone()]));
+            let read = Some(chinwag_crdt::KeyContent::Set(vec![value.clone()]));
             facts.push(TimedFact::after_logs(90_000, Fact::KeyRead { host, key: key(), read }));
         }
         facts.push(TimedFact::after_logs(90_000, Fact::Ended));

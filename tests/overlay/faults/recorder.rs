@@ -5,7 +5,7 @@ use super::log::{self, TimedFact};
 use crate::support::{Daemon, TIMEOUT, wait_converged};
 use chinwag_api::{Bytes, CellQuery, Client, Content, Kind as FailureKind, MemberState, WriteOp};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId, Value};
-use chinwag_crdt::{Dot, Hlc, Op, Read, Sibling};
+use chinwag_crdt::{Dot, Hlc, KeyContent, Op, Sibling};
 use chinwag_membership::State;
 use chinwag_sim::checkers::{self, TimeLimits};
 use chinwag_sim::observation::{Answer, Fact, Host, Request, Stop};
@@ -173,7 +173,7 @@ impl Recorder {
 }
 
 /// A daemon's value for a key.
-async fn read_key(client: &Client, key: &Key) -> Option<Read> {
+async fn read_key(client: &Client, key: &Key) -> Option<KeyContent> {
     match client.cell(key.as_str(), &CellQuery { siblings: true, ..CellQuery::default() }).await {
         Ok(cell) => Some(read_of(&cell.content)),
         Err(failure) if failure.kind == FailureKind::NoSuchKey => None,
@@ -181,7 +181,7 @@ async fn read_key(client: &Client, key: &Key) -> Option<Read> {
     }
 }
 
-fn read_of(content: &Content) -> Read {
+fn read_of(content: &Content) -> KeyContent {
     let value = |bytes: &Bytes| bytes.to_value().unwrap();
     match content {
         Content::Register { value: winner, siblings } => {
@@ -192,15 +192,15 @@ fn read_of(content: &Content) -> Read {
             if siblings.is_empty() {
                 siblings.push(sibling(value(winner)));
             }
-            Read::Register { value: value(winner), siblings }
+            KeyContent::Register { value: value(winner), siblings }
         }
-        Content::Counter { count } => Read::Counter(count.0),
-        Content::Set { elements } => Read::Set(elements.iter().map(value).collect()),
-        Content::Flag { .. } => Read::Flag,
+        Content::Counter { count } => KeyContent::Counter(count.0),
+        Content::Set { elements } => KeyContent::Set(elements.iter().map(value).collect()),
+        Content::Flag { .. } => KeyContent::Flag,
         Content::Map { fields } => {
-            Read::Map(fields.iter().map(|(name, content)| (name.clone(), read_of(content))).collect())
+            KeyContent::Map(fields.iter().map(|(name, content)| (name.clone(), read_of(content))).collect())
         }
-        Content::Conflict { contents } => Read::Conflict(contents.iter().map(read_of).collect()),
+        Content::Conflict { contents } => KeyContent::Conflict(contents.iter().map(read_of).collect()),
     }
 }
 

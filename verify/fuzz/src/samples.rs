@@ -5,7 +5,7 @@ use chinwag_base::{
     Address, Digest, Generation, Grant, Incarnation, Invite, Keypair, NodeId, OverlayId, ReplicaId, Role,
     Value, WallTime,
 };
-use chinwag_crdt::{Clock, Dot, Effect, Entry, Hlc, Kind, Op, Replica, Run, Term};
+use chinwag_crdt::{Clock, Dot, Effect, Entry, Hlc, Kind, Op, Replica, IncrementRun, LeaseDuration};
 use chinwag_membership::{AnnouncedState, Record, Statement};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -109,10 +109,10 @@ pub fn entries() -> (Vec<Entry>, Replica) {
         Op::Enable { key: key("open") },
         Op::Set { key: field("user", "name"), value: value("ada") },
         Op::Leased {
-            term: Term::Ms(1_000),
+            term: LeaseDuration::Ms(1_000),
             op: Box::new(Op::Add { key: key("seats"), element: value("7") }),
         },
-        Op::Leased { term: Term::Ephemeral, op: Box::new(Op::Enable { key: key("here") }) },
+        Op::Leased { term: LeaseDuration::Ephemeral, op: Box::new(Op::Enable { key: key("here") }) },
         Op::Delete { key: key("user"), kind: Some(Kind::Map) },
     ];
     let mut entries = Vec::new();
@@ -121,7 +121,7 @@ pub fn entries() -> (Vec<Entry>, Replica) {
         entries.extend(written.staged().iter().map(|entry| Entry::clone(entry)));
         written.commit();
     }
-    let floors = BTreeMap::from([(replica(3), Run { start: 1, last: 4, plus: 9, minus: 2 })]);
+    let floors = BTreeMap::from([(replica(3), IncrementRun { start: 1, last: 4, plus: 9, minus: 2 })]);
     entries.push(Entry {
         dot: Dot::new(replica(3), 9),
         hlc: Hlc::new(NOW.unix_ms(), 7),

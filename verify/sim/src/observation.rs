@@ -7,7 +7,7 @@
 
 use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
-use chinwag_crdt::{ChangeKind, Op, Read};
+use chinwag_crdt::{ChangeKind, KeyContent, Op};
 use chinwag_membership::State;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -250,7 +250,7 @@ pub enum Fact {
         /// The key.
         key: Key,
         /// The value read; `None` if the key is absent.
-        read: Option<Read>,
+        read: Option<KeyContent>,
     },
     /// The digests of a node.
     Digests {

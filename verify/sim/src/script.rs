@@ -26,7 +26,7 @@ use crate::plan::{Action, LaptopPlan, NetworkPlan, Plan, Transport, WaitFor};
 use crate::trace::{self, LineKind};
 use crate::world::World;
 use chinwag_base::{Key, Moment, Value};
-use chinwag_crdt::{Op, Read};
+use chinwag_crdt::{KeyContent, Op};
 use chinwag_membership::Profile;
 use chinwag_node::Input;
 use std::cell::RefCell;
@@ -326,20 +326,22 @@ fn show(world: &World, host: Host, only: Option<&str>) -> Result<String, String>
     Ok(text)
 }
 
-fn describe_read(read: &Read) -> String {
+fn describe_read(read: &KeyContent) -> String {
     let text = |value: &Value| value.as_text().unwrap_or("?").to_owned();
     match read {
-        Read::Register { siblings, .. } => {
+        KeyContent::Register { siblings, .. } => {
             siblings.iter().map(|s| text(&s.value)).collect::<Vec<_>>().join(" | ")
         }
-        Read::Counter(total) => total.to_string(),
-        Read::Set(elements) => format!("{{{}}}", elements.iter().map(text).collect::<Vec<_>>().join(", ")),
-        Read::Flag => "on".to_owned(),
-        Read::Map(fields) => {
+        KeyContent::Counter(total) => total.to_string(),
+        KeyContent::Set(elements) => {
+            format!("{{{}}}", elements.iter().map(text).collect::<Vec<_>>().join(", "))
+        }
+        KeyContent::Flag => "on".to_owned(),
+        KeyContent::Map(fields) => {
             let fields = fields.iter().map(|(name, read)| format!("{name}: {}", describe_read(read)));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
-        Read::Conflict(reads) => reads.iter().map(describe_read).collect::<Vec<_>>().join(" or "),
+        KeyContent::Conflict(reads) => reads.iter().map(describe_read).collect::<Vec<_>>().join(" or "),
     }
 }
 

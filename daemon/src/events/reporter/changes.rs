@@ -6,7 +6,7 @@ use crate::store::convert::cell_kind;
 use chinwag_api::{AppliedOp, Bytes, CellKind, Change, Count};
 use chinwag_base::limits::CHANGE_OLD_VALUES_BYTES_MAX;
 use chinwag_base::{Key, WallTime};
-use chinwag_crdt::{Kind, Read, Replica};
+use chinwag_crdt::{KeyContent, Kind, Replica};
 use chinwag_gossip::Path;
 
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl ChangeFeed {
         &mut self,
         at: WallTime,
         key: &Key,
-        stored: &[Read],
+        stored: &[KeyContent],
         replica: &Replica,
         names: &Names,
     ) -> Vec<Change> {
@@ -133,11 +133,11 @@ fn winning_value<'a>(
     was: &mut Vec<Bytes>,
 ) -> AppliedOp {
     let reads = match replica.get(key) {
-        Some(Read::Conflict(reads)) => reads,
+        Some(KeyContent::Conflict(reads)) => reads,
         read => read.into_iter().collect(),
     };
     let register = reads.into_iter().find_map(|read| match read {
-        Read::Register { value, siblings } => Some((value, siblings)),
+        KeyContent::Register { value, siblings } => Some((value, siblings)),
         _ => None,
     });
     let (winner, siblings) = register.map_or_else(Default::default, |(value, all)| (Some(value), all));

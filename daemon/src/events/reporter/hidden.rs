@@ -6,7 +6,7 @@
 //! from it.
 
 use chinwag_base::{Digest, Key, Value};
-use chinwag_crdt::{Change, ChangeKind, Kind, Read, Replica};
+use chinwag_crdt::{Change, ChangeKind, KeyContent, Kind, Replica};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// For each cell with values that an expired lease hides, the content that watching clients last received.
@@ -15,7 +15,7 @@ pub(super) struct HiddenCells(BTreeMap<Key, SentContent>);
 
 #[derive(Debug)]
 struct SentContent {
-    content: Option<Read>,
+    content: Option<KeyContent>,
     /// The digest of the stored cell when `content` was sent, so that a commit with many entries for the cell is compared once.
     stored: Digest,
 }
@@ -39,7 +39,7 @@ impl HiddenCells {
     pub(super) fn on_visibility_changed(
         &mut self,
         key: &Key,
-        stored: &[Read],
+        stored: &[KeyContent],
         replica: &Replica,
     ) -> Vec<Change> {
         let (content, has_hidden) = replica.visible_cell(key);
@@ -60,7 +60,7 @@ impl HiddenCells {
 }
 
 /// The changes of register, set and flag from one content of a cell to another.
-fn changes_between(before: Option<&Read>, after: Option<&Read>) -> Vec<ChangeKind> {
+fn changes_between(before: Option<&KeyContent>, after: Option<&KeyContent>) -> Vec<ChangeKind> {
     let (before, after) = (LeasedParts::of(before), LeasedParts::of(after));
     let deleted = |kind, was| ChangeKind::Deleted { kind, was, survives: false };
     let mut effects = Vec::new();
@@ -102,20 +102,20 @@ struct LeasedParts<'a> {
 }
 
 impl<'a> LeasedParts<'a> {
-    fn of(content: Option<&'a Read>) -> Self {
+    fn of(content: Option<&'a KeyContent>) -> Self {
         let reads = match content {
-            Some(Read::Conflict(reads)) => reads.as_slice(),
+            Some(KeyContent::Conflict(reads)) => reads.as_slice(),
             content => content.map_or(&[][..], std::slice::from_ref),
         };
         let mut parts = LeasedParts::default();
         for read in reads {
             match read {
-                Read::Register { value, siblings } => {
+                KeyContent::Register { value, siblings } => {
                     (parts.value, parts.has_siblings) = (Some(value), siblings.len() > 1)
                 }
-                Read::Set(elements) => parts.elements = elements.iter().collect(),
-                Read::Flag => parts.is_on = true,
-                Read::Counter(_) | Read::Map(_) | Read::Conflict(_) => {}
+                KeyContent::Set(elements) => parts.elements = elements.iter().collect(),
+                KeyContent::Flag => parts.is_on = true,
+                KeyContent::Counter(_) | KeyContent::Map(_) | KeyContent::Conflict(_) => {}
             }
         }
         parts

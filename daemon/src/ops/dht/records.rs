@@ -7,7 +7,7 @@ use chinwag_api::dht::DHT_PAGE_MAX;
 use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind};
 use chinwag_base::WallTime;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use chinwag_dht::{Body, Id, IndexEntry, RecordKey};
 use chinwag_node::Node;
 
@@ -45,8 +45,8 @@ fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRo
         Body::Cell(cell) => {
             let kind = match cell.read() {
                 None => DhtKind::Tombstone,
-                Some(Read::Register { .. }) => DhtKind::Register,
-                Some(Read::Set(_)) => DhtKind::Set,
+                Some(KeyContent::Register { .. }) => DhtKind::Register,
+                Some(KeyContent::Set(_)) => DhtKind::Set,
                 Some(_) => DhtKind::Conflict,
             };
             (kind, cell.weight())

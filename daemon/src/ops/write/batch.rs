@@ -7,7 +7,7 @@ use chinwag_api::{
     WriteRequest,
 };
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{Op, Outcome, Term};
+use chinwag_crdt::{LeaseDuration, Op, Outcome};
 use chinwag_gossip::Wait;
 use std::time::Duration;
 
@@ -77,11 +77,11 @@ fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
     Ok(ops)
 }
 
-fn term_of(ttl_ms: Option<u64>, ephemeral: bool) -> Result<Option<Term>, Failure> {
+fn term_of(ttl_ms: Option<u64>, ephemeral: bool) -> Result<Option<LeaseDuration>, Failure> {
     match (ttl_ms, ephemeral) {
         (None, false) => Ok(None),
-        (None, true) => Ok(Some(Term::Ephemeral)),
-        (Some(ms), false) => Ok(Some(Term::Ms(ms))),
+        (None, true) => Ok(Some(LeaseDuration::Ephemeral)),
+        (Some(ms), false) => Ok(Some(LeaseDuration::Ms(ms))),
         (Some(_), true) => {
             Err(Failure::new(Kind::BadRequest, "an operation has `ttl_ms` or `ephemeral`, not both"))
         }

@@ -2,7 +2,7 @@
 
 use crate::events::names::key_as_arguments;
 use chinwag_api::{Bytes, Failure, Kind};
-use chinwag_crdt::{Found, OpError};
+use chinwag_crdt::{ActualContent, OpError};
 use chinwag_gossip::WriteError;
 
 /// Converts a write error to an API error, with its kind, the index of the failed operation, and hints.
@@ -81,9 +81,9 @@ fn creating_command(kind: chinwag_crdt::Kind) -> &'static str {
 }
 
 /// Describes the value that failed a condition. A long value is truncated.
-fn describe_found(found: &Found) -> String {
+fn describe_found(found: &ActualContent) -> String {
     const CHARS_MAX: usize = 200;
-    let Found::Register { value, values } = found else { return found.to_string() };
+    let ActualContent::Register { value, values } = found else { return found.to_string() };
     let text = Bytes::from(value).to_string();
     let text = match text.char_indices().nth(CHARS_MAX) {
         Some((at, _)) => format!("{}…\" ({} bytes)", &text[..at], value.as_bytes().len()),

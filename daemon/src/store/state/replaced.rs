@@ -164,7 +164,7 @@ fn files(dir: &Path) -> impl Iterator<Item = PathBuf> {
 mod tests {
     use super::*;
     use chinwag_api::{Content, from_json};
-    use chinwag_crdt::{Expiry, Kind, Lease, Read};
+    use chinwag_crdt::{Expiry, KeyContent, Kind, Lease};
 
     const NOON: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
     const DAY_MS: u64 = 24 * 3_600_000;
@@ -172,7 +172,7 @@ mod tests {
     fn counter(key: &str, sum: i128) -> Replaced {
         Replaced {
             key: key.parse().unwrap(),
-            was: Read::Counter(sum),
+            was: KeyContent::Counter(sum),
             expiries: Vec::new(),
             is_overwritten: false,
         }
@@ -193,7 +193,7 @@ mod tests {
     fn replaced_values_are_saved_in_daily_files_in_the_export_format() {
         let dir = tempfile::tempdir().unwrap();
         let text = |text: &str| chinwag_base::Value::try_from(text.as_bytes().to_vec()).unwrap();
-        let value = Read::Register { value: text("v"), siblings: Vec::new() };
+        let value = KeyContent::Register { value: text("v"), siblings: Vec::new() };
         let key = "k".parse::<chinwag_base::Key>().unwrap().field("f").unwrap();
         let lease = Lease::Until { unix_ms: NOON.unix_ms() + 5, ttl_ms: 5 };
         let expiries = vec![Expiry { key: key.clone(), kind: Kind::Register, element: None, lease }];

@@ -9,7 +9,7 @@ use super::process::{ContextId, Disk, Fingerprint, Process, SentMessages, SliceI
 use super::rules::Rules;
 use super::writes::{Write, WriteId, dots};
 use chinwag_base::{Digest, Generation, Key, NodeId, ReplicaId};
-use chinwag_crdt::{Dot, Entry, Part, Read, Replica, Run};
+use chinwag_crdt::{Dot, Entry, IncrementRun, KeyContent, Part, Replica};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -54,7 +54,7 @@ struct ComparedState {
     clock: Digest,
     digest: Digest,
     pending_removals: usize,
-    reads: BTreeMap<Key, Read>,
+    reads: BTreeMap<Key, KeyContent>,
 }
 
 impl ComparedState {
@@ -142,7 +142,7 @@ impl<R: Rules> StateCache<R> {
             let dots = made.iter().map(|id| tables.sent.writes.get(*id).entry.dot);
             dots.filter(|dot| dot.replica == replica).all(|dot| snapshot.replica().clock().covers(dot))
         };
-        let starts_new_run = |replica: ReplicaId, key: &Key, floor: Run| {
+        let starts_new_run = |replica: ReplicaId, key: &Key, floor: IncrementRun| {
             let owner = running.iter().find(|other| other.replica().me() == replica);
             let cell = owner.and_then(|owner| owner.cells.iter().find(|(other, _)| other == key));
             let is_own_run = |part: &Part| match part {
@@ -248,8 +248,8 @@ impl<R: Rules> StateCache<R> {
         let (live, shown) = (writes.live(made), writes.shown(made, &snapshot.cells));
         let is_exact = self.keys.iter().all(|key| {
             let total = match snapshot.replica().get(key) {
-                Some(Read::Counter(total)) => total,
-                Some(Read::Conflict(reads)) => reads.iter().find_map(total_of).unwrap_or(0),
+                Some(KeyContent::Counter(total)) => total,
+                Some(KeyContent::Conflict(reads)) => reads.iter().find_map(total_of).unwrap_or(0),
                 _ => 0,
             };
             total == writes.sum(&live, key)
@@ -277,9 +277,9 @@ impl<R: Rules> StateCache<R> {
     }
 }
 
-fn total_of(read: &Read) -> Option<i128> {
+fn total_of(read: &KeyContent) -> Option<i128> {
     match read {
-        Read::Counter(total) => Some(*total),
+        KeyContent::Counter(total) => Some(*total),
         _ => None,
     }
 }

@@ -236,7 +236,7 @@ fn dot_key(dot: Dot) -> DotKey {
 type PartKey = (u8, DotKey, Option<[u64; 4]>, Option<[u64; 4]>);
 
 fn part_key(part: &Part) -> PartKey {
-    let numbers = |run: &chinwag_crdt::Run| [run.start, run.last, run.plus, run.minus];
+    let numbers = |run: &chinwag_crdt::IncrementRun| [run.start, run.last, run.plus, run.minus];
     match part {
         Part::Sibling { dot, .. } => (0, dot_key(*dot), None, None),
         Part::Element { dot, .. } => (1, dot_key(*dot), None, None),

@@ -8,7 +8,7 @@
 use super::rules::Rules;
 use super::writes::{ClientOp, SpecComparison, Write, WriteId, Writes};
 use chinwag_base::{Generation, Key, NodeId, ReplicaId, WallTime};
-use chinwag_crdt::{Dot, Entry, Hlc, Op, Read, Replica, Staged};
+use chinwag_crdt::{Dot, Entry, Hlc, KeyContent, Op, Replica, Staged};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
@@ -269,7 +269,7 @@ impl<R: Rules> StateCache<R> {
         &self,
         tables: &CacheTables,
         replica: &Replica,
-        read: &Option<Read>,
+        read: &Option<KeyContent>,
         delivered: &BTreeSet<WriteId>,
     ) -> bool {
         let mut other = Replica::new(replica_id(9, 1));

@@ -2,7 +2,7 @@
 
 use super::rules::Rules;
 use chinwag_base::Key;
-use chinwag_crdt::{Dot, Dots, Effect, Entry, Read, Replica, Sibling};
+use chinwag_crdt::{Dot, Dots, Effect, Entry, KeyContent, Replica, Sibling};
 use std::sync::Arc;
 
 /// All entries that a replica has applied.
@@ -106,13 +106,13 @@ impl Rules for ReusesGenerationAfterRestart {
 pub struct CountsDuplicateIncrements;
 
 impl Rules for CountsDuplicateIncrements {
-    fn read(&self, replica: &Replica, key: &Key, arrived: &[Arc<Entry>]) -> Option<Read> {
+    fn read(&self, replica: &Replica, key: &Key, arrived: &[Arc<Entry>]) -> Option<KeyContent> {
         let by = |entry: &Arc<Entry>| match &entry.effect {
             // The amount added by this entry: each writer always adds the same amount.
             Effect::Count { run } => i128::from(run.plus) / i128::from(run.last - run.start + 1),
             _ => 0,
         };
-        replica.get(key).map(|_| Read::Counter(arrived.iter().map(by).sum()))
+        replica.get(key).map(|_| KeyContent::Counter(arrived.iter().map(by).sum()))
     }
 }
 
@@ -121,10 +121,10 @@ impl Rules for CountsDuplicateIncrements {
 pub struct TimestampWins;
 
 impl Rules for TimestampWins {
-    fn read(&self, replica: &Replica, _: &Key, _: &[Arc<Entry>]) -> Option<Read> {
+    fn read(&self, replica: &Replica, _: &Key, _: &[Arc<Entry>]) -> Option<KeyContent> {
         let newest = log(replica).max_by_key(|entry| (entry.hlc, entry.dot))?;
         let Effect::Set { value } = &newest.effect else { return None };
         let sibling = Sibling { value: value.clone(), hlc: newest.hlc, dot: newest.dot };
-        Some(Read::Register { value: value.clone(), siblings: vec![sibling] })
+        Some(KeyContent::Register { value: value.clone(), siblings: vec![sibling] })
     }
 }

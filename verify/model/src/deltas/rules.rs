@@ -1,7 +1,7 @@
 //! The rules of the model: those of a real [`Replica`], unless a mutant replaces one.
 
 use chinwag_base::Key;
-use chinwag_crdt::{Dot, Entry, Read, Replica};
+use chinwag_crdt::{Dot, Entry, KeyContent, Replica};
 use std::sync::Arc;
 
 /// The replaceable rules. The defaults are the daemon's.
@@ -17,7 +17,7 @@ pub trait Rules: Clone + Send + Sync + 'static {
     }
 
     /// The result of a read. `arrived` has all entries committed here, including duplicates.
-    fn read(&self, replica: &Replica, key: &Key, _arrived: &[Arc<Entry>]) -> Option<Read> {
+    fn read(&self, replica: &Replica, key: &Key, _arrived: &[Arc<Entry>]) -> Option<KeyContent> {
         replica.get(key)
     }
 

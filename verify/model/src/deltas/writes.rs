@@ -4,7 +4,7 @@
 //! *replaces* what its writer could see, and a reader sees everything added and not replaced.
 
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{Dot, Entry, Kind, Op, Read};
+use chinwag_crdt::{Dot, Entry, KeyContent, Kind, Op};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -123,7 +123,11 @@ impl Writes {
     }
 
     /// Compares a read with the reference definition, given the writes `seen`.
-    pub(crate) fn compare_with_spec(&self, seen: &BTreeSet<WriteId>, read: Option<&Read>) -> SpecComparison {
+    pub(crate) fn compare_with_spec(
+        &self,
+        seen: &BTreeSet<WriteId>,
+        read: Option<&KeyContent>,
+    ) -> SpecComparison {
         let live = self.live(seen);
         let dots_of = |kind| -> BTreeSet<Dot> {
             let of_kind = live.iter().map(|id| &self.all[*id]).filter(|write| write.op.adds() == Some(kind));
@@ -136,21 +140,23 @@ impl Writes {
             SpecComparison { shows_dead: false, hides_live: false, is_exact: true, winner_is_live: true };
         let (mut shown, mut shows_set, mut count) = (BTreeSet::new(), false, 0);
         let reads = match read {
-            Some(Read::Conflict(reads)) => reads.iter().collect(),
+            Some(KeyContent::Conflict(reads)) => reads.iter().collect(),
             Some(read) => vec![read],
             None => Vec::new(),
         };
         for read in reads {
             match read {
-                Read::Register { siblings, .. } => {
+                KeyContent::Register { siblings, .. } => {
                     comparison.winner_is_live =
                         siblings.first().is_some_and(|first| values.contains(&first.dot));
                     shown = siblings.iter().map(|sibling| sibling.dot).collect();
                 }
-                Read::Set(_) => shows_set = true,
-                Read::Counter(sum) => count = *sum,
+                KeyContent::Set(_) => shows_set = true,
+                KeyContent::Counter(sum) => count = *sum,
                 // No operation of this model writes a flag or a map.
-                Read::Flag | Read::Map(_) | Read::Conflict(_) => comparison.is_exact = false,
+                KeyContent::Flag | KeyContent::Map(_) | KeyContent::Conflict(_) => {
+                    comparison.is_exact = false
+                }
             }
         }
         comparison.shows_dead = !shown.is_subset(&values) || shows_set && elements.is_empty();

@@ -19,7 +19,7 @@ use super::reads::{LastReads, format_hosts};
 use super::registers::Registers;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use std::collections::BTreeSet;
 
 /// Compares the final value of every register with the answers that clients received for their writes.
@@ -72,10 +72,16 @@ impl AcknowledgedWrites {
         self.reads = reads;
     }
 
-    fn check_read(&mut self, key: &Key, read: Option<&Read>, hosts: &[Host], violations: &mut Vec<String>) {
+    fn check_read(
+        &mut self,
+        key: &Key,
+        read: Option<&KeyContent>,
+        hosts: &[Host],
+        violations: &mut Vec<String>,
+    ) {
         let shown: Vec<&Value> = match read {
             None => Vec::new(),
-            Some(Read::Register { siblings, .. }) => siblings.iter().map(|it| &it.value).collect(),
+            Some(KeyContent::Register { siblings, .. }) => siblings.iter().map(|it| &it.value).collect(),
             Some(other) => {
                 return violations
                     .push(format!("{key} is no register at {}, but {other:?}", format_hosts(hosts)));

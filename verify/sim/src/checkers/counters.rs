@@ -15,7 +15,7 @@ use super::ledger::{Ledger, RequestStatus};
 use super::reads::{LastReads, format_hosts};
 use crate::observation::{Answer, Fact, Host, Observation, Request};
 use chinwag_base::Key;
-use chinwag_crdt::{ChangeKind, Op, Read};
+use chinwag_crdt::{ChangeKind, KeyContent, Op};
 use std::collections::BTreeMap;
 
 /// With up to this many uncertain increments, the checker tries every subset: at most a million sums.
@@ -66,7 +66,7 @@ impl Checker for Counters {
                 what: ChangeKind::Incremented { total, .. } | ChangeKind::Reset { total, .. },
                 ..
             }
-            | Fact::KeyRead { host, key, read: Some(Read::Counter(total)) } => {
+            | Fact::KeyRead { host, key, read: Some(KeyContent::Counter(total)) } => {
                 self.check_upper_bound(*host, key, *total, violations);
             }
             Fact::Ended => self.check_final_reads(violations),
@@ -122,7 +122,7 @@ impl Counters {
                 self.compared += hosts.len() as u64;
                 let total = match read {
                     None => 0,
-                    Some(Read::Counter(total)) => *total,
+                    Some(KeyContent::Counter(total)) => *total,
                     Some(other) => {
                         violations
                             .push(format!("{key} is no counter at {}, but {other:?}", format_hosts(&hosts)));
@@ -185,7 +185,7 @@ mod tests {
 
     /// Returns the violations in this history: increments of 5 and 2 acknowledged, 10 and 100 + 1 unanswered, 1000
     /// refused; then the facts in `more`, then `final_read`.
-    fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
+    fn violations(more: Vec<Fact>, final_read: Option<KeyContent>) -> Vec<String> {
         let mut history = vec![
             host_started(0),
             write_requested(1, 0, [increment("count/a", 5), increment("count/a", 2)]),
@@ -206,30 +206,30 @@ mod tests {
     #[test]
     fn a_counter_may_include_any_subset_of_the_unanswered_increments() {
         for total in [7, 17, 108, 118] {
-            assert_eq!(violations(vec![], Some(Read::Counter(total))).len(), 0, "{total}");
+            assert_eq!(violations(vec![], Some(KeyContent::Counter(total))).len(), 0, "{total}");
         }
     }
 
     #[test]
     fn a_missing_acknowledged_increment_is_a_violation() {
-        assert_eq!(violations(vec![], Some(Read::Counter(2))).len(), 1);
+        assert_eq!(violations(vec![], Some(KeyContent::Counter(2))).len(), 1);
         assert_eq!(violations(vec![], None).len(), 1);
     }
 
     #[test]
     fn a_total_that_no_subset_of_increments_gives_is_a_violation() {
-        assert_eq!(violations(vec![], Some(Read::Counter(8))).len(), 1, "half of a request");
-        assert_eq!(violations(vec![], Some(Read::Counter(27))).len(), 1, "one of them twice");
+        assert_eq!(violations(vec![], Some(KeyContent::Counter(8))).len(), 1, "half of a request");
+        assert_eq!(violations(vec![], Some(KeyContent::Counter(27))).len(), 1, "one of them twice");
     }
 
     #[test]
     fn a_counter_above_the_sum_of_all_requested_increments_is_reported_at_once() {
         let more =
             |total| vec![change_applied(0, "count/a", ChangeKind::Incremented { by: 1, total }, false)];
-        assert_eq!(violations(more(118), Some(Read::Counter(7))).len(), 0);
-        assert_eq!(violations(more(119), Some(Read::Counter(7))).len(), 1);
+        assert_eq!(violations(more(118), Some(KeyContent::Counter(7))).len(), 0);
+        assert_eq!(violations(more(119), Some(KeyContent::Counter(7))).len(), 1);
         assert_eq!(
-            violations(vec![], Some(Read::Counter(1007))).len(),
+            violations(vec![], Some(KeyContent::Counter(1007))).len(),
             2,
             "refused: above all, and no subset"
         );
@@ -240,7 +240,7 @@ mod tests {
         let lost = |total| {
             violations(
                 vec![disk_damaged(0, [lost_request("count/a", 1)])],
-                (total > 0).then_some(Read::Counter(total)),
+                (total > 0).then_some(KeyContent::Counter(total)),
             )
         };
         for total in [0, 2, 5, 7, 17] {
@@ -253,7 +253,7 @@ mod tests {
     fn with_many_unanswered_increments_only_the_counters_range_is_checked() {
         let many = |total| {
             let all = (10..40).map(|n| write_requested(n, 0, [increment("count/a", 1)])).collect();
-            violations(all, Some(Read::Counter(total)))
+            violations(all, Some(KeyContent::Counter(total)))
         };
         assert_eq!(many(7 + 30).len(), 0);
         assert_eq!(many(6).len(), 1);

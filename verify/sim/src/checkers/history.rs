@@ -3,7 +3,7 @@
 use super::{Checker, TimeLimits};
 use crate::observation::{Answer, Damage, Fact, Host, LostWrite, Observation, Request, Stop};
 use chinwag_base::{Generation, Incarnation, Key, Moment, ReplicaId, Value};
-use chinwag_crdt::{ChangeKind, Dot, Hlc, Kind, Op, Read, Sibling};
+use chinwag_crdt::{ChangeKind, Dot, Hlc, KeyContent, Kind, Op, Sibling};
 use chinwag_membership::State;
 use std::time::Duration;
 
@@ -142,22 +142,22 @@ pub(crate) fn remove_change(v: &str) -> ChangeKind {
     ChangeKind::Removed { element: value(v) }
 }
 
-pub(crate) fn key_read(host: u32, k: &str, read: Option<Read>) -> Fact {
+pub(crate) fn key_read(host: u32, k: &str, read: Option<KeyContent>) -> Fact {
     Fact::KeyRead { host: Host(host), key: key(k), read }
 }
 
 /// A read of a register with these values; `None` if there are none.
-pub(crate) fn register(texts: &[&str]) -> Option<Read> {
+pub(crate) fn register(texts: &[&str]) -> Option<KeyContent> {
     let node = chinwag_base::NodeId::from_bytes([7; 32]);
     let replica = ReplicaId { node, generation: Generation::new(1) };
     let sibling = |text: &&str| Sibling { value: value(text), hlc: Hlc::ZERO, dot: Dot::new(replica, 1) };
     let siblings: Vec<Sibling> = texts.iter().map(sibling).collect();
-    Some(Read::Register { value: siblings.first()?.value.clone(), siblings })
+    Some(KeyContent::Register { value: siblings.first()?.value.clone(), siblings })
 }
 
 /// A read of a set.
-pub(crate) fn elements(texts: &[&str]) -> Option<Read> {
-    Some(Read::Set(values(texts)))
+pub(crate) fn elements(texts: &[&str]) -> Option<KeyContent> {
+    Some(KeyContent::Set(values(texts)))
 }
 
 /// The fact that `host` now sees `about` in `state`, at generation 1 and incarnation 0.

@@ -4,7 +4,7 @@
 use crate::checkers::bit_set::BitSet;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::Key;
-use chinwag_crdt::Read;
+use chinwag_crdt::KeyContent;
 use std::collections::BTreeMap;
 
 /// The last read of each key on each host.
@@ -17,11 +17,11 @@ pub(super) struct LastReads {
 }
 
 /// A read (`None` if the key is absent) and the hosts that show it.
-pub(super) type Group<'a> = (Option<&'a Read>, Vec<Host>);
+pub(super) type Group<'a> = (Option<&'a KeyContent>, Vec<Host>);
 
 #[derive(Debug, Default)]
 struct KeyReads {
-    distinct: Vec<Option<Read>>,
+    distinct: Vec<Option<KeyContent>>,
     /// Per host, the index of its last read in `distinct`.
     by_host: Vec<Option<u32>>,
 }
@@ -68,7 +68,7 @@ impl LastReads {
 }
 
 impl KeyReads {
-    fn record(&mut self, host: Host, read: &Option<Read>) {
+    fn record(&mut self, host: Host, read: &Option<KeyContent>) {
         let known = self.distinct.iter().position(|it| it == read);
         let index = known.unwrap_or_else(|| {
             self.distinct.push(read.clone());
@@ -103,12 +103,12 @@ mod tests {
             host_started(0),
             host_started(1),
             host_started(2),
-            key_read(0, "count/a", Some(Read::Counter(1))),
-            key_read(1, "count/b", Some(Read::Counter(1))),
+            key_read(0, "count/a", Some(KeyContent::Counter(1))),
+            key_read(1, "count/b", Some(KeyContent::Counter(1))),
             Fact::Healed,
-            key_read(0, "count/a", Some(Read::Counter(2))),
-            key_read(0, "count/a", Some(Read::Counter(3))),
-            key_read(1, "count/a", Some(Read::Counter(3))),
+            key_read(0, "count/a", Some(KeyContent::Counter(2))),
+            key_read(0, "count/a", Some(KeyContent::Counter(3))),
+            key_read(1, "count/a", Some(KeyContent::Counter(3))),
             key_read(2, "count/a", None),
             key_read(2, "tally/a", None),
             host_killed(2),
@@ -117,7 +117,7 @@ mod tests {
         }
         let all: Vec<_> = reads.iter().collect();
         assert_eq!(all.len(), 1);
-        assert_eq!(all[0].1, [(Some(&Read::Counter(3)), vec![Host(0), Host(1)])]);
+        assert_eq!(all[0].1, [(Some(&KeyContent::Counter(3)), vec![Host(0), Host(1)])]);
         assert_eq!(format_hosts(&(0..7).map(Host).collect::<Vec<_>>()), "n0, n1, n2, n3, n4 and 2 more");
     }
 }

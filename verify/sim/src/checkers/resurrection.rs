@@ -16,7 +16,7 @@ use super::reads::{LastReads, format_hosts};
 use super::registers::Registers;
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{ChangeKind, Op, Read};
+use chinwag_crdt::{ChangeKind, KeyContent, Op};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
 
@@ -66,11 +66,11 @@ impl Checker for Resurrection {
         match &observation.fact {
             Fact::Applied { host, key, what, .. } => self.apply(*host, key, what, violations),
             Fact::KeyRead { host, key, read: Some(read) } => match read {
-                Read::Set(elements) => self.check_not_removed(*host, key, elements.iter(), violations),
-                Read::Register { siblings, .. } => {
+                KeyContent::Set(elements) => self.check_not_removed(*host, key, elements.iter(), violations),
+                KeyContent::Register { siblings, .. } => {
                     self.check_not_removed(*host, key, siblings.iter().map(|it| &it.value), violations);
                 }
-                Read::Counter(_) | Read::Flag | Read::Map(_) | Read::Conflict(_) => {}
+                KeyContent::Counter(_) | KeyContent::Flag | KeyContent::Map(_) | KeyContent::Conflict(_) => {}
             },
             Fact::Damaged { host, .. } => {
                 if let Some(removed_values) = self.removed_values.get_mut(host.index()) {
@@ -143,7 +143,7 @@ impl Resurrection {
             let removed = surely_removed_elements(&self.sets, key);
             for (read, hosts) in groups {
                 self.compared += (removed.len() * hosts.len()) as u64;
-                let Some(Read::Set(elements)) = read else { continue };
+                let Some(KeyContent::Set(elements)) = read else { continue };
                 for element in elements.iter().filter(|element| removed.contains(element)) {
                     let hosts = format_hosts(&hosts);
                     violations.push(format!(
@@ -158,7 +158,7 @@ impl Resurrection {
             let replaced: BTreeSet<&Value> = self.registers.values(key).filter(is_replaced).collect();
             for (read, hosts) in groups {
                 self.compared += (replaced.len() * hosts.len()) as u64;
-                let Some(Read::Register { siblings, .. }) = read else { continue };
+                let Some(KeyContent::Register { siblings, .. }) = read else { continue };
                 for value in siblings.iter().map(|it| &it.value).filter(|value| replaced.contains(value)) {
                     let hosts = format_hosts(&hosts);
                     violations

@@ -12,7 +12,7 @@ use super::ledger::{Ledger, RequestStatus};
 use super::reads::{LastReads, format_hosts};
 use crate::observation::{Fact, Host, Observation};
 use chinwag_base::{Key, Value};
-use chinwag_crdt::{ChangeKind, Op, Read};
+use chinwag_crdt::{ChangeKind, KeyContent, Op};
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ impl Checker for SetFull {
             Fact::Applied { key, what: ChangeKind::Added { element }, .. } if key.namespace() == "set" => {
                 self.mark_seen(key, std::slice::from_ref(element));
             }
-            Fact::KeyRead { key, read: Some(Read::Set(elements)), .. } if key.namespace() == "set" => {
+            Fact::KeyRead { key, read: Some(KeyContent::Set(elements)), .. } if key.namespace() == "set" => {
                 self.mark_seen(key, elements);
             }
             Fact::Ended => self.check_final_reads(violations),
@@ -130,7 +130,7 @@ impl SetFull {
 
 fn check_read(
     key: &Key,
-    read: Option<&Read>,
+    read: Option<&KeyContent>,
     hosts: &[Host],
     elements: &BTreeMap<&Value, Element>,
     required: &[&Value],
@@ -138,7 +138,7 @@ fn check_read(
 ) {
     let shown: BTreeSet<&Value> = match read {
         None => BTreeSet::new(),
-        Some(Read::Set(shown)) => shown.iter().collect(),
+        Some(KeyContent::Set(shown)) => shown.iter().collect(),
         Some(other) => {
             return violations.push(format!("{key} is no set at {}, but {other:?}", format_hosts(hosts)));
         }
@@ -161,7 +161,7 @@ mod tests {
 
     /// Returns the violations after four adds (acknowledged, unanswered, refused, acknowledged and removed), the facts
     /// in `more`, and `final_read` on one host.
-    fn violations(more: Vec<Fact>, final_read: Option<Read>) -> Vec<String> {
+    fn violations(more: Vec<Fact>, final_read: Option<KeyContent>) -> Vec<String> {
         let mut history = vec![
             host_started(0),
             host_started(1),
@@ -220,6 +220,6 @@ mod tests {
 
     #[test]
     fn a_set_read_as_another_type_is_a_violation() {
-        assert_eq!(violations(vec![], Some(Read::Counter(1))).len(), 1);
+        assert_eq!(violations(vec![], Some(KeyContent::Counter(1))).len(), 1);
     }
 }

@@ -6,7 +6,7 @@
 use super::Checker;
 use crate::observation::{Fact, Observation};
 use chinwag_base::{Key, Moment};
-use chinwag_crdt::{Op, Term};
+use chinwag_crdt::{LeaseDuration, Op};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Checker for Ttl {
             Fact::TimeSkipped { time } => self.skipped += *time,
             Fact::WriteRequested { ops, .. } => {
                 for op in ops.iter().filter(|op| op.key().namespace() == NAMESPACE) {
-                    if let Op::Leased { term: Term::Ms(ms), .. } = op {
+                    if let Op::Leased { term: LeaseDuration::Ms(ms), .. } = op {
                         self.ends.insert(op.key().clone(), now + Duration::from_millis(*ms));
                     }
                 }
@@ -67,7 +67,7 @@ mod tests {
     use crate::observation::Host;
 
     fn violations<const N: usize>(history: [(u64, Fact); N]) -> usize {
-        let lend = Op::Leased { term: Term::Ms(5_000), op: Box::new(set("ttl/1", "v")) };
+        let lend = Op::Leased { term: LeaseDuration::Ms(5_000), op: Box::new(set("ttl/1", "v")) };
         run_checker(&mut Ttl::default(), [(1_000, write_requested(1, 0, [lend]))].into_iter().chain(history))
             .len()
     }

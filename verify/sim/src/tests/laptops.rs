@@ -8,7 +8,7 @@ use crate::run::{Outcome, run_observed};
 use crate::world::World;
 use chinwag_base::limits::TTL_MS_MAX;
 use chinwag_base::{Generation, Moment};
-use chinwag_crdt::{Op, Term};
+use chinwag_crdt::{LeaseDuration, Op};
 use chinwag_gossip::{Event as Gossip, Wait};
 use chinwag_node::{Config, Event, Input, Output, Recovered};
 
@@ -149,7 +149,7 @@ impl Interceptor for ReplacesTtl {
         if let Input::Gossip(chinwag_gossip::Input::Write { ops, .. }) = &mut input
             && let [Op::Leased { term, .. }] = &mut ops[..]
         {
-            *term = Term::Ms(self.0);
+            *term = LeaseDuration::Ms(self.0);
         }
         Some(input)
     }

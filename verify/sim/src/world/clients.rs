@@ -6,7 +6,7 @@ use crate::checkers::ttl;
 use crate::observation::{Answer, Fact, Host, Request};
 use crate::plan::{PlannedOp, WaitFor};
 use chinwag_base::{Key, Moment, NodeId, RequestId, Value};
-use chinwag_crdt::{Dot, Kind, Op, Read, Term};
+use chinwag_crdt::{Dot, KeyContent, Kind, LeaseDuration, Op};
 use chinwag_dht::{Edit, Outcome, RecordKey, RecordOp};
 use chinwag_gossip::Reply::Written;
 use chinwag_gossip::Wait;
@@ -240,7 +240,7 @@ fn holds(node: &Node, token: &[Dot]) -> bool {
 pub(crate) fn elements(record: &chinwag_dht::Record) -> Vec<Value> {
     match &record.content {
         chinwag_dht::Content::Cell(cell) => match cell.read() {
-            Some(Read::Set(elements)) => elements,
+            Some(KeyContent::Set(elements)) => elements,
             _ => Vec::new(),
         },
         chinwag_dht::Content::Blob(_) => Vec::new(),
@@ -252,7 +252,11 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
     let replica = node.gossip().replica();
     Some(match planned {
         PlannedOp::Set(k) if draw.is_multiple_of(RARE_OP_ONE_IN) => {
-            let term = if draw & 1 << 20 == 0 { Term::Ms(500 + draw % 4_000) } else { Term::Ephemeral };
+            let term = if draw & 1 << 20 == 0 {
+                LeaseDuration::Ms(500 + draw % 4_000)
+            } else {
+                LeaseDuration::Ephemeral
+            };
             let op = Op::Set { key: key_or_map_field("lent", k), value: value(name) };
             Op::Leased { term, op: Box::new(op) }
         }
@@ -277,7 +281,7 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
         PlannedOp::Set(k) => Op::Set { key: key_or_map_field("reg", k), value: value(name) },
         PlannedOp::Ttl(ms) => {
             let key = format!("{}/{name}", ttl::NAMESPACE).parse().expect("a key, because it is short");
-            Op::Leased { term: Term::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }
+            Op::Leased { term: LeaseDuration::Ms(ms), op: Box::new(Op::Set { key, value: value(name) }) }
         }
         PlannedOp::Delete(k) => {
             let key = key_or_map_field("reg", k);
@@ -287,7 +291,7 @@ fn resolve_op(node: &Node, planned: PlannedOp, name: &str, draw: u64) -> Option<
         PlannedOp::Add(k) => Op::Add { key: key_or_map_field("set", k), element: value(name) },
         PlannedOp::Remove(k) => {
             let key = key_or_map_field("set", k);
-            let Some(Read::Set(elements)) = replica.get(&key) else { return None };
+            let Some(KeyContent::Set(elements)) = replica.get(&key) else { return None };
             let element = elements.get(draw as usize % elements.len().max(1))?.clone();
             Op::Remove { key, element }
         }

@@ -415,7 +415,7 @@ impl World {
 
 fn elements_of(entry: &chinwag_dht::IndexEntry) -> Vec<Value> {
     match entry.cell().and_then(chinwag_dht::Cell::read) {
-        Some(chinwag_crdt::Read::Set(elements)) => elements,
+        Some(chinwag_crdt::KeyContent::Set(elements)) => elements,
         _ => Vec::new(),
     }
 }

@@ -11,7 +11,8 @@ use crate::observation::{Fact, Host, LostWrite, Request};
 use crate::plan::{Attack, Hostile as Plan, HostileRole};
 use chinwag_base::{Generation, Key, Keypair, Lane, NodeId, ReplicaId, Role, Value};
 use chinwag_crdt::{
-    Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, Op, PartId, Read, Replaced, Row, Signer, TransferContext,
+    Bundle, Clock, Dot, Dots, Effect, Entry, Hlc, KeyContent, Op, PartId, Replaced, Row, Signer,
+    TransferContext,
 };
 use chinwag_gossip::{Message, Spans};
 use chinwag_node::wire::{self, Frame};
@@ -331,8 +332,10 @@ impl World {
         let mut lost = Vec::new();
         for Replaced { key, was, .. } in replaced {
             let values: Vec<Option<Value>> = match was {
-                Read::Register { siblings, .. } => siblings.iter().map(|it| Some(it.value.clone())).collect(),
-                Read::Set(elements) => elements.iter().cloned().map(Some).collect(),
+                KeyContent::Register { siblings, .. } => {
+                    siblings.iter().map(|it| Some(it.value.clone())).collect()
+                }
+                KeyContent::Set(elements) => elements.iter().cloned().map(Some).collect(),
                 _ => vec![None],
             };
             lost.extend(values.into_iter().map(|value| LostWrite { key: key.clone(), value, request: None }));

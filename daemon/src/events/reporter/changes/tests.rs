@@ -3,7 +3,7 @@
 use super::*;
 use chinwag_base::limits::SLICE_CELLS_MAX;
 use chinwag_base::{Generation, Keypair, ReplicaId, Value as CellValue};
-use chinwag_crdt::{Entry, Op, Staged, Term};
+use chinwag_crdt::{Entry, LeaseDuration, Op, Staged};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,15 +41,17 @@ fn apply_to_mirror(mirror: &mut Leaves, change: &Change) {
 }
 
 fn visible_leaves(replica: &Replica) -> Leaves {
-    fn add(read: Read, key: &str, field: &[String], leaves: &mut Leaves) {
+    fn add(read: KeyContent, key: &str, field: &[String], leaves: &mut Leaves) {
         let kind = read.kind().map(cell_kind);
         let leaf: Leaf = match read {
-            Read::Register { value, .. } => [value.as_bytes().to_vec()].into(),
-            Read::Counter(count) => [count.to_string().into_bytes()].into(),
-            Read::Set(elements) => elements.iter().map(|element| element.as_bytes().to_vec()).collect(),
-            Read::Flag => [Vec::new()].into(),
-            Read::Conflict(reads) => return reads.into_iter().for_each(|read| add(read, key, field, leaves)),
-            Read::Map(fields) => {
+            KeyContent::Register { value, .. } => [value.as_bytes().to_vec()].into(),
+            KeyContent::Counter(count) => [count.to_string().into_bytes()].into(),
+            KeyContent::Set(elements) => elements.iter().map(|element| element.as_bytes().to_vec()).collect(),
+            KeyContent::Flag => [Vec::new()].into(),
+            KeyContent::Conflict(reads) => {
+                return reads.into_iter().for_each(|read| add(read, key, field, leaves));
+            }
+            KeyContent::Map(fields) => {
                 return fields.into_iter().for_each(|(name, read)| {
                     add(read, key, &[field, &[name]].concat(), leaves);
                 });
@@ -143,7 +145,10 @@ fn a_watcher_does_not_keep_a_lease_expired_value_added_and_removed_in_one_commit
     let key: Key = "k".parse().unwrap();
     let [mut ours, mut absent, mut other] = [1, 2, 3].map(WatchedReplica::new);
     let set = Op::Set { key: key.clone(), value: CellValue::new(&b"a"[..]).unwrap() };
-    absent.replica.stage_local(&[Op::Leased { term: Term::Ephemeral, op: Box::new(set) }], NOW).unwrap();
+    absent
+        .replica
+        .stage_local(&[Op::Leased { term: LeaseDuration::Ephemeral, op: Box::new(set) }], NOW)
+        .unwrap();
     other.replica.stage_local(&[Op::Increment { key: key.clone(), by: 1 }], NOW).unwrap();
     for writer in [&other, &absent] {
         ours.replica.stage_remote((*writer.replica.staged()[0]).clone(), NOW);
@@ -177,7 +182,7 @@ fn op() -> impl Strategy<Value = Op> {
         let fields = [key.field("f").unwrap(), key.field("g").unwrap()];
         prop_oneof![2 => Just(key), 1 => prop::sample::select(fields.to_vec())]
     });
-    let term = prop::option::of(prop_oneof![Just(Term::Ephemeral), Just(Term::Ms(5_000))]);
+    let term = prop::option::of(prop_oneof![Just(LeaseDuration::Ephemeral), Just(LeaseDuration::Ms(5_000))]);
     let bare = (key, 0_u8..9, 0_u8..4).prop_map(|(key, which, n)| {
         let value = CellValue::new(vec![b'a' + n]).unwrap();
         match which {
