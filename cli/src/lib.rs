@@ -64,7 +64,7 @@ use std::time::Instant;
 
 /// Parses the process's arguments, runs the command, and returns its exit code.
 pub fn main() -> ExitCode {
-    complete::answer(Cli::grouped);
+    complete::answer(Cli::command_with_grouped_help);
     let started = Instant::now();
     run::run(Cli::from_process(), started)
 }

@@ -10,7 +10,7 @@
 //!
 //! A lease has an end, by its writer's wall clock, and a ttl. Any wall clock may be wrong by months, so the end only hides the
 //! dot, which is shown again if the clock is set back. Each replica also measures the ttl from the lease's arrival, in its
-//! [`Uptime`]. Once that has passed the lease is *elapsed*: its dot is hidden whatever the end says, and may be deleted.
+//! [`Uptime`](chinwag_base::Uptime). Once that has passed the lease is *elapsed*: its dot is hidden whatever the end says, and may be deleted.
 //! [`LeaseAges`] carries the measurement over a restart.
 //!
 //! If the writer's clock is behind, other replicas hide its lease early: it looks like one that arrived late.

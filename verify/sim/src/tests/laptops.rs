@@ -1,6 +1,6 @@
 //! Laptop behaviour: a year of absence, and a mutant for each rule that only such runs can break.
 
-use super::mutants::{assert_mutant_detected, without_faults};
+use super::mutants::{assert_mutant_detected, fault_free_plan};
 use crate::interceptor::Interceptor;
 use crate::observation::{Answer, Fact, Host};
 use crate::plan::{Action, Plan, PlannedOp, Step, WaitFor};
@@ -22,7 +22,7 @@ fn three_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
     let mut steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
     steps.sort_by_key(|step| step.at_ms);
     let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 5_000;
-    Plan { hosts: 3, heal_ms, steps, ..without_faults(1, 0.0) }
+    Plan { hosts: 3, heal_ms, steps, ..fault_free_plan(1, 0.0) }
 }
 
 fn write(host: Host, planned: PlannedOp, wait: WaitFor) -> Action {
