@@ -3,7 +3,7 @@ use crate::daemon;
 use crate::exit::Abort;
 use chinwag_api::{Exit, Failure, Kind, Schema};
 use chinwag_base::{OverlayName, RootCode};
-use ratatui::crossterm::terminal;
+use crossterm::terminal;
 use serde::Serialize;
 use std::io::{self, BufRead, IsTerminal as _};
 
