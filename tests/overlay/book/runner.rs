@@ -392,10 +392,10 @@ mod tests {
         assert_eq!(count_mismatches("```console\n$ echo a; echo b >&2\na\nb\n$ true\n```"), (0, 0));
         assert_eq!(count_mismatches("```console\nada$ echo ~ $CHINWAG_NAME\n/home/ada ada\n```"), (0, 0));
         assert_eq!(
-            count_mismatches("<!-- runs on -->\n```console\n$ echo a; exec sleep 60\na\n^C\n```"),
+            count_mismatches("<!-- runs on -->\n```console\n$ echo a; exec sleep 20\na\n^C\n```"),
             (0, 0)
         );
-        let watched = "<!-- watches -->\n```console\n$ echo a; exec sleep 60\na\n```";
+        let watched = "<!-- watches -->\n```console\n$ echo a; exec sleep 20\na\n```";
         assert_eq!(count_mismatches(watched), (0, 0));
         // The printed secret replaces the one on the page.
         let secret = "```console\n$ echo cw2home-AAAA-BBBB\ncw2home-CCCC-DDDD\n$ echo cw2home-CCCC-DDDD | cut -c9-\nAAAA-BBBB\n```";
