@@ -5,7 +5,7 @@ use chinwag_base::{
     Address, Digest, Generation, Grant, Incarnation, Invite, Keypair, NodeId, OverlayId, ReplicaId, Role,
     Value, WallTime,
 };
-use chinwag_crdt::{Clock, Dot, Effect, Entry, Hlc, Kind, Op, Replica, IncrementRun, LeaseDuration};
+use chinwag_crdt::{Clock, Dot, Effect, Entry, Hlc, IncrementRun, Kind, LeaseDuration, Op, Replica};
 use chinwag_membership::{AnnouncedState, Record, Statement};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

@@ -9,7 +9,7 @@
 
 use crate::samples::{self, ME, PEERS};
 use chinwag_base::{Core, Lane, Moment, NodeId, RequestId, WallTime};
-use chinwag_crdt::{Kind, Op, LeaseDuration, Verifier};
+use chinwag_crdt::{Kind, LeaseDuration, Op, Verifier};
 use chinwag_dht::Input as Dht;
 use chinwag_dht::{Edit, RecordKey, RecordOp};
 use chinwag_gossip::Input as Gossip;
@@ -348,7 +348,10 @@ impl World {
             4 => Op::Delete { key, kind: None },
             5 => Op::Enable { key },
             6 => Op::Set { key: key.field("f").expect("a field"), value },
-            7 => Op::Leased { term: LeaseDuration::Ms(u64::from(kind) * 10), op: Box::new(Op::Set { key, value }) },
+            7 => Op::Leased {
+                term: LeaseDuration::Ms(u64::from(kind) * 10),
+                op: Box::new(Op::Set { key, value }),
+            },
             _ => Op::Delete { key, kind: Some(Kind::Set) },
         };
         let wait =
