@@ -2,7 +2,7 @@
 
 use chinwag_api::{Failure, Kind, StopReply};
 use chinwag_os::process::is_running;
-use chinwag_os::signal::{Incoming, Signals};
+use chinwag_os::signal::{ProcessSignal, Signals};
 use std::time::{Duration, Instant};
 
 /// The timeout for a daemon's exit. The daemon's own shutdown times out after two seconds.
@@ -30,7 +30,7 @@ pub(crate) struct StopSignals(Signals);
 
 impl StopSignals {
     pub(crate) fn new() -> Result<Self, Failure> {
-        Signals::listen(&[Incoming::Interrupt, Incoming::Terminate, Incoming::Hangup])
+        Signals::listen(&[ProcessSignal::Interrupt, ProcessSignal::Terminate, ProcessSignal::Hangup])
             .map(StopSignals)
             .map_err(|e| Failure::new(Kind::Permission, "cannot listen for signals").because(e.to_string()))
     }

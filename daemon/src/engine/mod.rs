@@ -44,7 +44,7 @@ use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
-use driver::{Connections, Disks, Parts};
+use driver::{Connections, Disks, DriverResources};
 use gauges::Gauges;
 use health::{CHECK_DISK_HINT, Problem, ProblemKind, RESTART_HINT};
 use recovery::{quarantine_events, thread_start_failure};
@@ -173,7 +173,7 @@ impl Engine {
         let (network, inbox) = network.unzip();
         let clocks = network.as_ref().map(Network::clocks).unwrap_or_default();
         let driver_progress = Progress::default();
-        let parts = Parts {
+        let parts = DriverResources {
             node,
             connections: Connections::new(
                 network.clone().zip(inbox),

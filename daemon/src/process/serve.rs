@@ -12,7 +12,7 @@ use crate::handle::{Daemon, Handle};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::service::{Notification, notify};
-use chinwag_os::signal::{Incoming, Signals};
+use chinwag_os::signal::{ProcessSignal, Signals};
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use tokio::sync::mpsc;
@@ -25,7 +25,7 @@ pub(super) async fn serve(
 ) -> Result<StopMode, Failure> {
     let log = log::install(&config.log, config.log_format, log_file)?;
     let mut stop = stop_requests(args.stop_on_stdin_close)?;
-    let mut hangup = listen_for_signals(&[Incoming::Hangup])?;
+    let mut hangup = listen_for_signals(&[ProcessSignal::Hangup])?;
     let is_on_terminal = io::stdin().is_terminal();
     let mut reloader = Reloader::new(args, &log, config.clone());
     notify(Notification::Starting(&startup_status(&config)));
@@ -107,7 +107,7 @@ async fn log_started(daemon: &Handle) {
 /// A channel with one message for each TERM or INT, and optionally one when standard input closes.
 fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
     let (sender, requests) = mpsc::channel(2);
-    let mut signals = listen_for_signals(&[Incoming::Terminate, Incoming::Interrupt])?;
+    let mut signals = listen_for_signals(&[ProcessSignal::Terminate, ProcessSignal::Interrupt])?;
     if on_stdin_close {
         let sender = sender.clone();
         // A thread, because a read of standard input can't be cancelled.
@@ -125,7 +125,7 @@ fn stop_requests(on_stdin_close: bool) -> Result<mpsc::Receiver<()>, Failure> {
     Ok(requests)
 }
 
-fn listen_for_signals(signals: &[Incoming]) -> Result<Signals, Failure> {
+fn listen_for_signals(signals: &[ProcessSignal]) -> Result<Signals, Failure> {
     Signals::listen(signals)
         .map_err(|e| Failure::new(Kind::Internal, "cannot listen for signals").because(e.to_string()))
 }

@@ -9,7 +9,7 @@ use std::task::Poll;
 
 /// A signal that this process can listen for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Incoming {
+pub enum ProcessSignal {
     /// Ctrl-C (`SIGINT`).
     Interrupt,
     /// A request to exit (`SIGTERM`).
@@ -24,7 +24,7 @@ pub struct Signals(Vec<imp::Listener>);
 
 impl Signals {
     /// Starts to listen. These signals lose their default action for the rest of the process. Panics outside a tokio runtime.
-    pub fn listen(signals: &[Incoming]) -> io::Result<Self> {
+    pub fn listen(signals: &[ProcessSignal]) -> io::Result<Self> {
         signals.iter().copied().map(imp::listen).collect::<io::Result<_>>().map(Signals)
     }
 

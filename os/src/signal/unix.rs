@@ -1,13 +1,13 @@
-use super::Incoming;
+use super::ProcessSignal;
 use std::io;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub(super) use tokio::signal::unix::Signal as Listener;
 
-pub(super) fn listen(incoming: Incoming) -> io::Result<Listener> {
+pub(super) fn listen(incoming: ProcessSignal) -> io::Result<Listener> {
     signal(match incoming {
-        Incoming::Interrupt => SignalKind::interrupt(),
-        Incoming::Terminate => SignalKind::terminate(),
-        Incoming::Hangup => SignalKind::hangup(),
+        ProcessSignal::Interrupt => SignalKind::interrupt(),
+        ProcessSignal::Terminate => SignalKind::terminate(),
+        ProcessSignal::Hangup => SignalKind::hangup(),
     })
 }

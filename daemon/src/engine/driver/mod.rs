@@ -44,7 +44,7 @@ const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The node and the resources that the driver owns, as [`Engine::start`](super::Engine::start) has set them up.
-pub(super) struct Parts {
+pub(super) struct DriverResources {
     pub(super) node: Node,
     pub(super) connections: Connections,
     pub(super) disks: Disks,
@@ -59,8 +59,8 @@ pub(super) struct Parts {
 }
 
 /// Drives the node until it is asked to stop or fails. Then closes the network and the stores.
-pub(super) async fn run(parts: Parts) -> StopReason {
-    let Parts {
+pub(super) async fn run(parts: DriverResources) -> StopReason {
+    let DriverResources {
         node,
         connections,
         disks,

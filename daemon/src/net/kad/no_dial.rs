@@ -1,6 +1,6 @@
 //! A wrapper around libp2p's Kademlia that works around five gaps in `libp2p-kad` 0.49.
 //!
-//! - **The store doesn't learn who sent a request**, so it can't limit rates. The wrapper sets the requester before
+//! - **The store doesn't learn which peer sent a request**, so it can't limit rates. The wrapper sets the requester before
 //!   each `on_connection_handler_event`, inside which the store is called.
 //! - **A refused put gets no answer**: the stream is reset but not woken, so the client waits for its timeout. The
 //!   wrapper answers every put with an empty `GET_VALUE` response, which the JavaScript, Go, Python and Rust clients
