@@ -164,8 +164,13 @@ async fn expired_grant_blocks_writes_until_an_admin_extends_it() {
     .await;
     wait_converged(&[&alpha, &beta]).await;
     env.run("-n alpha grant guest --for 30d").await.exits(0);
+    // Equal digests don't show that the guest has received its new grant.
+    eventually("the guest may write again", async || {
+        guest.write(vec![set("late", "y")]).await.map_err(|error| error.to_string())
+    })
+    .await;
     wait_converged(&[&alpha, &beta, &guest]).await;
-    guest.write_everywhere(vec![set("late", "x")]).await;
+    assert_eq!(alpha.get("late").await.unwrap(), register("y"));
 }
 
 #[tokio::test]
