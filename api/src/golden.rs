@@ -51,7 +51,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.join/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"inviter":{"name":"ada","address":"/ip4/192.168.1.20/tcp/7171"},"after_ms":400,"members":2,"keys":14}
 {"schema":"chinwag.lab_cut/1","ids":["12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt"]}
 {"schema":"chinwag.leave/1","name":"ada","pid":7,"confirmed":true,"lost_writes":0,"lost_records":0,"archive":"/d/left-q7Vf"}
-{"schema":"chinwag.hand-over/1","writes":2,"records":0,"is_last_admin":false}
+{"schema":"chinwag.handoff/1","writes":2,"records":0,"is_last_admin":false}
 {"schema":"chinwag.stop/1","name":"ada","pid":7}
 {"schema":"chinwag.dht_write/1","key":"k","holders":2,"owners":3,"took_ms":1.5,"expires_unix_ms":9,"trace":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_cell/1","key":"k","kind":"register","value":"v","expires_unix_ms":null,"took_ms":1.5}

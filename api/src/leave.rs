@@ -8,7 +8,7 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
-    /// Leave even if the hand-over fails, or no other member confirms the leave.
+    /// Leave even if the handoff fails, or no other member confirms the leave.
     #[serde(default)]
     pub force: bool,
 }
@@ -33,7 +33,7 @@ pub struct LeaveReply {
 
 /// The reply to `GET /v1/leave`: the data that is still to be handed over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HandOver {
+pub struct PendingHandoff {
     /// Writes that no other member is known to have.
     pub writes: u64,
     /// DHT records that no other member has confirmed storing. All local records count until a leave has started.

@@ -31,7 +31,7 @@
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
-//! | `GET /v1/leave` | [`HandOver`] |
+//! | `GET /v1/leave` | [`PendingHandoff`] |
 //! | `POST /v1/leave` [`LeaveRequest`] | [`LeaveReply`] |
 //! | `POST /v1/stop` [`StopRequest`] | [`StopReply`] |
 //! | `GET /v1/doctor` | [`Doctor`] |
@@ -117,7 +117,7 @@ pub use history::{
 };
 pub use index::{Endpoint, Index};
 pub use lab::LabCut;
-pub use leave::{HandOver, LeaveReply, LeaveRequest};
+pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};
 pub use overlay::{
     InitReply, InitRequest, InviteReply, InviteRequest, Inviter, JoinReply, JoinRequest, Overlay, StopReply,

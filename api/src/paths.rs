@@ -41,7 +41,7 @@ pub const INIT: &str = "/v1/init";
 pub const INVITE: &str = "/v1/invite";
 /// `POST`: [`JoinReply`](crate::JoinReply).
 pub const JOIN: &str = "/v1/join";
-/// `GET`: [`HandOver`](crate::HandOver). `POST`: [`LeaveReply`](crate::LeaveReply).
+/// `GET`: [`PendingHandoff`](crate::PendingHandoff). `POST`: [`LeaveReply`](crate::LeaveReply).
 pub const LEAVE: &str = "/v1/leave";
 /// `POST`: [`StopReply`](crate::StopReply).
 pub const STOP: &str = "/v1/stop";

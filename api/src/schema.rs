@@ -110,7 +110,7 @@ schemas! {
     crate::JoinReply => "chinwag.join/1",
     crate::LabCut => "chinwag.lab_cut/1",
     crate::LeaveReply => "chinwag.leave/1",
-    crate::HandOver => "chinwag.hand-over/1",
+    crate::PendingHandoff => "chinwag.handoff/1",
     crate::StopReply => "chinwag.stop/1",
     crate::DhtWritten => "chinwag.dht_write/1",
     crate::DhtCell => "chinwag.dht_cell/1",

@@ -362,8 +362,8 @@ pub const OFFER_RECORDS_MAX: usize = 1_024;
 pub const KAD_FETCHES_MAX: usize = 16;
 /// Fetched blobs that the Kademlia interface caches in memory for further requests: 8 MiB.
 pub const KAD_FETCHED_BLOBS_MAX: usize = 32;
-/// Records in flight to one owner that lacks them (a hand-off), so that they don't fill its bulk lane.
-pub const HAND_OFF_RECORDS_MAX: usize = 4;
+/// Records in flight to one owner that lacks them (a handoff), so that they don't fill its bulk lane.
+pub const HANDOFF_RECORDS_MAX: usize = 4;
 
 /// Peers up to which a writer pushes its entries to all of them directly. In a larger overlay entries travel along a broadcast
 /// tree, in which no node forwards to more peers than this.

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays within the ten
 /// seconds after which Docker kills a container.
-const TERM_HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
+const TERM_HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The entry point: see [`Daemon::start`].
 #[derive(Debug)]
@@ -294,7 +294,7 @@ impl Handle {
     /// Hands over the data that only this node has, leaves the overlay permanently, erases the key, and stops.
     ///
     /// # Errors
-    /// If the hand-over fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
+    /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
     pub async fn leave(self, timeout: Duration) -> Result<(), Failure> {
         let left = ops::leave::leave(&self.state, false, Some(timeout)).await.map(drop);
         let ended = self.shut_down(StopMode::Stop).await;
@@ -306,7 +306,7 @@ impl Handle {
         if self.state.config().leave_on_terminate
             && let Ok(engine) = self.state.engine().await
             && engine.credentials().is_some()
-            && let Err(why) = ops::leave::leave(&self.state, false, Some(TERM_HAND_OVER_TIMEOUT)).await
+            && let Err(why) = ops::leave::leave(&self.state, false, Some(TERM_HANDOFF_TIMEOUT)).await
         {
             let why = format!("{}: {}", why.message, why.because.join("; "));
             self.state.events().emit(LogEvent::new(Level::Warn, "leave.failed").with("why", why));

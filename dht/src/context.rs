@@ -26,7 +26,7 @@ pub(crate) enum LoadPurpose {
     /// To answer a get that this node coordinates.
     LocalGet(AttemptId),
     /// To hand the blob off to another owner.
-    HandOff { to: NodeId },
+    Handoff { to: NodeId },
     /// To check the blob against its hash.
     Scrub,
 }

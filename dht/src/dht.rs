@@ -1,8 +1,8 @@
-//! The top-level [`Dht`]: routes each input to the coordinator, the owner or the hand-off, and passes results between them.
+//! The top-level [`Dht`]: routes each input to the coordinator, the owner or the handoff, and passes results between them.
 
 use crate::context::{Context, LoadPurpose};
 use crate::coordinator::{Coordinator, LocalRequest};
-use crate::handoff::{Comparison, HandOff};
+use crate::handoff::{Comparison, Handoff};
 use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
@@ -17,13 +17,13 @@ use std::time::Duration;
 
 /// The DHT of one node. See the crate documentation.
 ///
-/// Each component (coordinator, owner, hand-off) owns its state and calls no other component.
+/// Each component (coordinator, owner, handoff) owns its state and calls no other component.
 pub struct Dht {
     cx: Context,
     members: Members,
     coordinator: Coordinator,
     owner: Owner,
-    hand_off: HandOff,
+    handoff: Handoff,
 }
 
 impl Dht {
@@ -46,7 +46,7 @@ impl Dht {
             members: Members::new(me.node, cx.config().owners),
             coordinator: Coordinator::default(),
             owner: Owner::new(&cx, records, scrub_at),
-            hand_off: HandOff::new(compare_at),
+            handoff: Handoff::new(compare_at),
             cx,
         }
     }
@@ -83,15 +83,15 @@ impl Dht {
         self.coordinator.open_requests()
     }
 
-    /// Number of unfinished digest comparisons and hand-offs, and of records that wait for their owners.
-    pub fn pending_hand_offs(&self) -> usize {
-        self.hand_off.pending_count()
+    /// Number of unfinished digest comparisons and handoffs, and of records that wait for their owners.
+    pub fn pending_handoffs(&self) -> usize {
+        self.handoff.pending_count()
     }
 
     /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`]; before that
     /// input, all records. The node may leave at 0, but the number rises again when the owners change.
     pub fn sole_copies(&self) -> usize {
-        self.hand_off.sole_copies(&self.members, self.owner.store())
+        self.handoff.sole_copies(&self.members, self.owner.store())
     }
 
     /// Members that may hold records and can't be asked as owners: the offline ones, and those that are leaving.
@@ -114,7 +114,7 @@ impl Core for Dht {
     const TICK: Input = Input::Tick;
 
     fn handle(&mut self, now: Moment, input: Input) {
-        let Dht { cx, members, coordinator, owner, hand_off } = self;
+        let Dht { cx, members, coordinator, owner, handoff } = self;
         cx.set_now(now);
         owner.set_uptime(cx.uptime());
         match input {
@@ -122,7 +122,7 @@ impl Core for Dht {
             Input::Message { from, message } => self.on_message(from, message),
             Input::PeerUp { peer, role } => {
                 members.add_peer(peer, role);
-                hand_off.on_peer_up(cx, members, peer);
+                handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
             }
             Input::PeerRole { peer, role } => members.set_peer_role(peer, role),
@@ -130,13 +130,13 @@ impl Core for Dht {
             Input::PeerDown { peer } => {
                 self.on_peer_leaving(peer, false);
                 self.members.remove_peer(peer);
-                self.hand_off.on_peer_down(peer);
+                self.handoff.on_peer_down(peer);
                 self.coordinator.on_peer_down(peer);
             }
             // The refused message is the latest one to that peer.
             Input::SendRefused { to } => match coordinator.last_rpc_to(to) {
-                Some(rpc) if Some(rpc) > hand_off.last_rpc_to(to) => coordinator.on_send_refused(rpc),
-                _ => hand_off.on_send_refused(cx, to),
+                Some(rpc) if Some(rpc) > handoff.last_rpc_to(to) => coordinator.on_send_refused(rpc),
+                _ => handoff.on_send_refused(cx, to),
             },
             Input::Members { members: all } => {
                 let listed: BTreeSet<NodeId> = all.iter().map(|member| member.node).collect();
@@ -147,7 +147,7 @@ impl Core for Dht {
             Input::MembersKnown(are_known) => owner.set_members_known(are_known),
             Input::Leaving(is_leaving) => {
                 if members.set_leaving(is_leaving) {
-                    hand_off.on_leaving_changed(cx, members);
+                    handoff.on_leaving_changed(cx, members);
                 }
             }
             Input::RoundTrips(round_trips) => {
@@ -163,7 +163,7 @@ impl Core for Dht {
             Input::Cancel { request } => coordinator.cancel(request),
             Input::Persisted { batch } => {
                 let (changes, completions) = owner.on_persisted(batch);
-                changes.into_iter().for_each(|change| hand_off.on_digest_changed(members, change));
+                changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
                 self.acknowledge(completions);
             }
             Input::PersistFailed { batch, why } => {
@@ -183,7 +183,7 @@ impl Core for Dht {
     fn next_deadline(&self) -> Option<Moment> {
         let deadlines = [
             self.coordinator.next_deadline(),
-            self.hand_off.next_deadline(),
+            self.handoff.next_deadline(),
             self.owner.next_deadline(&self.cx),
         ];
         deadlines.into_iter().flatten().min()
@@ -223,22 +223,22 @@ impl Dht {
     fn on_tick(&mut self) {
         self.coordinator.on_tick();
         self.run_coordinator();
-        let Dht { cx, members, owner, hand_off, .. } = self;
-        if hand_off.compare_if_due(cx, members, owner.store()) {
+        let Dht { cx, members, owner, handoff, .. } = self;
+        if handoff.compare_if_due(cx, members, owner.store()) {
             owner.update_sync_of_all_members(cx, members);
         }
-        hand_off.on_tick(cx, members, owner.store());
-        let strays = hand_off.deletable_strays(cx, members);
+        handoff.on_tick(cx, members, owner.store());
+        let strays = handoff.deletable_strays(cx, members);
         owner.delete_strays(cx, strays);
         let changes = owner.on_tick(cx);
-        changes.into_iter().for_each(|change| hand_off.on_digest_changed(members, change));
+        changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
     }
 
     fn on_message(&mut self, from: NodeId, message: Message) {
         if let Message::Compare { leaving, .. } | Message::Offer { leaving, .. } = message {
             self.on_peer_leaving(from, leaving);
         }
-        let Dht { cx, members, coordinator, owner, hand_off } = self;
+        let Dht { cx, members, coordinator, owner, handoff } = self;
         match message {
             Message::Put { rpc, record, forwarded } => {
                 owner.on_put(cx, members, from, rpc, record, forwarded)
@@ -252,42 +252,42 @@ impl Dht {
             Message::GetReply { rpc, result } => coordinator.on_get_reply(cx, members, from, rpc, result),
             Message::Compare { records, digest, urgent, answer, strays, .. } => {
                 let comparison = Comparison { sum: (records, digest), has_strays: strays, urgent, answer };
-                if hand_off.on_compare(cx, members, from, comparison) {
+                if handoff.on_compare(cx, members, from, comparison) {
                     owner.mark_in_sync(cx, members, from);
                 }
             }
             Message::Offer { rpc, records, .. } => {
-                hand_off.on_offer(cx, members, owner.store(), from, rpc, &records.0);
+                handoff.on_offer(cx, members, owner.store(), from, rpc, &records.0);
             }
             Message::Missing { rpc, positions } => {
-                hand_off.on_missing(cx, members, owner.store(), from, rpc, &positions);
+                handoff.on_missing(cx, members, owner.store(), from, rpc, &positions);
             }
         }
     }
 
     fn on_put_reply(&mut self, from: NodeId, rpc: RpcId, result: PutResult) {
-        let Dht { cx, members, coordinator, owner, hand_off } = self;
-        if !hand_off.on_put_reply(cx, members, owner.store(), from, rpc, &result) {
+        let Dht { cx, members, coordinator, owner, handoff } = self;
+        if !handoff.on_put_reply(cx, members, owner.store(), from, rpc, &result) {
             coordinator.on_put_reply(cx, members, from, rpc, result);
         }
     }
 
     fn on_members_changed(&mut self, changed: Vec<Member>, removed: &[NodeId]) {
-        let Dht { cx, members, coordinator, hand_off, .. } = self;
+        let Dht { cx, members, coordinator, handoff, .. } = self;
         for member in &changed {
             if let Some(rtt) = member.rtt {
                 coordinator.hint_rtt(member.node, rtt);
             }
         }
         if members.update(changed, removed) {
-            hand_off.on_placement_changed(cx, members);
+            handoff.on_placement_changed(cx, members);
             coordinator.lower_quorums(cx, members);
         }
     }
 
     fn on_peer_leaving(&mut self, peer: NodeId, is_leaving: bool) {
         if self.members.set_peer_leaving(peer, is_leaving) {
-            self.hand_off.on_placement_changed(&self.cx, &self.members);
+            self.handoff.on_placement_changed(&self.cx, &self.members);
         }
     }
 
@@ -295,16 +295,16 @@ impl Dht {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
         let (result, damage) = self.owner.on_loaded(&mut self.cx, id, blob);
         if let Some(damage) = damage {
-            let Dht { cx, members, coordinator, owner, hand_off } = self;
-            hand_off.on_digest_changed(members, damage.change);
+            let Dht { cx, members, coordinator, owner, handoff } = self;
+            handoff.on_digest_changed(members, damage.change);
             coordinator.repair_blob(cx, members, owner.store(), damage.key, damage.expires);
             self.run_coordinator();
         }
-        let Dht { cx, members, coordinator, owner, hand_off } = self;
+        let Dht { cx, members, coordinator, owner, handoff } = self;
         match purpose {
             LoadPurpose::PeerGet { from, rpc } => cx.send(from, Message::GetReply { rpc, result }),
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
-            LoadPurpose::HandOff { to } => hand_off.on_loaded(cx, members, owner.store(), to, id, result),
+            LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
             LoadPurpose::Scrub => {}
         }
     }

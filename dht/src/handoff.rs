@@ -1,4 +1,4 @@
-//! Synchronising owners: comparisons, offers and hand-off.
+//! Synchronising owners: comparisons, offers and handoff.
 //!
 //! Two members *share* the records that both own. For each other member, a node maintains the sum of the digests of the
 //! shared records, so that one small message shows whether both hold the same. Sums are updated with every change. When
@@ -39,7 +39,7 @@ use sums::{DigestSum, DigestSums};
 
 /// Maximum number of owners that this node hands records off to at the same time. Further owners are queued.
 const SESSIONS_MAX: usize = 4;
-/// Pause of the hand-off to an owner that refused records because of a full disk or quota.
+/// Pause of the handoff to an owner that refused records because of a full disk or quota.
 const OWNER_FULL_BACKOFF: Duration = Duration::from_secs(30);
 /// Delay before a difference of digest sums in a regular comparison is checked again, because its cause may be a put in
 /// progress.
@@ -54,22 +54,22 @@ pub(crate) struct Comparison {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct HandOff {
+pub(crate) struct Handoff {
     sums: DigestSums,
     strays: Strays,
     compare_at: Moment,
     /// Members whose digest sum differs from this node's, and when to compare again.
     recheck_at: BTreeMap<NodeId, Moment>,
-    /// Members that refused records for lack of space, and until when the hand-off to each is paused.
+    /// Members that refused records for lack of space, and until when the handoff to each is paused.
     backoff_until: BTreeMap<NodeId, Moment>,
-    /// Members that wait for a hand-off session, including those in back-off.
+    /// Members that wait for a handoff session, including those in back-off.
     queued: BTreeSet<NodeId>,
     sessions: BTreeMap<NodeId, Session>,
 }
 
-impl HandOff {
+impl Handoff {
     pub(crate) fn new(compare_at: Moment) -> Self {
-        HandOff { compare_at, ..HandOff::default() }
+        Handoff { compare_at, ..Handoff::default() }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
@@ -84,7 +84,7 @@ impl HandOff {
         timeouts.chain(retries).chain(self.sums.next_deadline()).chain([self.compare_at]).min()
     }
 
-    /// See [`Dht::pending_hand_offs`](crate::Dht::pending_hand_offs).
+    /// See [`Dht::pending_handoffs`](crate::Dht::pending_handoffs).
     pub(crate) fn pending_count(&self) -> usize {
         usize::from(!self.sums.is_ready())
             + self.queued.len()
@@ -113,7 +113,7 @@ impl HandOff {
 }
 
 /// Changes of members, connections and records.
-impl HandOff {
+impl Handoff {
     pub(crate) fn on_placement_changed(&mut self, cx: &Context, members: &Members) {
         self.sums.invalidate(cx.now());
         self.sessions.retain(|peer, _| members.can_own(peer));
@@ -129,7 +129,7 @@ impl HandOff {
         }
     }
 
-    /// Finds the records that the peer missed while it was away, and resumes the hand-off of strays.
+    /// Finds the records that the peer missed while it was away, and resumes the handoff of strays.
     pub(crate) fn on_peer_up(&mut self, cx: &mut Context, members: &Members, peer: NodeId) {
         if self.sums.is_ready() || members.is_leaving() {
             self.send_sum(cx, members, peer, true, false);
@@ -181,7 +181,7 @@ impl HandOff {
 }
 
 /// Comparing digest sums.
-impl HandOff {
+impl Handoff {
     /// Continues the recomputation of the digest sums, and sends the sums after it and at the regular interval. Returns whether
     /// it sent the regular ones.
     pub(crate) fn compare_if_due(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
@@ -222,7 +222,7 @@ impl HandOff {
         cx.send(to, Message::Compare { strays, records, digest, urgent, answer, leaving });
     }
 
-    /// Queues a hand-off session if the peer's digest sum differs. Returns whether the peer is in sync: an equal sum, and no
+    /// Queues a handoff session if the peer's digest sum differs. Returns whether the peer is in sync: an equal sum, and no
     /// strays.
     pub(crate) fn on_compare(
         &mut self,
@@ -253,7 +253,7 @@ impl HandOff {
 }
 
 /// Offers and records.
-impl HandOff {
+impl Handoff {
     /// Repeats the comparisons that are due, ends idle sessions, and continues the other sessions.
     pub(crate) fn on_tick(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let now = cx.now();
@@ -263,7 +263,7 @@ impl HandOff {
             // The peer stays in `recheck_at`, so that a differing sum from it starts a session at once.
             self.recheck_at.insert(peer, now + cx.config().compare_every);
             self.send_sum(cx, members, peer, false, false);
-            // Sums don't cover strays, so no answer would resume their hand-off.
+            // Sums don't cover strays, so no answer would resume their handoff.
             if !self.strays.is_empty() {
                 self.queued.insert(peer);
             }
@@ -370,7 +370,7 @@ impl HandOff {
                 self.strays.confirm(cx.now(), members, store, id, digest, from)
             }
             Some(PutOutcome::RecordRefused) => {}
-            // Keep the owner queued, so that the hand-off resumes after the back-off and doesn't depend on a later comparison.
+            // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a later comparison.
             Some(PutOutcome::OwnerFull) => {
                 self.sessions.remove(&from);
                 self.queued.insert(from);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The content of an index entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Body {
+pub enum IndexedContent {
     /// A cell, which is kept in the index in full.
     Cell(Cell),
     /// A blob whose bytes are on disk.
@@ -26,7 +26,7 @@ pub struct IndexEntry {
     /// The key.
     pub key: RecordKey,
     /// The content.
-    pub body: Body,
+    pub body: IndexedContent,
     /// See [`Record::publisher`].
     pub publisher: NodeId,
     /// Whether the entry counts towards the publisher's quota. A handed-off blob doesn't, because it has no signature
@@ -64,8 +64,8 @@ impl IndexEntry {
     pub fn of(record: ValidRecord) -> (Self, Option<Arc<[u8]>>) {
         let Record { key, content, publisher, expires, ttl_ms } = record.into_record();
         let (body, blob) = match content {
-            Content::Cell(cell) => (Body::Cell(cell), None),
-            Content::Blob(bytes) => (Body::Blob { len: bytes.len() as u32 }, Some(bytes)),
+            Content::Cell(cell) => (IndexedContent::Cell(cell), None),
+            Content::Blob(bytes) => (IndexedContent::Blob { len: bytes.len() as u32 }, Some(bytes)),
         };
         (
             IndexEntry {
@@ -83,8 +83,8 @@ impl IndexEntry {
     /// Rebuilds the record from this entry and `blob`; `None` if the entry is a blob and `blob` is `None`.
     pub fn to_record(&self, blob: Option<Arc<[u8]>>) -> Option<Record> {
         let content = match &self.body {
-            Body::Cell(cell) => Content::Cell(cell.clone()),
-            Body::Blob { .. } => Content::Blob(blob?),
+            IndexedContent::Cell(cell) => Content::Cell(cell.clone()),
+            IndexedContent::Blob { .. } => Content::Blob(blob?),
         };
         let (publisher, expires, ttl_ms) = (self.publisher, self.expires, self.retention.ttl_ms);
         Some(Record { key: self.key.clone(), content, publisher, expires, ttl_ms })
@@ -93,8 +93,8 @@ impl IndexEntry {
     /// The entry's cell; `None` for a blob.
     pub fn cell(&self) -> Option<&Cell> {
         match &self.body {
-            Body::Cell(cell) => Some(cell),
-            Body::Blob { .. } => None,
+            IndexedContent::Cell(cell) => Some(cell),
+            IndexedContent::Blob { .. } => None,
         }
     }
 
@@ -106,7 +106,9 @@ impl IndexEntry {
     /// Signs the cell's unsigned items and removals, which were stored before this node joined its overlay. Returns
     /// whether any signature was added.
     pub(crate) fn sign(&mut self, signer: &Signer) -> bool {
-        let (RecordKey::Cell(key), Body::Cell(cell)) = (&self.key, &mut self.body) else { return false };
+        let (RecordKey::Cell(key), IndexedContent::Cell(cell)) = (&self.key, &mut self.body) else {
+            return false;
+        };
         let is_new = cell.sign(key, signer);
         self.publisher = cell.publisher();
         is_new
@@ -119,7 +121,7 @@ impl IndexEntry {
     pub fn join(&mut self, other: &IndexEntry) -> Result<(), CellError> {
         let longer = std::cmp::max_by_key(other.retention, self.retention, |retention| retention.end());
         match (&mut self.body, &other.body) {
-            (Body::Cell(mine), Body::Cell(theirs)) => {
+            (IndexedContent::Cell(mine), IndexedContent::Cell(theirs)) => {
                 let before = mine.clone();
                 mine.join(theirs)?;
                 if *mine == before {
@@ -162,8 +164,8 @@ impl IndexEntry {
     /// The size of the blob's bytes on disk; 0 for a cell.
     pub fn blob_bytes(&self) -> usize {
         match self.body {
-            Body::Cell(_) => 0,
-            Body::Blob { len } => len as usize,
+            IndexedContent::Cell(_) => 0,
+            IndexedContent::Blob { len } => len as usize,
         }
     }
 
@@ -179,7 +181,7 @@ impl IndexEntry {
             key: self.key.clone(),
             publisher,
             is_charged: true,
-            body: Body::Cell(cell),
+            body: IndexedContent::Cell(cell),
             expires: None,
             retention,
         })
@@ -221,7 +223,7 @@ mod tests {
             key,
             publisher: cell.publisher(),
             is_charged: true,
-            body: Body::Cell(cell),
+            body: IndexedContent::Cell(cell),
             expires: None,
             retention,
         };

@@ -115,7 +115,7 @@ pub enum Input {
     /// Whether the member list is complete; assumed until this input says otherwise. While the list is incomplete, no
     /// tombstone counts as seen by all members.
     MembersKnown(bool),
-    /// Starts (`true`) or cancels (`false`) the hand-off before a permanent leave: this node stops being an owner, and
+    /// Starts (`true`) or cancels (`false`) the handoff before a permanent leave: this node stops being an owner, and
     /// copies all its records to their next owners. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
     Leaving(bool),
     /// Round-trip times of peers, as measured by membership.
@@ -211,7 +211,7 @@ pub enum Output {
         /// The changes by id.
         changes: Vec<(Id, Change)>,
     },
-    /// A connection to this member is needed, for a request or a hand-off.
+    /// A connection to this member is needed, for a request or a handoff.
     Connect {
         /// The member.
         peer: NodeId,

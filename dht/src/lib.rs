@@ -27,12 +27,12 @@
 //!   section 4.5). A put is sent to all owners at once and succeeds when w of them hold it durably; a read succeeds
 //!   when r of them have answered, and returns the join of their values. With w + r > k, a read sees every put that the
 //!   owners alone have acknowledged.
-//! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted hand-off). When an owner exceeds its RTO, the next
+//! - **Stand-ins** (Dynamo, section 4.6: sloppy quorum and hinted handoff). When an owner exceeds its RTO, the next
 //!   member in the ranking is asked as well. It counts towards the quorum of a put, and towards that of a read if it
 //!   holds the record. It hands its records off when the owners are back. Until then, a read answered by owners only
 //!   may miss that put.
 //! - **Read repair** (Dynamo, section 5). Owners that answer a read with an outdated record are sent the join.
-//! - **Hand-off**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
+//! - **Handoff**. Each pair of owners compares one sum of digests after a change of the membership, and regularly;
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
 //!   hold any record, so a "not found" names them ([`Reply::unasked`]).
@@ -40,7 +40,7 @@
 //!
 //! # Components
 //! [`Dht`] routes inputs to three components: the `Coordinator` runs the operations of this node's clients, the `Owner` stores
-//! records and answers requests, and `HandOff` synchronises them with the other owners. All three read `Members`.
+//! records and answers requests, and `Handoff` synchronises them with the other owners. All three read `Members`.
 //!
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.
@@ -72,7 +72,7 @@ pub use chinwag_base::BlobHash;
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
-pub use index_entry::{Body, IndexEntry, Retention};
+pub use index_entry::{IndexEntry, IndexedContent, Retention};
 pub use io::{
     Attempt, AttemptStatus, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,
     Reply, RequestId,

@@ -20,7 +20,7 @@ pub enum Message {
         rpc: RpcId,
         /// A record, or a change of a cell.
         record: Record,
-        /// Whether an owner forwards the record in a hand-off or read repair. Otherwise the sender is the record's publisher.
+        /// Whether an owner forwards the record in a handoff or read repair. Otherwise the sender is the record's publisher.
         forwarded: bool,
     },
     /// The result of a `Put`.

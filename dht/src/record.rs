@@ -13,7 +13,7 @@
 //! # Validation
 //! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked before a record
 //! reaches the DHT ([`Record::verify`]), and the cell's publisher is one of their authors. The publisher of a blob is only a
-//! claim: a receiver knows the sender by its connection, and refuses a put that names another publisher; a hand-off between
+//! claim: a receiver knows the sender by its connection, and refuses a put that names another publisher; a handoff between
 //! owners contains blobs of many publishers, and these use no publisher's quota.
 
 use crate::cell::Cell;

@@ -201,12 +201,12 @@ impl Peer {
     /// Advances and returns the local log position up to which the peer is known to have all entries.
     pub(crate) fn advance_covered_log_position(&mut self, replica: &Replica, now: Version) -> u64 {
         let after = self.covers_to.max(replica.log_floor());
-        self.covers_to = self.covered_log_position_after(after, replica, now);
+        self.covers_to = self.covered_log_position_from(after, replica, now);
         self.covers_to
     }
 
     /// Like [`Peer::advance_covered_log_position`], given that the peer has all entries up to the position `after`.
-    pub(crate) fn covered_log_position_after(&self, after: u64, replica: &Replica, now: Version) -> u64 {
+    pub(crate) fn covered_log_position_from(&self, after: u64, replica: &Replica, now: Version) -> u64 {
         if self.covered_all_at == Some(now.commit) {
             return replica.position();
         }

@@ -461,7 +461,7 @@ impl State {
     pub(crate) fn log_waits_for(&self) -> Vec<NodeId> {
         let now = self.versions.now();
         let covers =
-            |peer: &Peer| peer.covered_log_position_after(0, &self.replica, now) == self.replica.position();
+            |peer: &Peer| peer.covered_log_position_from(0, &self.replica, now) == self.replica.position();
         let lacks = |id: &NodeId| self.replica.log_len() > 0 && !self.peers.get(id).is_some_and(covers);
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }

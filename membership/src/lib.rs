@@ -91,9 +91,9 @@ pub use evidence::{Evidence, LoggedEvidence};
 pub use io::{DialFailure, DisconnectCause, Input, Output, ReachResult, Reply};
 pub use membership::Membership;
 pub use message::{
-    Ack, Claim, Hello, HolePunch, MemberVersion, Message, PARTS_BITS_MAX, Parts, Ping, PingReq, PingReqReply,
+    Ack, Claim, Hello, HolePunch, MemberVersion, Message, PARTS_BITS_MAX, Ping, PingReq, PingReqReply,
     ProbeResult, Purpose, ReachQuery, ReachReply, ReachReport, Summary, UnreachablePeer, UnreachableReason,
-    Update, Verdict,
+    Update, Verdict, ViewParts,
 };
 pub use view::member::{Liveness, Member};
 pub use view::pool::RecordPool;

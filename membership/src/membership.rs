@@ -11,7 +11,7 @@ use crate::detector::Detector;
 use crate::detector::isolation::Isolation;
 use crate::dissemination::access_sync::AccessSync;
 use crate::dissemination::broadcast::BroadcastQueue;
-use crate::dissemination::leave::Leaves;
+use crate::dissemination::leave::PendingLeaves;
 use crate::dissemination::view_sync::ViewSync;
 use crate::evidence::{Evidence, LoggedEvidence};
 use crate::io::{DialFailure, DisconnectCause, Input, Output};
@@ -48,7 +48,7 @@ pub struct Membership {
     broadcasts: BroadcastQueue,
     view_sync: ViewSync,
     access_sync: AccessSync,
-    leaves: Leaves,
+    leaves: PendingLeaves,
     dialer: Dialer,
     mesh: Mesh,
     nat: NatTraversal,
@@ -73,7 +73,7 @@ impl Membership {
             broadcasts: BroadcastQueue::default(),
             view_sync: ViewSync::default(),
             access_sync: AccessSync::default(),
-            leaves: Leaves::default(),
+            leaves: PendingLeaves::default(),
             dialer: Dialer::default(),
             mesh: Mesh::default(),
             nat: NatTraversal::default(),
@@ -399,7 +399,7 @@ impl Membership {
                 self.access_sync.on_digest(cx, view, from, summary.access_list);
                 self.view_sync.on_summary(cx, view, from, &summary);
             }
-            Message::Parts(parts) => {
+            Message::ViewParts(parts) => {
                 let differing = self.view_sync.on_parts(cx, view, from, parts);
                 self.merge_updates(from, differing);
             }
@@ -672,7 +672,7 @@ impl Membership {
 
     /// The eviction or the leave of this node, if it is removed.
     pub fn eviction(&self) -> Option<&Removal> {
-        self.view.access().own_eviction()
+        self.view.access().own_removal()
     }
 
     /// Whether a peer is leaving too; `None` if it hasn't answered, or this node isn't leaving.

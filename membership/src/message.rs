@@ -33,7 +33,7 @@ pub enum Message {
     /// Digests of the parts (id-prefix ranges) of the sender's view; answered with the parts that differ. Bulk lane.
     Summary(Summary),
     /// Versions of all members in the parts (id-prefix ranges) of the view whose digests differ. Bulk lane.
-    Parts(Parts),
+    ViewParts(ViewParts),
     /// A section of the whole view, for a newcomer; the receiver doesn't gossip it. Bulk lane.
     View(Vec<Update>),
     /// A reach query, flooded to all members. Bulk lane.
@@ -229,7 +229,7 @@ pub struct Summary {
 
 /// All members in some parts (id-prefix ranges) of a view.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Parts {
+pub struct ViewParts {
     /// Number of leading bits of a member id that select a part of the view.
     pub bits: u8,
     /// The id prefixes of the listed parts of the view.
@@ -343,7 +343,7 @@ impl Message {
             Message::Want(_) => 3,
             Message::Hello(_) => 4,
             Message::Summary(_) => 5,
-            Message::Parts(_) => 6,
+            Message::ViewParts(_) => 6,
             Message::View(_) => 7,
             Message::ReachQuery(_) => 8,
             Message::ReachReply(_) => 9,
@@ -376,7 +376,7 @@ impl Message {
             Message::ViewEnd | Message::Leaving { .. } | Message::LeavingAck { .. } => 1 + 9 + 1,
             Message::HolePunch(_) => 1 + 32 + 32,
             Message::ReachReply(reply) => 1 + 32 + 9 + 32 + 5 + 4 + 33 * reply.report.unreachable.len() + 5,
-            Message::Parts(parts) => 10 + 3 * parts.parts.len() + VERSION_BYTES * parts.members.len(),
+            Message::ViewParts(parts) => 10 + 3 * parts.parts.len() + VERSION_BYTES * parts.members.len(),
         }
     }
 
@@ -399,7 +399,7 @@ impl Message {
             Message::Want(ids) => ids.len() <= UPDATES_PER_FRAME_MAX,
             Message::AccessChanges(changes) => changes.len() <= ACCESS_CHANGES_PER_FRAME_MAX,
             Message::Summary(s) => s.bits <= PARTS_BITS_MAX && s.parts.len() == 1 << s.bits,
-            Message::Parts(p) => {
+            Message::ViewParts(p) => {
                 p.bits <= PARTS_BITS_MAX
                     && p.parts.len() <= 1 << p.bits
                     && p.parts.iter().all(|&part| usize::from(part) < 1 << p.bits)

@@ -100,9 +100,9 @@ pub enum Input {
     Leave {
         /// Request id, repeated in the reply.
         request: RequestId,
-        /// Leave even if the hand-over fails, or no peer confirms the leave.
+        /// Leave even if the handoff fails, or no peer confirms the leave.
         force: bool,
-        /// Deadline for handing the data over to other members; with `None` the hand-over lasts as long as it makes progress.
+        /// Deadline for handing the data over to other members; with `None` the handoff lasts as long as it makes progress.
         until: Option<Moment>,
     },
     /// Cancels the request of a client that disconnected, in whichever core has the request.

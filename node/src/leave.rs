@@ -45,7 +45,7 @@ pub struct Left {
 pub enum LeaveError {
     /// No online member can take over the data. A successor must be a writer that is not a guest and isn't leaving too.
     NoSuccessor(SoleCopies),
-    /// The hand-over made no progress, or ran out of time.
+    /// The handoff made no progress, or ran out of time.
     Timeout(SoleCopies),
     /// The data is handed over and the leave is sent, but no peer has confirmed the leave. The leave may still take effect,
     /// so the node refuses writes from now on.
@@ -72,7 +72,7 @@ enum Phase {
     Unconfirmed { lost: SoleCopies },
 }
 
-/// Progress counts of a hand-over: writes only on this node, records only on this node, and the fewest entries that a peer lacks.
+/// Progress counts of a handoff: writes only on this node, records only on this node, and the fewest entries that a peer lacks.
 type RemainingCounts = [u64; 3];
 
 /// The next step of a leave.

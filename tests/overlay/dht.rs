@@ -335,7 +335,7 @@ async fn records_survive_two_kills_and_reach_a_new_owner() {
         .await;
         eprintln!("all read through {} after {:?}", reader.name, started.elapsed());
     }
-    // With at most five members, the new member owns every record and receives it by hand-off.
+    // With at most five members, the new member owns every record and receives it by handoff.
     eventually("zeta holds every record", async || {
         let rows = local_records(&zeta).await;
         let live = rows.iter().filter(|row| row.kind == DhtKind::Register).count();

@@ -70,7 +70,7 @@ async fn a_member_with_the_only_copy_of_data_cannot_leave_unless_forced() {
 }
 
 #[tokio::test]
-async fn leave_on_terminate_leaves_only_if_the_handover_succeeds() {
+async fn leave_on_terminate_leaves_only_if_the_handoff_succeeds() {
     let env = TestEnv::new();
     let [mut ada] = env.overlay(["ada"]).await;
     let flags = ["--leave-on-terminate"];

@@ -207,21 +207,21 @@ impl Client {
     }
 
     /// Makes the daemon hand over its data to other members, leave the overlay and exit; the daemon replies before it exits.
-    /// Dropping the future cancels the hand-over.
+    /// Dropping the future cancels the handoff.
     ///
     /// # Errors
-    /// `refused` or `timeout` if the hand-over fails; the daemon then stays a member.
+    /// `refused` or `timeout` if the handoff fails; the daemon then stays a member.
     pub async fn leave(&self, request: crate::LeaveRequest) -> Result<crate::LeaveReply, Failure> {
-        // The client's timeout can be very long, because the daemon itself ends a hand-over that makes no progress.
-        const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
-        self.post(paths::LEAVE, &request, HAND_OVER_TIMEOUT).await
+        // The client's timeout can be very long, because the daemon itself ends a handoff that makes no progress.
+        const HANDOFF_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+        self.post(paths::LEAVE, &request, HANDOFF_TIMEOUT).await
     }
 
     /// Returns how many writes and records the daemon must still hand over before it can leave.
     ///
     /// # Errors
     /// A transport error.
-    pub async fn hand_over(&self) -> Result<crate::HandOver, Failure> {
+    pub async fn pending_handoff(&self) -> Result<crate::PendingHandoff, Failure> {
         self.get(paths::LEAVE, self.timeout).await
     }
 

@@ -2,7 +2,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
 use crate::{process, progress};
-use chinwag_api::{Client, Exit, Failure, HandOver, Kind, LeaveReply, LeaveRequest, human};
+use chinwag_api::{Client, Exit, Failure, Kind, LeaveReply, LeaveRequest, PendingHandoff, human};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
 use std::convert::Infallible;
@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// has invited stay. To come back it needs a new invite. For a pause, however long, use `chinwag stop`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LeaveArgs {
-    /// Leave even if the hand-over fails, or no other member is online
+    /// Leave even if the handoff fails, or no other member is online
     #[arg(long)]
     force: bool,
 }
@@ -26,7 +26,7 @@ pub(crate) struct LeaveArgs {
 impl LeaveArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        if client.hand_over().await?.is_last_admin {
+        if client.pending_handoff().await?.is_last_admin {
             context.out.message(
                 "! This is the last admin. After it has left, only the root code can make another member an admin.",
             )?;
@@ -57,14 +57,14 @@ impl LeaveArgs {
 async fn show_progress(client: &Client, bar: &ProgressBar) -> Infallible {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if let Ok(HandOver { writes, records, .. }) = client.hand_over().await {
-            bar.set_message(format!("handing over {}", format_hand_over_counts(writes, records)));
+        if let Ok(PendingHandoff { writes, records, .. }) = client.pending_handoff().await {
+            bar.set_message(format!("handing over {}", format_handoff_counts(writes, records)));
             bar.tick();
         }
     }
 }
 
-fn format_hand_over_counts(writes: u64, records: u64) -> String {
+fn format_handoff_counts(writes: u64, records: u64) -> String {
     format!("{} and {}", text::count(writes, "write"), text::count(records, "DHT record"))
 }
 
@@ -74,7 +74,7 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
     if reply.lost_writes + reply.lost_records > 0 {
         context.out.note(&format!(
             "! Not handed over: {}.",
-            format_hand_over_counts(reply.lost_writes, reply.lost_records)
+            format_handoff_counts(reply.lost_writes, reply.lost_records)
         ))?;
     }
     if !reply.confirmed {

@@ -79,7 +79,7 @@ fn fingerprint(replica: &mut Replica) -> Digest {
         &symbols.map(|s| (s.sum.to_le_bytes(), s.check.to_le_bytes(), s.count)).collect::<Vec<_>>(),
     ));
     let keys: Vec<Key> = replica.store().range(..).map(|(key, _)| key.clone()).collect();
-    record(encode(&replica.slice_of(&keys, 3_000)));
+    record(encode(&replica.slice_for_keys(&keys, 3_000)));
     for key in &keys {
         record(
             format!("{:?} {:?} {:?}", replica.get(key), replica.kinds(key), leases_of(replica, key)).into(),

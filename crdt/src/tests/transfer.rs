@@ -365,7 +365,7 @@ fn transfer_slices_of_any_size_contain_each_cell_part_exactly_once() {
         assert_eq!(received, all);
         assert!(slices > 1);
     }
-    let (two, left) = a.slice_of(&[key("large"), key("key/001"), key("none")], 300);
+    let (two, left) = a.slice_for_keys(&[key("large"), key("key/001"), key("none")], 300);
     assert_eq!(
         (two.cells.len(), left),
         (2, vec![key("large")]),
@@ -383,7 +383,7 @@ fn a_transfer_replayed_after_a_lost_log_row_does_not_extend_the_clock() {
     world.deliver(&second, 1);
     world.write(0, set("other", "x")).unwrap();
     let context = world.replicas[0].transfer_context();
-    let (slice, _) = world.replicas[0].slice_of([&key("other")], 10_000);
+    let (slice, _) = world.replicas[0].slice_for_keys([&key("other")], 10_000);
     let rows = |damaged: bool| {
         let second = if damaged { Row::Lost } else { Row::Bundle(Arc::new(second.clone().into())) };
         [
@@ -426,7 +426,7 @@ fn a_transfer_repairs_a_damaged_cell_without_restoring_an_overwritten_value() {
     let overwritten = write(&mut b, set("lost", "z"));
     take(&mut again, &overwritten);
     again.begin_transfer(a.transfer_context());
-    again.join(&a.slice_of(&[key("lost")], usize::MAX).0);
+    again.join(&a.slice_for_keys(&[key("lost")], usize::MAX).0);
     again.complete_transfer();
     assert!(again.is_intact());
     assert_eq!((again.digest(), again.pending_removals()), (b.digest(), 0));
@@ -515,7 +515,7 @@ fn sketches_find_exactly_the_differing_cells() {
     assert_eq!(named, ["k007", "new"].map(key).into());
     assert_eq!(a.keys_of(&[1].into()), (BTreeSet::new(), false), "an unknown id");
     let keys: BTreeSet<Key> = mine.into_iter().chain(named).collect();
-    b.join(&a.slice_of(&keys, usize::MAX).0);
+    b.join(&a.slice_for_keys(&keys, usize::MAX).0);
     b.complete_transfer();
     assert_eq!(b.get(&key("own")).unwrap(), reads(&b)[&key("own")]);
     // The sender's later write arrives as an entry for a cell that already contains it.

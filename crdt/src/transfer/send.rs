@@ -90,7 +90,7 @@ impl Replica {
     }
 
     /// The cells of these keys that fit `bytes_max`, in ascending order, and the keys that didn't fit.
-    pub fn slice_of<'a>(
+    pub fn slice_for_keys<'a>(
         &self,
         keys: impl IntoIterator<Item = &'a Key>,
         bytes_max: usize,

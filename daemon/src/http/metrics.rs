@@ -150,7 +150,7 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
     gauge("dht_records", "DHT records stored on this node", stats.dht.records);
     gauge(
         "dht_handing_off_records",
-        "DHT records waiting for hand-off to other owners",
+        "DHT records waiting for handoff to other owners",
         stats.dht.handing_off,
     );
     let gossip = node.gossip();

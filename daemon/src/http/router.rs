@@ -62,7 +62,7 @@ fn member_routes() -> Router<Api> {
         .route(paths::INIT, post(async |d: Daemon, b: Body| json(overlay::init(&d, parse(&b)?).await)))
         .route(paths::INVITE, post(async |d: Daemon, b: Body| json(invite::invite(&d, parse(&b)?).await)))
         .route(paths::JOIN, post(async |d: Daemon, b: Body| json(join::join(&d, parse(&b)?).await)))
-        .route(paths::LEAVE, get(async |d: Daemon| json(leave::pending_hand_over(&d).await)).post(leave))
+        .route(paths::LEAVE, get(async |d: Daemon| json(leave::pending_handoff(&d).await)).post(leave))
         .route(paths::GRANTS, get(async |d: Daemon| json(grants::list(&d).await)))
         .route(paths::GRANTS, post(async |d: Daemon, b: Body| json(grants::grant(&d, parse(&b)?).await)))
         .route(paths::EVICT, post(async |d: Daemon, b: Body| json(evict::evict(&d, parse(&b)?).await)))

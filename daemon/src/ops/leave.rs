@@ -1,18 +1,18 @@
 //! Leaves an overlay permanently, after handing over the data that only this node has.
 
 use crate::engine::State;
-use chinwag_api::{Failure, HandOver, Kind, LeaveReply};
+use chinwag_api::{Failure, Kind, LeaveReply, PendingHandoff};
 use chinwag_base::{OverlayName, Role};
 use chinwag_node::{Input, LeaveError, Left, Node, Reply, SoleCopies};
 use chinwag_os::clock;
 use std::time::Duration;
 
-const FORCE_HINT: &str = "to leave without a hand-over: chinwag leave --force";
+const FORCE_HINT: &str = "to leave without a handoff: chinwag leave --force";
 
 /// Hands over the data that only this node has, and leaves the overlay, within `timeout` if given. On success the driver stops.
 ///
 /// # Errors
-/// If the daemon has no overlay, or the hand-over fails without `force`. The daemon then keeps running.
+/// If the daemon has no overlay, or the handoff fails without `force`. The daemon then keeps running.
 pub(crate) async fn leave(
     state: &State,
     force: bool,
@@ -46,14 +46,14 @@ pub(crate) async fn leave(
 }
 
 /// Counts the writes and records that a leave would have to hand over.
-pub(crate) async fn pending_hand_over(state: &State) -> Result<HandOver, Failure> {
+pub(crate) async fn pending_handoff(state: &State) -> Result<PendingHandoff, Failure> {
     let count = |node: &Node, _: &_, now| {
         let membership = node.membership();
         let admins: Vec<_> =
             membership.members(now).filter(|m| m.role == Role::Admin).map(|m| m.id).collect();
         let is_last_admin = admins == [membership.me()] && membership.records().count() > 1;
         let SoleCopies { writes, records } = node.sole_copies();
-        HandOver { writes, records, is_last_admin }
+        PendingHandoff { writes, records, is_last_admin }
     };
     Ok(state.engine().await?.query(count).await?)
 }
@@ -82,7 +82,7 @@ fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
             sole_copies,
         ),
         LeaveError::Timeout(sole_copies) => {
-            refused(Kind::Timeout, "the hand-over has not finished in time", sole_copies)
+            refused(Kind::Timeout, "the handoff has not finished in time", sole_copies)
         }
         LeaveError::Unconfirmed => Failure::new(Kind::Timeout, "no member has confirmed the leave")
             .because(

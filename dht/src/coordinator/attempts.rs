@@ -95,7 +95,7 @@ impl Attempts {
     }
 
     /// Marks the owners whose answer differs from the merged record.
-    pub(super) fn mark_stale(&mut self, merged: &ReportedCopy) {
+    pub(super) fn mark_stale_owners(&mut self, merged: &ReportedCopy) {
         for entry in &mut self.entries {
             if entry.trace.rank < self.owners
                 && entry.reported_copy.as_ref().is_some_and(|reported_copy| reported_copy != merged)

@@ -323,7 +323,7 @@ impl Operation {
             record.content = Content::Cell(Cell::new());
             self.bytes = 0;
         }
-        self.mark_stale();
+        self.mark_stale_owners();
         Reply { result, trace: self.attempts.trace().cloned().collect(), unasked }
     }
 
@@ -344,15 +344,15 @@ impl Operation {
         unasked.into_iter().collect()
     }
 
-    fn mark_stale(&mut self) {
+    fn mark_stale_owners(&mut self) {
         if let RoundKind::Get { found: Some(found), .. } = &self.work {
-            self.attempts.mark_stale(&ReportedCopy::of(found));
+            self.attempts.mark_stale_owners(&ReportedCopy::of(found));
         }
     }
 
     /// Returns the merged record of a get and the owners that lack it; `None` if no owner needs a repair.
     pub(super) fn into_read_repair(mut self) -> Option<(Record, Vec<NodeId>)> {
-        self.mark_stale();
+        self.mark_stale_owners();
         let RoundKind::Get { found: Some(record), .. } = self.work else { return None };
         let stale = self.attempts.trace().filter(|attempt| attempt.status == AttemptStatus::Stale);
         let stale: Vec<NodeId> = stale.map(|attempt| attempt.node).collect();

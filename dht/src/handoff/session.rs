@@ -1,4 +1,4 @@
-//! The hand-off to one owner: offers its records page by page, and sends the ones that it reports missing.
+//! The handoff to one owner: offers its records page by page, and sends the ones that it reports missing.
 
 use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
@@ -7,7 +7,7 @@ use crate::members::Members;
 use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId};
 use crate::owner::Store;
 use crate::record::Record;
-use chinwag_base::limits::{HAND_OFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
+use chinwag_base::limits::{HANDOFF_RECORDS_MAX, OFFER_RECORDS_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -138,7 +138,7 @@ impl Session {
 
     /// Sends missing records, a few at a time.
     fn send_missing(&mut self, cx: &mut Context, store: &Store) {
-        while self.in_flight() < HAND_OFF_RECORDS_MAX
+        while self.in_flight() < HANDOFF_RECORDS_MAX
             && cx.can_load()
             && let Some(id) = self.missing.pop_front()
         {
@@ -148,7 +148,7 @@ impl Session {
                 Some(record) => self.send_record(cx, store, id, record),
                 None => {
                     self.loading.insert(id);
-                    cx.load(id, LoadPurpose::HandOff { to: self.peer });
+                    cx.load(id, LoadPurpose::Handoff { to: self.peer });
                 }
             }
         }

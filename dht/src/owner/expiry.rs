@@ -1,7 +1,7 @@
 //! Hiding and deleting expired records, and deleting tombstones.
 //!
 //! A wall clock may be wrong, so it only *hides* an expired record, which is shown again if the clock is set back. The record
-//! is deleted once it is hidden and its ttl has passed in this node's [`Uptime`]. A hand-off passes on the remaining ttl.
+//! is deleted once it is hidden and its ttl has passed in this node's [`Uptime`]. A handoff passes on the remaining ttl.
 //!
 //! A tombstone must outlive every outdated copy, also one on a member that is off for months. A member is *in sync* when a
 //! comparison shows that it holds the same shared records as this node, and no strays. A tombstone is kept until every

@@ -156,7 +156,7 @@ struct Row {
 #[derive(Debug, Clone, Default)]
 pub struct Store {
     limits: StoreLimits,
-    /// Indexed by id and not by key, because hand-off iterates in this order.
+    /// Indexed by id and not by key, because handoff iterates in this order.
     rows: BTreeMap<Id, Row>,
     /// Changes waiting for the disk or being written.
     staged: BTreeMap<Id, Change>,

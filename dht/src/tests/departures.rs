@@ -14,7 +14,7 @@ fn put_many(world: &mut World, n: u8, count: usize) -> Vec<String> {
 
 fn leave_and_hand_off(world: &mut World, n: u8) {
     world.set_leaving(n, true);
-    world.run_until(ms(30_000), "the hand-off", |world| world.dht(n).sole_copies() == 0);
+    world.run_until(ms(30_000), "the handoff", |world| world.dht(n).sole_copies() == 0);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn a_leaving_member_keeps_the_only_copy_of_a_record_that_the_next_owner_refuses(
     assert_eq!(world.dht(1).sole_copies(), 3);
     assert_eq!(world.execute_op(2, get("key/0")).0.unasked, [node(1)]);
     world.disk(2).full = false;
-    world.run_until(ms(60_000), "the hand-off", |world| world.dht(1).sole_copies() == 0);
+    world.run_until(ms(60_000), "the handoff", |world| world.dht(1).sole_copies() == 0);
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn uptime_across_restarts_counts_towards_a_records_ttl() {
 }
 
 #[test]
-fn a_hand_off_preserves_the_remaining_ttl_despite_clock_skew() {
+fn a_handoff_preserves_the_remaining_ttl_despite_clock_skew() {
     let mut world = world_of(1);
     put_cell_and_blob_with_ttl(&mut world, DAY_MS);
     world.run(ms(10 * HOUR_MS));

@@ -2,7 +2,7 @@
 
 mod departures;
 mod expiry;
-mod hand_off;
+mod handoff;
 mod operations;
 mod permissions;
 mod random_faults;

@@ -79,7 +79,7 @@ fn run_random_scenario(seed: u64) -> (usize, usize) {
     }
     for n in world.running_nodes() {
         assert_eq!(world.dht(n).open_requests(), 0, "seed {seed}: {n} has open requests");
-        assert_eq!(world.dht(n).pending_hand_offs(), 0, "seed {seed}: {n} still hands off");
+        assert_eq!(world.dht(n).pending_handoffs(), 0, "seed {seed}: {n} still hands off");
     }
     (total, crashes)
 }

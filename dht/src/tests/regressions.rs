@@ -93,7 +93,7 @@ fn puts_of_one_key_are_refused_once_too_many_wait_for_a_slow_disk() {
 }
 
 #[test]
-fn a_hand_off_from_a_reader_is_refused() {
+fn a_handoff_from_a_reader_is_refused() {
     // The reader's member record hasn't arrived, so its role is known only from admission.
     let mut dht = dht(false);
     let record = Record::cell("k".parse().unwrap(), testing::put(2, 1, "by a reader"), NOW);

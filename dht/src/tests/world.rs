@@ -1,7 +1,7 @@
 //! Several nodes, the messages between them, and their disks, in virtual time.
 
 use crate::testing::{NOW, OVERLAY, node, signer};
-use crate::{Ages, Body, LoadId, Message, Record, RecordKey, Reply, RequestId};
+use crate::{Ages, IndexedContent, LoadId, Message, Record, RecordKey, Reply, RequestId};
 use crate::{
     BatchId, Change, Config, Dht, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output, RecordOp,
 };
@@ -292,7 +292,7 @@ impl chinwag_world::World for World {
                 for (id, change) in changes {
                     match change {
                         Change::Write { entry, blob } => {
-                            let is_blob = matches!(entry.body, Body::Blob { .. });
+                            let is_blob = matches!(entry.body, IndexedContent::Blob { .. });
                             disk.index.insert(id, (*entry).clone());
                             disk.blobs.extend(blob.map(|bytes| (id, bytes)));
                             assert!(!is_blob || disk.blobs.contains_key(&id), "a blob without bytes");

@@ -125,7 +125,7 @@ fn answer_with_cells(
     keys.retain(|key| !replica.is_damaged(key));
     let (named, all_found) = replica.keys_of(ids);
     keys.extend(named);
-    let (slice, left) = replica.slice_of(&keys, slice_bytes_max(cx));
+    let (slice, left) = replica.slice_for_keys(&keys, slice_bytes_max(cx));
     Ok(Message::Slice { number, slice, left: left.into_iter().collect(), stale: !all_found })
 }
 

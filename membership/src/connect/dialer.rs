@@ -220,7 +220,7 @@ impl Dialer {
         }
         let is_relay = cx.connections().is_needed_as_relay(&peer, |id| view.is_online(id));
         let failures = if is_relay { 0 } else { self.failures(&peer) };
-        let is_unlikely = self.is_long_absent(cx, view, &peer) || view.access().own_eviction().is_some();
+        let is_unlikely = self.is_long_absent(cx, view, &peer) || view.access().own_removal().is_some();
         let longest = if is_unlikely { BACKOFF_ABSENT_MAX } else { BACKOFF_MAX };
         let wait = (BACKOFF_MIN * (1 << failures.min(10))).min(longest);
         let due = cx.random_deadline(wait.mul_f64(0.75), wait.mul_f64(1.25));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// This node's attempt to leave, and the leaves of peers that aren't stored on disk yet.
 #[derive(Debug, Default)]
-pub(crate) struct Leaves {
+pub(crate) struct PendingLeaves {
     own: Option<LeaveAttempt>,
     /// For each leaving member: the serial number of the first snapshot that contains its leave, and the leave.
     unstored: BTreeMap<NodeId, (u64, Arc<AccessChange>)>,
@@ -32,7 +32,7 @@ struct LeaveAttempt {
 }
 
 /// Our own leave.
-impl Leaves {
+impl PendingLeaves {
     /// Begins or cancels an attempt to leave.
     pub(crate) fn set_leaving(&mut self, cx: &mut Context, is_leaving: bool) {
         self.own =
@@ -70,7 +70,7 @@ impl Leaves {
 }
 
 /// Leaves of peers.
-impl Leaves {
+impl PendingLeaves {
     pub(crate) fn on_leaving(&self, cx: &mut Context, from: NodeId, nonce: u64) {
         cx.send(from, Lane::Bulk, Message::LeavingAck { nonce, is_leaving: self.own.is_some() });
     }

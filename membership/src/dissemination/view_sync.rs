@@ -6,7 +6,7 @@
 
 use crate::context::{Context, Effect};
 use crate::event::Event;
-use crate::message::{Hello, MemberVersion, Message, Parts, Summary, Update};
+use crate::message::{Hello, MemberVersion, Message, Summary, Update, ViewParts};
 use crate::timers::Timer;
 use crate::view::version::State;
 use crate::view::{View, merge, part_of};
@@ -233,7 +233,13 @@ impl ViewSync {
 
     /// Sends the records that the peer lacks in these parts (id-prefix ranges) of the view. Returns the peer's versions that
     /// our view must merge.
-    pub(crate) fn on_parts(&self, cx: &mut Context, view: &View, from: NodeId, parts: Parts) -> Vec<Update> {
+    pub(crate) fn on_parts(
+        &self,
+        cx: &mut Context,
+        view: &View,
+        from: NodeId,
+        parts: ViewParts,
+    ) -> Vec<Update> {
         let mut theirs = parts.members;
         // A correct peer sends the members sorted and without duplicates, but any order is tolerated.
         theirs.sort_by_key(|their| their.id);
@@ -274,17 +280,17 @@ fn send_summary(cx: &mut Context, view: &View, to: NodeId) {
 
 /// Sends the member versions of these parts of the view, with as many whole parts per frame as fit.
 fn send_parts(cx: &mut Context, to: NodeId, bits: u8, parts: BTreeMap<u16, Vec<MemberVersion>>) {
-    let empty = || Parts { bits, parts: Vec::new(), members: Vec::new() };
+    let empty = || ViewParts { bits, parts: Vec::new(), members: Vec::new() };
     let mut frame = empty();
     for (part, members) in parts.into_iter().filter(|(_, members)| members.len() <= UPDATES_PER_FRAME_MAX) {
         if frame.members.len() + members.len() > UPDATES_PER_FRAME_MAX && !frame.parts.is_empty() {
-            cx.send(to, Lane::Bulk, Message::Parts(std::mem::replace(&mut frame, empty())));
+            cx.send(to, Lane::Bulk, Message::ViewParts(std::mem::replace(&mut frame, empty())));
         }
         frame.parts.push(part);
         frame.members.extend(members);
     }
     if !frame.parts.is_empty() {
-        cx.send(to, Lane::Bulk, Message::Parts(frame));
+        cx.send(to, Lane::Bulk, Message::ViewParts(frame));
     }
 }
 

@@ -196,7 +196,7 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
         Message::Want(vec![id; 300]),
         Message::Hello(Hello { record, digest, access_list: digest, newcomer: true }),
         Message::Summary(Summary { bits: 3, parts: vec![u64::MAX; 8], access_list: digest }),
-        Message::Parts(Parts {
+        Message::ViewParts(ViewParts {
             bits: 10,
             parts: vec![1_000; 300],
             members: vec![MemberVersion { id, version }; 300],
@@ -321,7 +321,7 @@ fn any_message() -> impl Strategy<Value = Message> {
             prop::collection::vec(any::<u16>(), 0..3),
             prop::collection::vec((any_id(), any_version()), 0..9)
         )
-            .prop_map(|(bits, parts, members)| Message::Parts(Parts {
+            .prop_map(|(bits, parts, members)| Message::ViewParts(ViewParts {
                 bits,
                 parts,
                 members: members.into_iter().map(|(id, version)| MemberVersion { id, version }).collect(),

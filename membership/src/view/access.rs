@@ -44,7 +44,7 @@ impl Access {
     }
 
     /// The eviction or the leave of this node, if it is removed.
-    pub(crate) fn own_eviction(&self) -> Option<&Removal> {
+    pub(crate) fn own_removal(&self) -> Option<&Removal> {
         self.list.grant(&self.issued).err()
     }
 
@@ -77,12 +77,12 @@ pub(crate) fn merge(
     on_new: impl FnOnce(&mut Context, &[Arc<AccessChange>]),
 ) -> Option<Vec<Arc<AccessChange>>> {
     let access = view.access_mut();
-    let was_removed = access.own_eviction().is_some();
+    let was_removed = access.own_removal().is_some();
     let new = access.list.merge(cx.config().overlay, changes.iter().cloned()).ok()?;
     if !new.is_empty() {
         access.digest = access.list.digest();
         on_new(cx, &new);
-        if !was_removed && access.own_eviction().is_some() {
+        if !was_removed && access.own_removal().is_some() {
             report_removal(cx, view.access(), view.own_record());
         }
         review_members(cx, view, |_, _| true, true);
@@ -159,7 +159,7 @@ fn report_removal(cx: &mut Context, access: &Access, record: &Record) {
         // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it can't know
         // whether they are still members.
         Err(Exclusion::Removed(_))
-            if id != cx.me() && access.own_eviction().is_some() && access.list.eviction(&id).is_none() =>
+            if id != cx.me() && access.own_removal().is_some() && access.list.eviction(&id).is_none() =>
         {
             return;
         }

@@ -1,4 +1,4 @@
-//! Leaving permanently: the hand-over, and the reasons to refuse it.
+//! Leaving permanently: the handoff, and the reasons to refuse it.
 
 use super::*;
 use crate::{LeaveError, Left, SoleCopies};
@@ -108,7 +108,7 @@ fn the_last_two_members_never_both_leave() {
 }
 
 #[test]
-fn a_hand_over_to_a_silent_peer_ends_at_its_deadline_or_when_cancelled() {
+fn a_handoff_to_a_silent_peer_ends_at_its_deadline_or_when_cancelled() {
     let (mut world, a, b) = pair();
     world.links.clear();
     world.hosts.stop(world.hosts.host_of(&b).unwrap());

@@ -8,7 +8,7 @@ use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failur
 use chinwag_base::WallTime;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_crdt::KeyContent;
-use chinwag_dht::{Body, Id, IndexEntry, RecordKey};
+use chinwag_dht::{Id, IndexEntry, IndexedContent, RecordKey};
 use chinwag_node::Node;
 
 /// Returns one page of the local records, in the order of their ids.
@@ -41,8 +41,8 @@ fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit
 
 fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRow {
     let (kind, bytes) = match &entry.body {
-        Body::Blob { len } => (DhtKind::Blob, *len as usize),
-        Body::Cell(cell) => {
+        IndexedContent::Blob { len } => (DhtKind::Blob, *len as usize),
+        IndexedContent::Cell(cell) => {
             let kind = match cell.read() {
                 None => DhtKind::Tombstone,
                 Some(KeyContent::Register { .. }) => DhtKind::Register,

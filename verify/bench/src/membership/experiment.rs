@@ -21,14 +21,14 @@ const JITTER_MS: u64 = 2_000;
 /// Observation time after a detected crash or after the stalls, to include late false deaths.
 const OBSERVATION_TIME: Duration = Duration::from_secs(10);
 /// Time limit for correct beliefs after a partition.
-const HEAL_MAX: Duration = Duration::from_secs(60);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Share of members that stall.
 const STALLING_SHARE: f64 = 0.05;
 /// Time between two stalls of a member, in milliseconds.
 const STALL_GAP_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
 
 /// Number of members that are also timed alone.
-const REPLAYED_MEMBERS: usize = 8;
+const MEMBERS_TIMED_ALONE: usize = 8;
 
 /// A fault scenario that is applied to an overlay, with its parameters.
 #[derive(Debug, Clone, Copy)]
@@ -84,7 +84,7 @@ pub fn run(
         return vec![measure_join(setting.nodes, limit, overlay)];
     }
     if let Experiment::Steady { .. } = experiment {
-        let every = setting.nodes.div_ceil(REPLAYED_MEMBERS);
+        let every = setting.nodes.div_ceil(MEMBERS_TIMED_ALONE);
         overlay.record_inputs_of(&(0..setting.nodes).step_by(every).collect::<Vec<_>>());
     }
     let is_grown = start_members_and_settle(setting.nodes, settle, &mut rng, overlay);
@@ -358,9 +358,9 @@ fn measure_partition(boundary: usize, lasts: Duration, overlay: &mut dyn Overlay
     let wrong_before = overlay.ledger().wrong_belief_count();
     let healed = overlay.now();
     overlay.heal();
-    let is_right = run_until(overlay, HEAL_MAX, |ledger| ledger.alive_pairs() == survivor_pairs(ledger));
+    let is_right = run_until(overlay, HEAL_TIMEOUT, |ledger| ledger.alive_pairs() == survivor_pairs(ledger));
     let took = (overlay.now() - healed).as_secs_f64();
-    overlay.run((healed + HEAL_MAX).saturating_sub(overlay.now()));
+    overlay.run((healed + HEAL_TIMEOUT).saturating_sub(overlay.now()));
     let wrong = overlay.ledger().wrong_belief_count();
     Run {
         spreads: vec![

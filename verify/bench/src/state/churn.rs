@@ -3,7 +3,7 @@
 //! Like `tests/overlay/faults/soak.rs`, which runs for ten minutes, but with a number of keys, the daemon's default
 //! settings, and keys with a limited lifetime.
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::open::directory_bytes;
 use crate::cost;
 use crate::http::Connections;
@@ -98,7 +98,7 @@ async fn measure(options: &Options) -> Result<ExperimentResults> {
     ensure!(check["healthy"] == true, "the daemon's store is not sound: {check}");
     let status: Value = serde_json::from_slice(&connections.get(paths::STATUS).await?)?;
     ensure!(status["keys"] == options.live.min(options.keys), "not so many keys: {status}");
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     column.one("keys_per_s", options.keys as f64 / took.as_secs_f64());
     column.one("took_s", took.as_secs_f64());
     add_growth_figures(&mut column, "resident", samples.iter().map(|size| size.resident_mib).collect());
@@ -129,7 +129,7 @@ async fn write(connections: &Connections, request: &WriteRequest) -> Result<()> 
 
 /// Adds the first, the highest and the last sample, and the ratio of the highest in the last quarter to the highest in
 /// the second.
-fn add_growth_figures(column: &mut Column, what: &str, samples: Vec<f64>) {
+fn add_growth_figures(column: &mut SystemFigures, what: &str, samples: Vec<f64>) {
     let highest = |of: &[f64]| of.iter().copied().fold(0.0, f64::max);
     let (quarter, end) = (samples.len() / 4, samples.len());
     let growth = highest(&samples[end - quarter..]) / highest(&samples[quarter..2 * quarter]);
@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn growth_ratio_ignores_the_initial_fill() {
         let ratio = |samples: Vec<f64>| {
-            let mut column = Column::default();
+            let mut column = SystemFigures::default();
             add_growth_figures(&mut column, "disk", samples);
             let mut sheet =
                 ExperimentResults { columns: vec![("chinwag", column)], ..ExperimentResults::default() };

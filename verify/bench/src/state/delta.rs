@@ -5,7 +5,7 @@
 //! entries and collecting them, but not applying them.
 
 use super::chitchat::{ON_REQUEST_INTERVAL, Pair};
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::workload::{self, Workload};
 use super::world::{NetworkAndDiskModel, World, phantoms};
 use super::{CLOCK_EXCHANGE_TIME, us};
@@ -123,10 +123,10 @@ pub(super) fn push_to_second_replica(world: &mut World, entries: &[Arc<chinwag_c
     Ok(())
 }
 
-fn measure_chinwag(options: &Options) -> Result<Column> {
+fn measure_chinwag(options: &Options) -> Result<SystemFigures> {
     let mut workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let mut world = synchronised_pair(&mut workload, Config::default(), true)?;
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     for &differ in &options.differ {
         let (mut compute, mut bytes, mut over, mut apply, mut codec) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -158,9 +158,9 @@ fn measure_chinwag(options: &Options) -> Result<Column> {
     Ok(column)
 }
 
-fn measure_chitchat(options: &Options) -> Result<Column> {
+fn measure_chitchat(options: &Options) -> Result<SystemFigures> {
     let workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     for &differ in &options.differ {
         let mut pair = Pair::new(ON_REQUEST_INTERVAL, 1_000..50_000, 1)?;
         let step = (workload.keys() / differ.max(1)).max(1);

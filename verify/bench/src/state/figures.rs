@@ -17,15 +17,15 @@ pub enum Figure {
 
 /// The figures (named measurements) of one system: a column of the printed table.
 #[derive(Debug, Clone, Default)]
-pub struct Column {
+pub struct SystemFigures {
     figures: Vec<(String, Figure)>,
     skipped: Option<String>,
 }
 
-impl Column {
+impl SystemFigures {
     /// A system that wasn't measured, with the reason.
     pub fn skipped(why: impl Into<String>) -> Self {
-        Column { skipped: Some(why.into()), ..Column::default() }
+        SystemFigures { skipped: Some(why.into()), ..SystemFigures::default() }
     }
 
     /// Adds a single figure.
@@ -111,7 +111,7 @@ pub struct ExperimentResults {
     /// Parameters of the run, for people and for repeating it.
     pub details: Vec<(&'static str, Value)>,
     /// Each system's name and figures, chinwag first.
-    pub columns: Vec<(&'static str, Column)>,
+    pub columns: Vec<(&'static str, SystemFigures)>,
     /// The targets for chinwag.
     pub targets: Vec<Target>,
 }
@@ -202,10 +202,10 @@ mod tests {
 
     #[test]
     fn targets_are_checked_against_chinwags_figures_and_shown_in_the_table() {
-        let mut ours = Column::default();
+        let mut ours = SystemFigures::default();
         ours.spread("compute_us", vec![10.0, 20.0, 30.0]);
         ours.one("joins_per_s", 5.0);
-        let mut theirs = Column::default();
+        let mut theirs = SystemFigures::default();
         theirs.one("compute_us", 900.5);
         let mut sheet = ExperimentResults {
             columns: vec![("chinwag", ours), ("peer", theirs)],
@@ -222,7 +222,7 @@ mod tests {
         let table = sheet.table();
         assert!(table.contains("<= 20: met, p99 <= 20: MISSED") && table.contains("900"), "{table}");
         assert_eq!(sheet.systems()["peer"]["compute_us"], 900.5);
-        sheet.columns.push(("other", Column::skipped("it is not installed")));
+        sheet.columns.push(("other", SystemFigures::skipped("it is not installed")));
         assert!(sheet.table().contains("other: skipped, it is not installed"));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::CLOCK_EXCHANGE_TIME;
 use super::chitchat::{ON_REQUEST_INTERVAL, Pair};
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::workload::{self, Workload};
 use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Result, ensure};
@@ -35,13 +35,13 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
         details: vec![("writers", json!(options.writers))],
         ..ExperimentResults::default()
     };
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     for writers in &options.writers {
         measure_chinwag(*writers, &mut column)?;
     }
     sheet.columns.push(("chinwag", column));
     if options.chitchat {
-        let mut column = Column::default();
+        let mut column = SystemFigures::default();
         for writers in &options.writers {
             measure_chitchat(*writers, &mut column)?;
         }
@@ -53,7 +53,7 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
     Ok(sheet)
 }
 
-fn measure_chinwag(writers: usize, column: &mut Column) -> Result<()> {
+fn measure_chinwag(writers: usize, column: &mut SystemFigures) -> Result<()> {
     let entries = Workload::new(writers, writers, VALUE_BYTES).write(0..writers)?;
     let rows: Vec<_> =
         (1..).zip(entries.into_iter().map(|entry| Row::Bundle(std::sync::Arc::new(entry.into())))).collect();
@@ -79,7 +79,7 @@ fn measure_chinwag(writers: usize, column: &mut Column) -> Result<()> {
     Ok(())
 }
 
-fn measure_chitchat(writers: usize, column: &mut Column) -> Result<()> {
+fn measure_chitchat(writers: usize, column: &mut SystemFigures) -> Result<()> {
     let workload = Workload::new(writers, writers, VALUE_BYTES);
     let mut pair = Pair::new(ON_REQUEST_INTERVAL, 1_000..50_000, 1)?;
     pair.fill(0, &workload, VALUE_BYTES, &[]);

@@ -4,7 +4,7 @@
 //! It is driven like in its own `net` module: frames to a peer arrive in order, and closed connections are reported. As
 //! in its own simulator, and as for chinwag here, each link has a constant latency.
 
-use super::figures::Column;
+use super::figures::SystemFigures;
 use super::spread::{DELIVERY_TIMEOUT, Options, Spread, VALUE_BYTES, WRITE_GAP};
 use crate::membership::network::Network;
 use anyhow::{Result, ensure};
@@ -165,7 +165,7 @@ impl World {
 ///
 /// # Errors
 /// If the members don't converge.
-pub fn column(options: &Options) -> Result<Column> {
+pub fn column(options: &Options) -> Result<SystemFigures> {
     let mut world = World::new();
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     for number in 0..options.nodes {

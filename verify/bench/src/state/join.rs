@@ -1,7 +1,7 @@
 //! A newcomer receives the whole state.
 
 use super::chitchat::Pair;
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::workload::{self, Workload};
 use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Context as _, Result, ensure};
@@ -46,7 +46,7 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
         ],
         ..ExperimentResults::default()
     };
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     for (prefix, in_log) in [("", false), ("by_log_", true)] {
         measure_chinwag(options, in_log, prefix, &mut column)?;
     }
@@ -59,7 +59,7 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
 }
 
 /// The sender has the state as cells without a log, or the complete log.
-fn measure_chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut Column) -> Result<()> {
+fn measure_chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut SystemFigures) -> Result<()> {
     let mut workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
     let base = workload.write(0..workload.keys())?;
     let ideal: usize = base.iter().map(|entry| workload::ideal_bytes(entry)).sum();
@@ -109,7 +109,7 @@ fn measure_chinwag(options: &Options, in_log: bool, prefix: &str, column: &mut C
     Ok(())
 }
 
-fn measure_chitchat(options: &Options) -> Result<Column> {
+fn measure_chitchat(options: &Options) -> Result<SystemFigures> {
     /// chitchat's default gossip interval.
     const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
     let workload = Workload::new(options.writers, options.writers * options.keys, options.value_bytes);
@@ -132,7 +132,7 @@ fn measure_chitchat(options: &Options) -> Result<Column> {
         bytes.push(tally.bytes() as f64);
         messages.push(tally.sent.values().map(|(messages, _)| *messages as f64).sum());
     }
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     column.spread("took_virtual_s", took);
     column.spread("work_of_both_s", work);
     column.spread("sent_bytes", bytes);

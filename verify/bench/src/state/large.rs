@@ -4,7 +4,7 @@
 //! over and over during each large request. Its longest read is the time for which that task was held, plus the time of a
 //! read and of the scheduler, which `idle` shows.
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use crate::http::Connections;
 use crate::processes::Binaries;
 use crate::scratch::{self, Store};
@@ -53,7 +53,7 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
     Ok(sheet)
 }
 
-async fn measure(options: &Options) -> Result<Column> {
+async fn measure(options: &Options) -> Result<SystemFigures> {
     let dir = scratch::directory(options.store, options.dir.as_deref())?;
     let mut daemon =
         Standalone::start(&Binaries::find(options.bin_dir.as_deref())?, &dir.path().join("data"), &[])?;
@@ -87,7 +87,7 @@ async fn measure(options: &Options) -> Result<Column> {
         note("read_set", longest_read_ms(api, api.get("/v1/cells/set")).await?);
         note("delete_set", longest_read_ms(api, delete("set")).await?);
     }
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     delays.into_iter().for_each(|(name, delays)| column.spread(format!("{name}_ms"), delays));
     Ok(column)
 }

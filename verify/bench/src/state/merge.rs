@@ -9,7 +9,7 @@
 //! `crdts_with_digest` also computes one hash per join, the least that a digest of the state costs. It still has no sketch
 //! and no log.
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::workload::{self, WALL_MS, Workload, as_value};
 use crate::cost;
 use anyhow::{Result, ensure};
@@ -122,8 +122,8 @@ impl Writer {
     }
 }
 
-fn measure_chinwag(options: &Options) -> Result<Column> {
-    let mut column = Column::default();
+fn measure_chinwag(options: &Options) -> Result<SystemFigures> {
+    let mut column = SystemFigures::default();
     let (mut registers, mut sets) = (Vec::new(), Vec::new());
     for run in 0..options.runs {
         let mut workload = Workload::new(16, options.elements, options.value_bytes);
@@ -153,7 +153,7 @@ fn measure_chinwag(options: &Options) -> Result<Column> {
     Ok(column)
 }
 
-fn merge_sets(options: &Options, column: &mut Column) -> Result<()> {
+fn merge_sets(options: &Options, column: &mut SystemFigures) -> Result<()> {
     let key: Key = "app/large-set".parse()?;
     let mut writer = Writer { me: workload::replica(1, 1), counter: 0 };
     let base: Vec<Arc<Bundle>> =
@@ -222,9 +222,9 @@ fn apply_all<T: CmRDT>(state: &mut T, ops: Vec<T::Op>, hashed: Option<usize>) ->
     seconds
 }
 
-fn measure_crdts_crate(options: &Options, with_digest: bool) -> Result<Column> {
+fn measure_crdts_crate(options: &Options, with_digest: bool) -> Result<SystemFigures> {
     type Registers = Map<String, MVReg<String, ReplicaId>, ReplicaId>;
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     // As in chinwag: the key and the value, each with its length, and the dot.
     let hashed =
         with_digest.then(|| workload::key_name(16, 0).len() + options.value_bytes + 16 + size_of::<Dot>());

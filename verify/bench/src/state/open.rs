@@ -4,7 +4,7 @@
 //! Only the process is killed, not the machine: for all systems, the files are in the page cache. SQLite runs in this
 //! process; `kill -9` would leave its files as they are, so a copy of them is opened.
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use crate::cost;
 use crate::etcd::{self, Etcd};
 use crate::http::Connections;
@@ -105,7 +105,7 @@ async fn measure(options: &Options) -> Result<ExperimentResults> {
         let etcd = if etcd::is_installed() {
             measure_etcd(options, &at("etcd")?).await?
         } else {
-            Column::skipped(etcd::NOT_INSTALLED)
+            SystemFigures::skipped(etcd::NOT_INSTALLED)
         };
         sheet.columns.push(("etcd", etcd));
     }
@@ -124,8 +124,8 @@ struct OpenTimes {
 }
 
 impl OpenTimes {
-    fn into_column(self, fill: Duration, disk: u64, resident: Option<u64>) -> Column {
-        let mut column = Column::default();
+    fn into_column(self, fill: Duration, disk: u64, resident: Option<u64>) -> SystemFigures {
+        let mut column = SystemFigures::default();
         column.spread("reads_answered_after_ms", self.reads);
         column.spread("members_answered_after_ms", self.members);
         column.spread("processor_time_until_then_ms", self.processor);
@@ -156,7 +156,7 @@ where
     }
 }
 
-async fn measure_chinwag(options: &Options, data: &Path) -> Result<Column> {
+async fn measure_chinwag(options: &Options, data: &Path) -> Result<SystemFigures> {
     note(&format!("chinwag takes {} keys ...", options.keys));
     let binaries = Binaries::find(options.bin_dir.as_deref())?;
     let mut daemon = Standalone::start(&binaries, data, &[])?;
@@ -233,7 +233,7 @@ async fn await_peer(daemon: &Connections) -> Result<()> {
     retry_until_answered(Instant::now(), is_in_sync).await.map(drop)
 }
 
-async fn measure_etcd(options: &Options, data: &Path) -> Result<Column> {
+async fn measure_etcd(options: &Options, data: &Path) -> Result<SystemFigures> {
     note(&format!("etcd takes {} keys ...", options.keys));
     let mut server = Etcd::start(data)?;
     server.ready().await?;
@@ -260,7 +260,7 @@ async fn measure_etcd(options: &Options, data: &Path) -> Result<Column> {
     Ok(opened.into_column(filled, directory_bytes(data)?, Some(resident)))
 }
 
-fn measure_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<Column> {
+fn measure_sqlite(options: &Options, dir: &Path, copy: &Path) -> Result<SystemFigures> {
     note(&format!("SQLite takes {} keys ...", options.keys));
     let mut db = sqlite::open(dir)?;
     let begun = Instant::now();

@@ -3,7 +3,7 @@
 
 use super::CLOCK_EXCHANGE_TIME;
 use super::delta::{push_to_second_replica, synchronised_pair};
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::workload::{self, Workload};
 use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Context as _, Result};
@@ -47,7 +47,7 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
         ],
         ..ExperimentResults::default()
     };
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     for (name, in_log) in [("by_log", true), ("by_cells", false)] {
         measure_two_replicas(options, in_log, name, &mut column)?;
     }
@@ -74,7 +74,12 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
 
 /// Two replicas in contact, one of which has more writes. They reconcile with log entries, or by state transfer if there
 /// is no log.
-fn measure_two_replicas(options: &Options, in_log: bool, name: &str, column: &mut Column) -> Result<()> {
+fn measure_two_replicas(
+    options: &Options,
+    in_log: bool,
+    name: &str,
+    column: &mut SystemFigures,
+) -> Result<()> {
     let writers = 16;
     let mut workload = Workload::new(writers, options.cells, options.value_bytes);
     let log_bytes_max = if in_log { usize::MAX } else { 0 };
@@ -103,7 +108,7 @@ fn measure_two_replicas(options: &Options, in_log: bool, name: &str, column: &mu
 }
 
 /// An overlay is split in half, both sides write, and the partition is repaired.
-fn measure_partition_repair(options: &Options, column: &mut Column) -> Result<()> {
+fn measure_partition_repair(options: &Options, column: &mut SystemFigures) -> Result<()> {
     let mut world = World::new(Config::default(), NetworkAndDiskModel::default(), 1);
     for number in 0..options.nodes {
         world.add(workload::replica(number, 1), Recovered::default());

@@ -4,7 +4,7 @@
 //! In a round each member starts one exchange. Members start their rounds at different times, and the interval varies
 //! by a fifth, so rounds are measured as time in units of [`Config::round`].
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::spread::connect;
 use super::workload;
 use super::world::{NetworkAndDiskModel, World};
@@ -42,7 +42,7 @@ pub struct Options {
 /// If no write is delivered.
 pub fn run(options: &Options) -> Result<ExperimentResults> {
     let config = Config::default();
-    let mut column = Column::default();
+    let mut column = SystemFigures::default();
     let mut runs = Runs::default();
     for seed in 1..=options.seeds {
         note(&format!("overlay {seed} of {} ...", options.seeds));

@@ -4,7 +4,7 @@
 //! random others, about as many as membership keeps. Each link has a constant latency. Disks take no time, so that only
 //! the network is measured. The first writes form the tree and aren't counted.
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use super::iroh;
 use super::workload;
 use super::world::{NetworkAndDiskModel, World};
@@ -92,8 +92,8 @@ impl Spread {
     }
 
     /// The figures of `writes` writes, some of which may not have been delivered.
-    pub(super) fn column(self, writes: usize) -> Column {
-        let mut column = Column::default();
+    pub(super) fn column(self, writes: usize) -> SystemFigures {
+        let mut column = SystemFigures::default();
         column.one("delivered_ratio", self.all.len() as f64 / writes as f64);
         column.spread("half_have_it_ms", self.half);
         column.spread("all_have_it_ms", self.all);
@@ -121,7 +121,7 @@ pub(super) fn connect(world: &mut World, nodes: usize, seed: u64) {
     }
 }
 
-fn measure_chinwag(options: &Options) -> Result<Column> {
+fn measure_chinwag(options: &Options) -> Result<SystemFigures> {
     let rules = NetworkAndDiskModel {
         latency_us: 10_000..50_000,
         links: true,

@@ -4,7 +4,7 @@
 //! use persistent connections to another process. The systems take turns, so that other disk activity affects all of
 //! them.
 
-use super::figures::{Bound, Column, ExperimentResults, Statistic};
+use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
 use crate::disk::{AppendFile, BareRedb};
 use crate::http::Connections;
 use crate::load::{self, Outcome, Plan};
@@ -199,7 +199,7 @@ async fn measure(options: &Options) -> Result<ExperimentResults> {
         }
     }
     if options.others && !etcd::is_installed() {
-        sheet.columns.push(("etcd", Column::skipped(etcd::NOT_INSTALLED)));
+        sheet.columns.push(("etcd", SystemFigures::skipped(etcd::NOT_INSTALLED)));
     }
     Ok(sheet)
 }
@@ -274,12 +274,12 @@ fn sheet(options: &Options, turns: &[Turn], fsyncs_per_commit: Result<f64>) -> E
     let figures = |turn: &Turn| turn.sum.as_ref().map(Outcome::figures);
     let bare = turns.iter().find(|turn| turn.system.name() == "file").and_then(figures);
     let (fsyncs_per_s, fsync_us) = bare.map_or((0.0, 0.0), |bare| (bare.per_second, bare.latency.p50_us));
-    let mut columns: Vec<(&'static str, Column)> = Vec::new();
+    let mut columns: Vec<(&'static str, SystemFigures)> = Vec::new();
     let mut targets = Vec::new();
     for turn in turns {
         let (Some(figures), name) = (figures(turn), turn.system.name()) else { continue };
         if columns.iter().all(|(known, _)| *known != name) {
-            columns.push((name, Column::default()));
+            columns.push((name, SystemFigures::default()));
         }
         let Some((_, column)) = columns.iter_mut().find(|(known, _)| *known == name) else { continue };
         let clients = turn.clients;

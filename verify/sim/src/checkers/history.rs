@@ -134,7 +134,7 @@ pub(crate) fn delete_change(was: &[&str]) -> ChangeKind {
     ChangeKind::Deleted { kind: Kind::Register, was: values(was), survives: false }
 }
 
-pub(crate) fn add_change(v: &str) -> ChangeKind {
+pub(crate) fn element_added(v: &str) -> ChangeKind {
     ChangeKind::Added { element: value(v) }
 }
 

@@ -198,7 +198,7 @@ mod tests {
     fn removed_element_history() -> Vec<Fact> {
         vec![
             write_requested(1, 0, [add("set/a", "x")]),
-            change_applied(0, "set/a", add_change("x"), true),
+            change_applied(0, "set/a", element_added("x"), true),
             write_acknowledged(1),
             write_requested(2, 0, [remove("set/a", "x")]),
             change_applied(0, "set/a", remove_change("x"), true),
@@ -233,11 +233,17 @@ mod tests {
         // Another host may still add a value whose removal it hasn't seen, and the same value under another key is
         // unrelated.
         assert_eq!(
-            violations_after(removed_element_history(), [change_applied(1, "set/a", add_change("x"), false)]),
+            violations_after(
+                removed_element_history(),
+                [change_applied(1, "set/a", element_added("x"), false)]
+            ),
             NONE
         );
         assert_eq!(
-            violations_after(removed_element_history(), [change_applied(0, "set/b", add_change("x"), false)]),
+            violations_after(
+                removed_element_history(),
+                [change_applied(0, "set/b", element_added("x"), false)]
+            ),
             NONE
         );
     }
@@ -245,8 +251,11 @@ mod tests {
     #[test]
     fn a_reappearing_removed_value_is_a_violation() {
         assert_eq!(
-            violations_after(removed_element_history(), [change_applied(0, "set/a", add_change("x"), false)])
-                .len(),
+            violations_after(
+                removed_element_history(),
+                [change_applied(0, "set/a", element_added("x"), false)]
+            )
+            .len(),
             1
         );
         assert_eq!(
@@ -271,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_removed_value_may_reappear_after_disk_damage_but_not_after_a_restart() {
-        let again = || change_applied(0, "set/a", add_change("x"), false);
+        let again = || change_applied(0, "set/a", element_added("x"), false);
         assert_eq!(
             violations_after(removed_element_history(), [host_killed(0), host_started(0), again()]).len(),
             1

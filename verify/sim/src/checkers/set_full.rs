@@ -187,7 +187,7 @@ mod tests {
         let none: [String; 0] = [];
         assert_eq!(violations(vec![], elements(&["acked", "other"])), none);
         assert_eq!(violations(vec![], elements(&["acked", "open", "other", "removed"])), none);
-        let seen = || vec![change_applied(1, "set/a", add_change("open"), false)];
+        let seen = || vec![change_applied(1, "set/a", element_added("open"), false)];
         assert_eq!(violations(seen(), elements(&["acked", "open", "other"])), none);
     }
 
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_missing_observed_element_is_a_violation() {
-        let seen = vec![change_applied(1, "set/a", add_change("open"), false)];
+        let seen = vec![change_applied(1, "set/a", element_added("open"), false)];
         assert_eq!(violations(seen, elements(&["acked", "other"])).len(), 1);
         let seen = vec![key_read(1, "set/a", elements(&["acked", "open", "other"])), host_killed(1)];
         assert_eq!(violations(seen, elements(&["acked", "other"])).len(), 1);

@@ -7,7 +7,7 @@
 use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
-use chinwag_dht::{Body, Change, Id, IndexEntry};
+use chinwag_dht::{Change, Id, IndexEntry, IndexedContent};
 use chinwag_gossip::MemoryStore;
 use chinwag_membership::StoredMembers;
 use rand::RngExt;
@@ -147,7 +147,7 @@ impl Disk {
         let blobs = &mut self.blobs;
         self.records.retain(|id, entry| {
             let stays = !rng.random_bool(0.125);
-            if !stays && matches!(entry.body, Body::Blob { .. }) {
+            if !stays && matches!(entry.body, IndexedContent::Blob { .. }) {
                 blobs.remove(id);
             }
             stays

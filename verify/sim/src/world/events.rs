@@ -168,7 +168,7 @@ impl World {
             E::Repaired { .. } => "records_repaired",
             E::Irreparable { .. } => "records_irreparable",
             E::ReadRepaired { .. } => "reads_repaired",
-            E::HandedOff { .. } => "hand_offs",
+            E::HandedOff { .. } => "handoffs",
             E::Dropped { .. } => "records_dropped",
             E::Expired { .. } => "records_expired",
         });

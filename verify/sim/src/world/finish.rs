@@ -185,7 +185,7 @@ impl World {
     fn is_handed_over(&self) -> bool {
         self.running_hosts().iter().all(|host| {
             self.node(*host)
-                .is_none_or(|node| node.dht().pending_hand_offs() == 0 && node.dht().open_requests() == 0)
+                .is_none_or(|node| node.dht().pending_handoffs() == 0 && node.dht().open_requests() == 0)
         })
     }
 
@@ -220,7 +220,8 @@ impl World {
     /// Whether the node stores any content under `key`, even content that reads hide. In a run with a hostile writer
     /// only a lease counts, because that writer can send a cell with a value but without its lease.
     fn stores(&self, host: Host, key: &Key) -> bool {
-        let cells = self.node(host).map(|node| node.gossip().replica().slice_of([key], usize::MAX).0.cells);
+        let cells =
+            self.node(host).map(|node| node.gossip().replica().slice_for_keys([key], usize::MAX).0.cells);
         let counts = |part: &Part| matches!(part, Part::Lease { .. }) || !self.plan.has_hostile_writer();
         cells.into_iter().flatten().any(|(_, parts)| parts.iter().any(counts))
     }

@@ -111,7 +111,7 @@ fn records_refused_by_a_full_owner_are_handed_over_later() {
     world.restart(2);
     world.run(ms(5_000));
     assert!(!world.holders(&cell("k")).contains(&2), "its disk is full");
-    let pending = |world: &World| [1, 3].map(|n| world.dht(n).pending_hand_offs());
+    let pending = |world: &World| [1, 3].map(|n| world.dht(n).pending_handoffs());
     assert_eq!(pending(&world), [1, 1], "it is not forgotten");
     let offers = world.sent["offer"];
     world.run(ms(20_000));
@@ -123,7 +123,7 @@ fn records_refused_by_a_full_owner_are_handed_over_later() {
 }
 
 #[test]
-fn a_refused_record_does_not_block_the_hand_off_of_other_records() {
+fn a_refused_record_does_not_block_the_handoff_of_other_records() {
     let hourly = std::time::Duration::from_secs(3_600);
     let mut world = World::new(3, Config { compare_every: hourly, ..Config::default() }, 1);
     world.kill(2);
