@@ -1,9 +1,8 @@
 //! Members connect over TCP and QUIC, and over IPv4 and IPv6.
 
 use crate::support::settings::has_ipv6;
-use crate::support::{TIMEOUT, TestEnv, register, set, wait_converged};
+use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_base::Address;
-use std::time::Duration;
 
 /// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out local discovery.
 async fn check_pair(listen: &str) {
@@ -63,10 +62,15 @@ async fn restart_reuses_the_previous_port() {
     env.init("alpha", "home").await;
     let mut alpha = env.start_with("alpha", &[], &[]).await;
     let port = |status: chinwag_api::Status| status.addresses[0].socket.port();
-    let first = port(alpha.status().await);
-    assert_ne!(first, 0);
-    alpha.terminate();
-    tokio::time::timeout(TIMEOUT + Duration::from_secs(1), alpha.wait_exit()).await.unwrap();
-    alpha.restart().await;
-    assert_eq!(port(alpha.status().await), first);
+    // A daemon of a parallel test may take the port during the restart.
+    eventually("a restart keeps the port", async || {
+        let before = port(alpha.status().await);
+        assert_ne!(before, 0);
+        alpha.terminate();
+        alpha.wait_exit().await;
+        alpha.restart().await;
+        let after = port(alpha.status().await);
+        ensure(after == before, || format!("{before}, then {after}"))
+    })
+    .await;
 }

@@ -261,8 +261,12 @@ async fn unusable_invite_file_is_reported_once_per_change() {
     warned(1, "the invite is to another overlay of that name").await;
     write("cw2home-OOPS");
     warned(2, "mistyped or cut short").await;
-    let status = yankee.status().await;
-    assert_eq!((status.members.alive, status.healthy), (1, false), "{status:?}");
+    let status = eventually("the invite is a problem", async || {
+        let status = yankee.status().await;
+        ensure(!status.healthy, || format!("{status:?}")).map(|()| status)
+    })
+    .await;
+    assert_eq!(status.members.alive, 1, "{status:?}");
     assert!(status.problems[0].message.contains("the invite in /"), "{status:?}");
     write(&yankee.invite().await);
     eventually("a valid invite clears the problem", async || {

@@ -81,10 +81,8 @@ async fn daemon_as_pid_1_reaps_orphans_and_forwards_signals() {
     .unwrap();
     let ended = eventually("it ends", async || first.0.try_wait().unwrap().ok_or("it runs".to_owned())).await;
     assert_eq!(ended.code(), Some(0));
-    assert_eq!(
-        alpha.events("member.stopped").iter().filter(|event| event.field("name") == "first").count(),
-        1
-    );
+    let stopped = alpha.wait_for_events("member.stopped", 1).await;
+    assert_eq!(stopped.iter().map(|event| event.field("name")).collect::<Vec<_>>(), ["first"]);
 }
 
 #[tokio::test]
@@ -100,7 +98,8 @@ async fn sudo_reaches_the_calling_users_daemon() {
     std::fs::set_permissions(env.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     // Another user may be unable to read the build directory.
     let program = env.path().join("chinwagd");
-    std::fs::copy(env!("CARGO_BIN_EXE_chinwagd"), &program).unwrap();
+    // Another process copies it: a child that a parallel test forks would inherit the open file, which then can't be run.
+    assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_chinwagd")).arg(&program).status().unwrap().success());
     let mut command = Command::new(program);
     command.env_clear().env("HOME", &home).args(["--name", "theirs"]).uid(USER).gid(USER);
     let daemon =

@@ -58,7 +58,8 @@ async fn data_dir_restored_after_a_clock_jump_rejoins() {
     wait_converged(&[&alpha, &beta]).await;
     beta.write_everywhere(vec![set("back", "yes")]).await;
     assert_eq!(alpha.get("back").await, Ok(register("yes")));
-    assert!(!beta.events("self.outdated").is_empty() && beta.events("self.conflict").is_empty());
+    beta.wait_for_events("self.outdated", 1).await;
+    assert!(beta.events("self.conflict").is_empty());
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use crate::support::machine::MachineLock;
 use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
+use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, wait_converged};
 use chinwag_api::client::file;
 use chinwag_api::{
     BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse,
@@ -67,6 +67,9 @@ fn peak_memory_bytes(pid: u32) -> u64 {
 async fn record_put_on_one_member_is_readable_on_all() {
     let env = TestEnv::new();
     let daemons = env.overlay(["alpha", "beta", "gamma"]).await;
+    for daemon in &daemons {
+        daemon.wait_connected().await;
+    }
     for writer in &daemons {
         let key = format!("from/{}", writer.name);
         put(writer, &key, "hello").await;
@@ -98,11 +101,17 @@ async fn record_put_on_one_member_is_readable_on_all() {
     assert_eq!(ranks, [0, 1, 2]);
     let output = env.run("-n alpha dht ls app/").await.exits(0);
     assert!(output.out.lines().nth(1).unwrap().ends_with("app/config"), "{output:?}");
-    let output = env.run("-n alpha status").await.exits(0);
-    assert!(output.out.contains("dht      3 members can own records · 5 records here"), "{output:?}");
+    // A put returns after a majority, which needn't include alpha.
+    eventually("alpha stores all records", async || {
+        let output = env.run("-n alpha status").await.exits(0);
+        ensure(output.out.contains("dht      3 members can own records · 5 records here"), || {
+            output.out.clone()
+        })
+    })
+    .await;
 
     // A deleted record is absent on every member.
-    env.run("-n gamma dht del app/config").await.exits(0);
+    env.run("-n gamma dht del app/config --w 3").await.exits(0);
     for daemon in &daemons {
         assert_eq!(get(daemon, "app/config").await, Err(Kind::NoSuchKey), "{}", daemon.name);
     }
@@ -206,7 +215,8 @@ async fn file_is_readable_after_an_owner_is_killed() {
         env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
     let bytes = random_bytes(len, 1);
     let started = Instant::now();
-    let options = DhtBlobQuery { expires_ms: Some(3_600_000), ..DhtBlobQuery::default() };
+    let timeout_ms = Some(TIMEOUT.as_millis() as u64);
+    let options = DhtBlobQuery { expires_ms: Some(3_600_000), timeout_ms, ..DhtBlobQuery::default() };
     let added = file::add(&alpha.client, &mut bytes.as_slice(), &options, |_| {}).await.unwrap();
     eprintln!("{len} bytes in after {:?}, {} chunks", started.elapsed(), added.chunks);
     assert_eq!(added.bytes, len as u64);
@@ -214,7 +224,7 @@ async fn file_is_readable_after_an_owner_is_killed() {
     beta.kill_9();
     let out = env.path().join("out");
     let started = Instant::now();
-    let line = format!("-n epsilon dht cat {} -O {}", added.hash, out.display());
+    let line = format!("-n epsilon dht cat {} -O {} --timeout 30s", added.hash, out.display());
     env.run(&line).await.exits(0);
     eprintln!("out after {:?}, an owner killed in between", started.elapsed());
     assert!(std::fs::read(&out).unwrap() == bytes, "the same bytes");

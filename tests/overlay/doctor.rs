@@ -37,16 +37,17 @@ async fn healthy_daemon_has_no_problems() {
     let [_alpha, beta] = env.overlay(["alpha", "beta"]).await;
     let found = eventually("the two are connected", async || {
         let found = parse_report(env.run("-n alpha doctor --json").await);
-        ensure(finding_for(&found, "members").status == CheckStatus::Good, || format!("{found:#?}"))?;
+        let is_good =
+            |check| found.findings.iter().any(|f| f.check == check && f.status == CheckStatus::Good);
+        ensure(["members", "udp", "clock"].into_iter().all(is_good), || format!("{found:#?}"))?;
         Ok(found)
     })
     .await;
     assert_eq!(problems(&found), Vec::<&Finding>::new());
     assert_eq!(
-        (found.name.as_deref(), found.data),
-        (Some("alpha"), env.data_dir("alpha").canonicalize().unwrap())
+        (found.name.as_deref(), &found.data),
+        (Some("alpha"), &env.data_dir("alpha").canonicalize().unwrap())
     );
-    let found = parse_report(env.run("-n alpha doctor --json").await);
     for check in ["runtime", "daemon", "version", "data", "store", "key", "grant", "root", "listen", "clock"]
     {
         assert_eq!(finding_for(&found, check).status, CheckStatus::Good, "{:?}", finding_for(&found, check));

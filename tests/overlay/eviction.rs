@@ -1,7 +1,7 @@
 //! Evicting members, including a stolen machine and the only admin.
 
-use crate::support::{TestEnv, del, ensure, eventually, register, set, wait_converged};
-use chinwag_api::{EvictRequest, JoinRequest, Kind};
+use crate::support::{Daemon, TestEnv, del, ensure, eventually, register, set, wait_converged};
+use chinwag_api::{EvictRequest, JoinRequest, Kind, MemberState};
 use chinwag_daemon::config::{InviteSource, parse_invite};
 use chinwag_daemon::{Config, Op, Wait};
 use std::fs;
@@ -9,6 +9,17 @@ use std::time::Duration;
 
 fn evict_request(member: &str) -> EvictRequest {
     EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
+}
+
+/// Waits until `daemon` has the grant of the member `name`, and its eviction if `is_evicted`. Equal digests show neither.
+async fn wait_for_grant(daemon: &Daemon, name: &str, is_evicted: bool) {
+    eventually(&format!("{} has the grant of {name}", daemon.name), async || {
+        let grants = daemon.client.grants().await.map_err(|error| error.to_string())?.grants;
+        let is_there =
+            grants.iter().any(|row| row.name == name && row.evicted_unix_ms.is_some() == is_evicted);
+        ensure(is_there, || format!("{grants:?}"))
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -20,6 +31,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     alpha.write_everywhere(vec![set("greeting", "hello")]).await;
     delta.terminate();
     delta.wait_exit().await;
+    alpha.wait_for_state("delta", MemberState::Stopped).await;
 
     assert_eq!(beta.client.evict(&evict_request("gamma")).await.unwrap_err().kind, Kind::NotAdmin);
     let output = env.run("-n alpha evict gamma").await.exits(4);
@@ -30,6 +42,11 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
 
     // The evicted daemon reports why. A restart, an old invite or a copy of its files doesn't restore access.
     let assert_evicted = async |name: &str| {
+        eventually(&format!("{name} learns of the eviction"), async || {
+            let output = env.run(&format!("-n {name} status")).await;
+            ensure(output.out.contains("this node was evicted from home"), || output.out.clone())
+        })
+        .await;
         let output = env.run(&format!("-n {name} set stolen yes")).await.exits(4);
         output.assert_stderr("this node was evicted from home").assert_stderr("join again with a new key");
         for daemon in [&alpha, &beta, &epsilon] {
@@ -37,11 +54,6 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
             assert_eq!(daemon.get("stolen").await.unwrap_err().kind, Kind::NoSuchKey);
         }
     };
-    eventually("gamma learns of the eviction", async || {
-        let output = env.run("-n gamma status").await;
-        ensure(output.out.contains("this node was evicted from home"), || output.out.clone())
-    })
-    .await;
     assert_evicted("gamma").await;
     gamma.terminate();
     gamma.wait_exit().await;
@@ -63,13 +75,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     // A member that was offline learns of the eviction at its first contact.
     delta.restart().await;
     wait_converged(&[&alpha, &beta, &delta, &epsilon]).await;
-    eventually("delta learns of the eviction", async || {
-        let grants = delta.client.grants().await.unwrap().grants;
-        ensure(grants.iter().any(|row| row.name == "gamma" && row.evicted_unix_ms.is_some()), || {
-            format!("{grants:?}")
-        })
-    })
-    .await;
+    wait_for_grant(&delta, "gamma", true).await;
 }
 
 #[tokio::test]
@@ -118,6 +124,8 @@ async fn root_code_evicts_the_only_admin() {
     let (beta, gamma, delta) = (join("beta").await, join("gamma").await, join("delta").await);
     wait_converged(&[&alpha, &beta, &gamma, &delta]).await;
     alpha.client.evict(&evict_request("delta")).await.unwrap();
+    wait_for_grant(&beta, "gamma", false).await;
+    wait_for_grant(&beta, "delta", true).await;
     env.run("-n alpha root").await.exits(2).assert_stderr("is not on this machine");
 
     // Alpha is stolen. Beta has never been an admin.
@@ -305,6 +313,7 @@ async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
     wait_converged(&[&alpha, &beta, &gamma]).await;
     let readmit = vec![gamma.status().await.id];
     alpha.client.evict(&evict_request("gamma")).await.unwrap();
+    wait_for_grant(&beta, "gamma", true).await;
     alpha.client.evict(&evict_request("beta")).await.unwrap();
     eventually("beta learns of the eviction", async || {
         let read = beta.get("k").await;
@@ -317,6 +326,10 @@ async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
     beta.client.evict(&EvictRequest { root, readmit, ..evict_request("alpha") }).await.unwrap();
     wait_converged(&[&beta, &gamma]).await;
     beta.write_everywhere(vec![set("k", "v")]).await;
-    assert_eq!(gamma.get("k").await, Ok(register("v")));
+    eventually("gamma has its new grant and reads again", async || {
+        let read = gamma.get("k").await;
+        ensure(read == Ok(register("v")), || format!("{read:?}"))
+    })
+    .await;
     assert_eq!(gamma.write(vec![set("k", "w")]).await.unwrap_err().kind, Kind::ReadOnly);
 }

@@ -50,8 +50,11 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
     }
     eprintln!("gamma was down for everyone {:?} after kill -9", killed.elapsed());
     for daemon in [&alpha, &beta] {
-        let seen = daemon.member("gamma").await.unwrap();
-        assert_eq!((seen.state, seen.unverified), (MemberState::Down, false), "{seen:?}");
+        eventually("gamma is verified to be down", async || {
+            let seen = daemon.member("gamma").await.unwrap();
+            ensure(seen.state == MemberState::Down && !seen.unverified, || format!("{seen:?}"))
+        })
+        .await;
     }
     for name in ["alpha", "beta"] {
         let output = eventually("the cause is known", async || {
@@ -124,7 +127,7 @@ async fn paused_member_is_suspected_catches_up_and_suspects_no_peer() {
     assert_eq!((alpha.suspected(), beta.suspected()), (vec!["gamma".to_owned()], vec!["gamma".to_owned()]));
     let seen = alpha.member("gamma").await.unwrap();
     assert!(seen.incarnation > incarnation, "it has refuted: {seen:?}");
-    assert!(!gamma.events("self.stalled").is_empty(), "gamma logs its own stall");
+    gamma.wait_for_events("self.stalled", 1).await;
 }
 
 /// Kills a standalone daemon repeatedly at arbitrary moments, including during startup.
@@ -136,6 +139,7 @@ async fn kill_9_at_any_moment_loses_no_acknowledged_write() {
     let mut history = History::default();
     for round in 0..KILLS {
         let client = solo.client.clone();
+        let (answered, mut first_answer) = tokio::sync::watch::channel(());
         let writer = tokio::spawn(async move {
             let mut history = History::default();
             for n in 0u64.. {
@@ -147,12 +151,14 @@ async fn kill_9_at_any_moment_loses_no_acknowledged_write() {
                 };
                 history.record_increment("n", 1 << (n % 3), answer);
                 history.record_write("k", Some(&format!("{round}-{n}")), answer);
+                answered.send_replace(());
                 if answer == Answer::None {
                     break;
                 }
             }
             history
         });
+        first_answer.changed().await.unwrap();
         // Varies the time until the kill.
         tokio::time::sleep(Duration::from_millis(5 + round * round * 7 % 61)).await;
         solo.kill_9();

@@ -55,6 +55,12 @@ async fn partitioned_lab_marks_the_other_half_down_and_heals() {
         ensure(is_done, || format!("{writes:?}"))
     })
     .await;
+    // The history is sampled once a second, so it would miss a shorter state.
+    eventually("the history has the cut", async || {
+        let health_sequence = health_sequence(&history(&left[0]).await, "nas");
+        ensure(health_sequence.contains(&HealthKind::Down), || format!("{health_sequence:?}"))
+    })
+    .await;
     for daemon in &daemons {
         daemon.client.lab_cut(Vec::new()).await.unwrap();
     }
@@ -83,11 +89,11 @@ async fn a_request_to_cut_links_is_refused_outside_a_lab() {
 async fn health_history_is_served_incrementally_and_completed_minutes_survive_kill_9() {
     let env = TestEnv::new();
     let mut daemon = env.start("ada").await;
+    let before = history(&daemon).await;
     daemon.write(vec![set("greeting", &"é".repeat(100))]).await.unwrap();
     let written = daemon.client.writes(9).await.unwrap().writes;
     assert!(written[0].cut && written[0].key == "greeting" && written[0].after_ms.is_some(), "{written:?}");
 
-    let before = history(&daemon).await;
     let last = before.seconds.from_unix_s + before.seconds.writes.0.len() as u64 - 1;
     eventually("the client gets the seconds since", async || {
         match daemon.client.history(Some((last, before.rows_rev))).await.unwrap() {
@@ -126,6 +132,10 @@ async fn health_history_is_served_incrementally_and_completed_minutes_survive_ki
     daemon.kill_9();
     std::fs::write(&file, "damaged").unwrap();
     daemon.restart().await;
-    assert!(daemon.log().contains("history.unreadable"));
-    assert_eq!(std::fs::metadata(&file).unwrap().len(), first.len() as u64);
+    daemon.wait_for_events("history.unreadable", 1).await;
+    eventually("the file is replaced", async || {
+        let len = std::fs::metadata(&file).map_err(|error| error.to_string())?.len();
+        ensure(len == first.len() as u64, || format!("{len} bytes"))
+    })
+    .await;
 }

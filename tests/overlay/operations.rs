@@ -233,11 +233,9 @@ async fn compact_frees_the_space_of_deleted_keys() {
 async fn trace_follows_a_write_and_diff_lists_missing_keys() {
     let env = TestEnv::new();
     let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
-    // Alpha may so far know gamma only through beta.
-    eventually("alpha is connected to gamma", async || {
-        alpha.member("gamma").await.and_then(|gamma| gamma.via).ok_or_else(String::new)
-    })
-    .await;
+    for daemon in [&alpha, &beta, &gamma] {
+        daemon.wait_connected().await;
+    }
     alpha.write_everywhere(vec![set("greeting", "hello")]).await;
     for daemon in [&alpha, &beta, &gamma] {
         let trace = daemon.client.trace("greeting", &[]).await.unwrap();
@@ -296,7 +294,7 @@ async fn down_member_is_evicted_by_name() {
             ensure(daemon.member("gamma").await.is_none(), || format!("{} sees it", daemon.name))
         })
         .await;
-        assert_eq!(daemon.events("member.evicted")[0].field("by"), "alpha");
+        assert_eq!(daemon.wait_for_events("member.evicted", 1).await[0].field("by"), "alpha");
         // The log is truncated once the two remaining members agree.
         eventually("the log is truncated", async || {
             let compacted = daemon.client.compact().await.unwrap();

@@ -96,6 +96,7 @@ async fn eviction_of_a_stopped_member_survives_a_lost_store() {
     let env = TestEnv::new();
     let [mut ada, mut thief] = env.overlay(["ada", "thief"]).await;
     shut_down(&mut thief).await;
+    ada.wait_for_state("thief", MemberState::Stopped).await;
     shut_down(&mut ada).await;
     ada.restart().await;
     assert_eq!(ada.member("thief").await.unwrap().state, MemberState::Stopped);
@@ -164,7 +165,7 @@ async fn a_missing_members_file_fails_write_waits_and_a_damaged_file_fails_start
 
     std::fs::remove_file(&path).unwrap();
     ada.restart().await;
-    assert_eq!(ada.events("members.missing").len(), 1);
+    assert_eq!(ada.wait_for_events("members.missing", 1).await.len(), 1);
     env.run("-n ada set k v --wait all --timeout 1s").await.exits(1);
     env.run("-n ada dht get motto").await.exits(7).assert_stderr("doesn't know yet");
     env.run("-n ada invite").await.exits(4).assert_stderr("doesn't have the list of members");

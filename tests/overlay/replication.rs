@@ -101,8 +101,9 @@ async fn write_waits_for_the_requested_number_of_members() {
         .assert_stderr("nothing is written");
     assert_eq!(alpha.get("k").await, Ok(register("v")));
 
+    // The timeouts are long enough for the other running member to confirm.
     drop(gamma);
-    let output = env.run("-n alpha set k w --wait 3 --timeout 300ms").await.exits(1);
+    let output = env.run("-n alpha set k w --wait 3 --timeout 10s").await.exits(1);
     assert!(output.out.starts_with("k = \"w\" · on 2 of 3 members"), "{output:?}");
     output
         .assert_stderr("saved here, but on 2 of 3 members (gamma ")
@@ -114,7 +115,7 @@ async fn write_waits_for_the_requested_number_of_members() {
         |wait, ms| WriteRequest { ops: vec![set("k", "x").into()], wait: Some(wait), timeout_ms: Some(ms) };
     let reply = beta.client.write(&write(Wait::Majority, 30_000)).await.unwrap();
     assert!(reply.met && reply.holders >= 2 && reply.of == 3, "{reply:?}");
-    let reply = beta.client.write(&write(Wait::Members(3), 300)).await.unwrap();
+    let reply = beta.client.write(&write(Wait::Members(3), 10_000)).await.unwrap();
     assert!(!reply.met && reply.holders == 2, "{reply:?}");
 }
 

@@ -365,6 +365,7 @@ async fn api_answers_malformed_requests_with_structured_errors() {
 async fn metrics_are_valid_openmetrics_and_track_members() {
     let env = TestEnv::new();
     let [alpha, _beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
+    alpha.wait_connected().await;
     alpha.write_everywhere(vec![set("k", "v")]).await;
     let text = || {
         let reply = send_request(alpha.client.socket(), &get("/metrics"));

@@ -225,7 +225,10 @@ async fn on_member_hook_runs_for_each_member_event() {
     let wait_for_hook_log = async |lines: &str| {
         eventually(&format!("the hook has logged {lines:?}"), async || {
             let hook_log = std::fs::read_to_string(&hook_log).map_err(|e| e.to_string())?;
-            ensure(hook_log.starts_with(lines), || hook_log.clone())
+            // A slow restart is also reported as suspect and down.
+            let is_accusation = |line: &&str| line.contains("member.suspect") || line.contains("member.down");
+            let others: String = hook_log.split_inclusive('\n').filter(|line| !is_accusation(line)).collect();
+            ensure(others.starts_with(lines), || hook_log.clone())
         })
         .await;
     };

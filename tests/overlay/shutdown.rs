@@ -8,7 +8,7 @@ async fn assert_seen_stopped(name: &str, others: &[&Daemon]) {
     for daemon in others {
         daemon.wait_for_state(name, MemberState::Stopped).await;
         assert_eq!(daemon.suspected(), [""; 0], "{} suspects a member that stopped cleanly", daemon.name);
-        assert_eq!(daemon.events("member.stopped")[0].field("name"), name);
+        assert_eq!(daemon.wait_for_events("member.stopped", 1).await[0].field("name"), name);
     }
 }
 
@@ -72,14 +72,17 @@ async fn a_restart_keeps_flags_log_and_process() {
     let beta =
         env.start_with("beta", &["--tags", "role=db", "--listen", "127.0.0.1:0"], &["--init", "home"]).await;
     let before = beta.status().await;
+    let restarted = Instant::now();
     let output = env.run("restart").await.exits(0);
     assert!(output.out.starts_with("✓ beta has restarted after "), "{output:?}");
     let after = beta.status().await;
     assert_eq!((after.pid, &after.data, &after.overlay), (before.pid, &before.data, &before.overlay));
-    assert!(after.generation > before.generation && after.uptime_ms < output.took.as_millis() as u64 + 1_000);
+    assert!(
+        after.generation > before.generation && after.uptime_ms <= restarted.elapsed().as_millis() as u64 + 1
+    );
     let members = beta.client.members().await.unwrap().members;
     assert_eq!(members[0].tags["role"], "db");
-    assert_eq!(beta.events("daemon.started").len(), 2, "one log");
+    assert_eq!(beta.wait_for_events("daemon.started", 2).await.len(), 2, "one log");
 }
 
 #[tokio::test]

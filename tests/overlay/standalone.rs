@@ -71,9 +71,12 @@ async fn data_flag_selects_the_daemon_running_in_that_directory() {
 #[tokio::test]
 async fn a_daemon_is_found_again_after_its_runtime_directory_was_deleted() {
     let env = TestEnv::new();
-    let _solo = env.start("solo").await;
+    let solo = env.start("solo").await;
+    // A running daemon could create the directory again before the command looks.
+    solo.pause();
     std::fs::remove_dir_all(env.runtime()).unwrap();
     env.run("status").await.exits(3);
+    solo.resume();
     eventually("the daemon is found", async || {
         let output = env.run("status").await;
         ensure(output.code == 0, || format!("{output:?}"))

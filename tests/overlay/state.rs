@@ -1,14 +1,14 @@
 //! The replicated state as a client sees it: batches, conditional writes, read-your-writes tokens, export and import.
 
 use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, add, del, incr, register, rm, set, wait_converged};
+use crate::support::{TIMEOUT, TestEnv, add, del, incr, register, rm, set, wait_converged};
 use chinwag_api::client::Watch;
 use chinwag_api::{
     AppliedOp, CellQuery, Condition, KeysQuery, Kind, Operation, Outcome, Position, Token, WatchItem,
     WriteOp, WriteRequest,
 };
-use std::io::{Read as _, Write as _};
-use std::time::Duration;
+use std::process::Stdio;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 fn write_file(env: &TestEnv, name: &str, text: &str) {
     std::fs::write(env.path().join(name), text).unwrap();
@@ -491,13 +491,24 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     drop(beta);
 }
 
-/// Collects a watch's items until none arrives for 300 ms.
-async fn drain(watch: &mut Watch) -> Vec<WatchItem> {
+/// Returns the next `count` items of a watch.
+async fn take(watch: &mut Watch, count: usize) -> Vec<WatchItem> {
     let mut all = Vec::new();
-    while let Ok(item) = tokio::time::timeout(Duration::from_millis(300), watch.next()).await {
-        all.push(item.unwrap());
+    while all.len() < count {
+        let item = tokio::time::timeout(TIMEOUT, watch.next()).await;
+        all.push(item.unwrap_or_else(|_| panic!("only these of {count} items: {all:?}")).unwrap());
     }
     all
+}
+
+/// Reads lines until one contains `text`, and returns them all.
+async fn read_until(reader: &mut (impl AsyncBufRead + Unpin), text: &str) -> String {
+    let mut lines = String::new();
+    while !lines.contains(text) {
+        let read = tokio::time::timeout(TIMEOUT, reader.read_line(&mut lines)).await;
+        assert!(matches!(read, Ok(Ok(1..))), "{text:?} is missing from {lines:?}");
+    }
+    lines
 }
 
 /// The values that the changes in `items` have set, and the last position in the watch's stream.
@@ -524,7 +535,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     let mut alpha = env.start("alpha").await;
     let mut watch = alpha.client.watch(Some("w/*")).await.unwrap();
     alpha.write(vec![set("w/1", "a"), set("other", "x"), set("w/2", "b")]).await.unwrap();
-    let (values, position) = changes(&drain(&mut watch).await);
+    let (values, position) = changes(&take(&mut watch, 3).await);
     assert_eq!(values, ["a", "b"]);
     drop(watch);
     // Writes while no watch is open.
@@ -532,20 +543,20 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
         alpha.write(vec![set("w/1", &n.to_string()), set("other", "y")]).await.unwrap();
     }
     let mut watch = alpha.client.watch_after(Some("w/*"), position.as_ref()).await.unwrap();
-    let (values, last) = changes(&drain(&mut watch).await);
+    let (values, last) = changes(&take(&mut watch, 51).await);
     assert_eq!(values, (0..50).map(|n| n.to_string()).collect::<Vec<_>>());
     alpha.write(vec![set("w/1", "c")]).await.unwrap();
-    assert_eq!(changes(&drain(&mut watch).await).0, ["c"]);
+    assert_eq!(changes(&take(&mut watch, 1).await).0, ["c"]);
     // A browser sends the watch's resume position in `Last-Event-ID`.
     let socket = alpha.client.socket().to_owned();
     let id = last.clone().unwrap().0;
     let request = format!("GET /v1/watch?pattern=w%2F* HTTP/1.1\r\nhost: x\r\nlast-event-id: {id}\r\n\r\n");
-    let mut stream = std::os::unix::net::UnixStream::connect(&socket).unwrap();
-    stream.write_all(request.as_bytes()).unwrap();
-    stream.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
-    let mut response = Vec::new();
-    let _ = stream.read_to_end(&mut response);
-    let response = String::from_utf8_lossy(&response).into_owned();
+    let mut stream = tokio::net::UnixStream::connect(&socket).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut stream = BufReader::new(stream);
+    // A later change marks the end of the replayed ones.
+    alpha.write(vec![set("w/2", "b")]).await.unwrap();
+    let response = read_until(&mut stream, r#""key":"w/2""#).await;
     assert!(response.contains(r#""value":"c""#) && !response.contains(r#""value":"49""#), "{response}");
     assert!(response.contains("\nid: "), "{response}");
 
@@ -553,7 +564,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     alpha.kill_9();
     alpha.restart().await;
     let mut watch = alpha.client.watch_after(Some("w/*"), last.as_ref()).await.unwrap();
-    let items = drain(&mut watch).await;
+    let items = take(&mut watch, 4).await;
     let [WatchItem::Reset(reset), WatchItem::Cell(one), WatchItem::Cell(two), WatchItem::Ready(_)] =
         &items[..]
     else {
@@ -572,22 +583,23 @@ async fn watch_with_reconnect_survives_a_daemon_restart() {
     let env = TestEnv::new();
     let mut alpha = env.start("alpha").await;
     alpha.write(vec![set("before", "1")]).await.unwrap();
-    let watch = env.cli(["watch", "--reconnect", "--count", "2"]);
-    let (output, ()) = tokio::join!(watch, async {
-        // The text output doesn't signal when the watch is ready.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        alpha.write(vec![set("first", "2")]).await.unwrap();
-        // Lets the change reach the watch before the kill.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        alpha.kill_9();
-        alpha.restart().await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        alpha.write(vec![set("second", "3")]).await.unwrap();
-    });
-    let output = output.exits(0);
-    assert!(output.out.contains("set    first") && output.out.contains("set    second"), "{output:?}");
-    assert!(output.out.contains("now    before  \"1\"\n"), "{output:?}");
-    output.assert_stderr("the daemon stopped; waiting for it").assert_stderr("changes are missing: ");
+    // The text output doesn't signal when a watch is ready, unless it begins with a reset.
+    let mut watch = tokio::process::Command::from(env.chinwag());
+    watch.args(["watch", "--reconnect", "--count", "2", "--after", "0000000000000001.0"]);
+    let mut watch = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut out = BufReader::new(watch.stdout.take().unwrap());
+    read_until(&mut out, "now    before").await;
+    alpha.write(vec![set("first", "2")]).await.unwrap();
+    read_until(&mut out, "set    first").await;
+    alpha.kill_9();
+    alpha.restart().await;
+    assert!(read_until(&mut out, "now    first").await.contains("now    before  \"1\"\n"));
+    alpha.write(vec![set("second", "3")]).await.unwrap();
+    read_until(&mut out, "set    second").await;
+    let output = watch.wait_with_output().await.unwrap();
+    let err = String::from_utf8_lossy(&output.stderr);
+    let (_, after_stop) = err.split_once("the daemon stopped; waiting for it").expect(&err);
+    assert!(output.status.success() && after_stop.contains("changes are missing: "), "{output:?}");
 }
 
 #[tokio::test]
@@ -660,20 +672,15 @@ async fn key_listing_fills_each_page_even_if_few_keys_match() {
 /// As in `chinwag watch | head -1`, on a daemon whose keys don't change any more.
 #[tokio::test]
 async fn watch_exits_when_its_stdout_closes() {
-    use tokio::io::AsyncBufReadExt as _;
     let env = TestEnv::new();
     let _alpha = env.start("alpha").await;
     let mut watch = tokio::process::Command::from(env.chinwag());
-    let mut watch = watch
-        .args(["watch", "--json"])
-        .stdout(std::process::Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let mut lines = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
+    let mut watch =
+        watch.args(["watch", "--json"]).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     assert!(lines.next_line().await.unwrap().unwrap().contains("chinwag.ready/1"));
     drop(lines);
-    let ended = tokio::time::timeout(crate::support::TIMEOUT, watch.wait()).await;
+    let ended = tokio::time::timeout(TIMEOUT, watch.wait()).await;
     assert!(ended.expect("the watch ends").unwrap().success());
 }
 
@@ -685,11 +692,10 @@ async fn a_watch_reports_an_ephemeral_value_as_removed_while_its_writer_is_down(
     let [alpha, mut beta, _gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     let mut watch = alpha.client.watch_after(None, None).await.unwrap();
     assert!(matches!(watch.next().await.unwrap(), WatchItem::Ready(_)));
-    let mut next =
-        async || match tokio::time::timeout(crate::support::TIMEOUT, watch.next()).await.unwrap().unwrap() {
-            WatchItem::Change(change) => change.what,
-            other => panic!("{other:?}"),
-        };
+    let mut next = async || match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
+        WatchItem::Change(change) => change.what,
+        other => panic!("{other:?}"),
+    };
     env.run("-n beta set here yes --ephemeral").await.exits(0);
     assert_eq!(next().await, AppliedOp::Set { value: "yes".into() });
     beta.kill_9();

@@ -1,6 +1,6 @@
 //! How a daemon handles a damaged, lost or restored store.
 
-use crate::support::{CmdOutput, TestEnv, add, eventually, incr, register, rm, set, wait_converged};
+use crate::support::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use chinwag_api::{Content, Count};
 use std::path::Path;
 
@@ -123,9 +123,12 @@ async fn damaged_row_is_quarantined_and_repaired_from_peers() {
     assert!(flip_bits(&store, "a value that is easy") > 0 && flip_bits(&store, "another that is easy") > 0);
 
     gamma.restart().await;
-    let rows =
-        gamma.events("store.row_quarantined").into_iter().map(|event| event.fields["rows"].as_u64().unwrap());
-    assert!(rows.sum::<u64>() >= 2, "{}", gamma.log());
+    eventually("both rows are quarantined", async || {
+        let events = gamma.events("store.row_quarantined");
+        let rows: u64 = events.iter().map(|event| event.fields["rows"].as_u64().unwrap()).sum();
+        ensure(rows >= 2, || gamma.log())
+    })
+    .await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.get("k").await, Ok(register("a value that is easy to find")));
     assert_eq!(gamma.get("own").await, Ok(register("another that is easy to find")));
@@ -152,7 +155,7 @@ async fn writes_lost_with_the_journal_are_counted_in_the_log() {
     })
     .await;
     assert_eq!(lost.fields["rows"], 5);
-    assert!(alpha.events("store.missing")[0].field("path").ends_with("store.journal"));
+    assert!(alpha.wait_for_events("store.missing", 1).await[0].field("path").ends_with("store.journal"));
 }
 
 pub(crate) fn copy_dir(from: &Path, to: &Path) {

@@ -164,6 +164,7 @@ async fn three_member_output_matches_its_transcript() {
     let [alpha, beta, gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
     alpha.write_everywhere(vec![set("k", "v")]).await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
+    beta.wait_connected().await;
     assert_transcript(
         &env,
         r#"

@@ -58,7 +58,7 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     (r"^(register|set|deleted) [0-9.]+ \w+ \d+ ", "$1 <size> <rank> "),
     (r"\b(records? here) · [0-9.]+ \w+", "$1 · <size>"),
     (r"\b\d{4}-\d\d-\d\d \d\d:\d\d\b", "<day>"),
-    (r" · [0-9,]+ to compare or hand on", ""),
+    (r" · [0-9,]+ to compare or hand off", ""),
     // A member receives missing writes as log entries or by state transfer, so the row counts vary.
     (r"^(✓ rows) [0-9,]+ rows? ", "$1 <rows> "),
     (r"^(✓ log no rows are missing): [0-9,]+ up to position [0-9,]+", "$1: <rows>"),

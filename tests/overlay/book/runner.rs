@@ -22,6 +22,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -32,9 +33,10 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between two retries.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// A watcher (a background command such as `chinwag watch`) prints nothing when it is ready, so the runner waits this
-/// long before the next block.
-const WATCHER_STARTUP: Duration = Duration::from_secs(2);
+/// The time that a watcher (a background command such as `chinwag watch`) gets to start, unless it prints when it is ready.
+const WATCHER_STARTUP: Duration = Duration::from_secs(5);
+/// Ports for the machines. No system hands them out for port 0, so no other test takes one while its daemon is stopped.
+const PORTS: std::ops::Range<u32> = 20_000..32_000;
 /// The warning that `invite` prints because the daemons listen on loopback.
 const LOOPBACK_WARNING: &str = "This daemon listens on loopback only, so only this machine can join by it.";
 /// Patterns of secrets in a command line: an invite, and a write token.
@@ -152,7 +154,11 @@ impl Runner {
         let started = Instant::now();
         let mismatch = loop {
             if *mode == Mode::Watcher {
-                std::thread::sleep(WATCHER_STARTUP);
+                let prints_ready = step.output.first().is_some_and(|line| line.contains("ready"));
+                let limit = if prints_ready { RETRY_TIMEOUT } else { WATCHER_STARTUP };
+                while command.output.lock().unwrap().is_empty() && started.elapsed() < limit {
+                    std::thread::sleep(RETRY_INTERVAL);
+                }
                 break None;
             }
             let ended = command.child.try_wait().unwrap().is_some();
@@ -341,12 +347,14 @@ impl Process {
     }
 }
 
-/// A port that is free for TCP and for UDP.
+/// A port that is free for TCP and for UDP, and that no other machine of this process has.
 fn free_port() -> u16 {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
-        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = tcp.local_addr().unwrap().port();
-        if UdpSocket::bind(("127.0.0.1", port)).is_ok() {
+        // Test processes that run at the same time begin at different ports.
+        let offset = std::process::id() % 120 * 100 + TAKEN.fetch_add(1, Ordering::Relaxed);
+        let port = u16::try_from(PORTS.start + offset % (PORTS.end - PORTS.start)).unwrap();
+        if TcpListener::bind(("127.0.0.1", port)).is_ok() && UdpSocket::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
     }
@@ -354,8 +362,10 @@ fn free_port() -> u16 {
 
 /// Whether a command changes nothing, so that it can be repeated.
 fn is_read_only(input: &str) -> bool {
-    const READS: [&str; 6] = ["get", "members", "reach", "status", "keys", "version"];
+    const READS: [&str; 9] =
+        ["get", "members", "reach", "status", "keys", "version", "explain", "diff", "check"];
     const DHT_READS: [&str; 3] = ["find", "get", "ls"];
+    let input = input.strip_suffix(r#"; echo "exit code $?""#).unwrap_or(input);
     let words: Vec<&str> = input.split_whitespace().collect();
     match words.as_slice() {
         ["chinwag", "-n", _, "dht", verb, ..] | ["chinwag", "dht", verb, ..] => {
@@ -366,6 +376,7 @@ fn is_read_only(input: &str) -> bool {
         | ["chinwag", "--json", verb, ..]
         | ["chinwag", verb, ..] => READS.contains(verb) && !input.contains(['&', ';']),
         ["curl", ..] => !["-d", "-X", "--data", "--data-binary"].iter().any(|flag| words.contains(flag)),
+        ["ls" | "grep", ..] => !input.contains(['&', ';', '>']),
         _ => false,
     }
 }
@@ -413,7 +424,13 @@ mod tests {
 
     #[test]
     fn only_read_only_commands_are_retried() {
-        for read in ["chinwag -n a get k", "chinwag members", "chinwag -n a dht find k", "curl -s http://x"] {
+        for read in [
+            "chinwag -n a get k",
+            "chinwag members",
+            "chinwag -n a dht find k",
+            "curl -s http://x",
+            r#"chinwag get k; echo "exit code $?""#,
+        ] {
             assert!(is_read_only(read), "{read}");
         }
         for write in [

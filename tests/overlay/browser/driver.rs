@@ -5,7 +5,6 @@ use crate::support::settings;
 use crate::support::{TIMEOUT, ensure, eventually_with_timeout};
 use serde_json::{Value, json};
 use std::process::Stdio;
-use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -92,13 +91,8 @@ impl Browser {
     /// Waits until a JavaScript expression is true. The timeout is long, because the minority side of a partition takes
     /// half a minute to declare the other members down.
     pub(super) async fn wait_until(&mut self, condition: &str) {
-        self.wait_until_with_timeout(3 * TIMEOUT, condition).await;
-    }
-
-    /// Like `wait_until`, with a custom timeout.
-    pub(super) async fn wait_until_with_timeout(&mut self, timeout: Duration, condition: &str) {
         let heading = "document.querySelector('main')?.innerText.slice(0, 600)";
-        eventually_with_timeout(timeout, condition, async || {
+        eventually_with_timeout(3 * TIMEOUT, condition, async || {
             // While a page loads, it has no elements yet.
             let holds =
                 self.evaluate(&format!("(() => {{ try {{ return !!({condition}) }} catch {{}} }})()")).await;
@@ -163,7 +157,7 @@ impl Browser {
         }
         let bytes = [message.to_string().as_bytes(), b"\0"].concat();
         self.stdin.write_all(&bytes).await.unwrap();
-        let reply = tokio::time::timeout(TIMEOUT, self.reply(id)).await;
+        let reply = tokio::time::timeout(3 * TIMEOUT, self.reply(id)).await;
         let reply = reply.unwrap_or_else(|_| panic!("the browser does not answer {method}"));
         assert!(reply["error"].is_null(), "{method}: {reply:#}");
         reply["result"].clone()

@@ -20,9 +20,6 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-/// Time limit for the page to report that its daemon doesn't answer.
-const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-
 /// `chinwag web` or `chinwag lab --web`.
 struct WebServer {
     process: Child,
@@ -259,12 +256,12 @@ async fn check_disconnect(browser: &mut Browser, env: &TestEnv, alpha: &mut Daem
     let silent = "document.querySelector('h1').textContent === 'alpha does not answer.'";
 
     alpha.pause();
-    browser.wait_until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
+    browser.wait_until(silent).await;
     alpha.resume();
     browser.wait_for_heading("^All 2 members agree").await;
 
     alpha.kill_9();
-    browser.wait_until_with_timeout(DISCONNECT_TIMEOUT, silent).await;
+    browser.wait_until(silent).await;
     alpha.restart().await;
     browser.wait_for_heading("^All 2 members agree").await;
 

@@ -206,6 +206,30 @@ impl Daemon {
         self.all_events().into_iter().filter(|entry| entry.event == event).collect()
     }
 
+    /// Waits until the log has `count` events with this name or more, and returns them. A separate thread writes the log,
+    /// so a line can appear after the API has shown its effect.
+    pub(crate) async fn wait_for_events(&self, event: &str, count: usize) -> Vec<LogEvent> {
+        eventually(&format!("{} logs {count} × {event}", self.name), async || {
+            let events = self.events(event);
+            ensure(events.len() >= count, || format!("{events:?}")).map(|()| events)
+        })
+        .await
+    }
+
+    /// Waits until the daemon is connected to every other member and has measured the round trip. Members can see each
+    /// other alive before that, through a third member.
+    pub(crate) async fn wait_connected(&self) {
+        eventually(&format!("{} is connected to all members", self.name), async || {
+            let members = self.client.members().await.unwrap().members;
+            let mut others = members.iter().filter(|member| member.name != self.name);
+            let is_measured = |member: &Member| member.rtt_ms.is_some() && member.phi.is_some();
+            ensure(others.all(|member| member.via.is_some() && is_measured(member)), || {
+                format!("{members:?}")
+            })
+        })
+        .await;
+    }
+
     /// The names of all members that the daemon ever suspected or declared down.
     pub(crate) fn suspected(&self) -> Vec<String> {
         let mut accused: Vec<String> = ["member.suspect", "member.down"]
