@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, base path, path suffix and description.
-const ENDPOINTS: [(&str, &str, &str, &str); 43] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 45] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -59,6 +59,8 @@ const ENDPOINTS: [(&str, &str, &str, &str); 43] = [
     ("POST", paths::GRANTS, "", "gives a member another grant"),
     ("POST", paths::EVICT, "", "evicts a member"),
     ("POST", paths::LAB_CUT, "", "cuts a daemon of a lab off from other members"),
+    ("GET", paths::CONFIG, "", "the settings, and the source of each value"),
+    ("POST", paths::CONFIG_RELOAD, "", "reads config.toml again"),
     ("GET", paths::DOCTOR, "", "examines the daemon and its surroundings"),
     ("GET", paths::CHECK, "", "verifies the store on disk"),
     ("POST", paths::COMPACT, "", "compacts the store"),

@@ -34,6 +34,7 @@
 //! | `GET /v1/leave` | [`PendingHandoff`] |
 //! | `POST /v1/leave` [`LeaveRequest`] | [`LeaveReply`] |
 //! | `POST /v1/stop` [`StopRequest`] | [`StopReply`] |
+//! | `GET /v1/config`, `POST /v1/config/reload` | [`Settings`] |
 //! | `GET /v1/doctor` | [`Doctor`] |
 //! | `GET /v1/check?blobs` | [`Check`] |
 //! | `POST /v1/compact` | [`Compacted`] |
@@ -60,6 +61,7 @@ pub mod check;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod compact;
+pub mod config;
 pub mod convergence;
 pub mod dht;
 pub mod diff;
@@ -100,6 +102,7 @@ pub use chinwag_base::{BlobHash, Digest, Pattern};
 #[cfg(feature = "client")]
 pub use client::Client;
 pub use compact::Compacted;
+pub use config::{Setting, SettingSource, Settings};
 pub use convergence::{Convergence, ConvergenceQuery};
 pub use dht::{
     DhtAdded, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFetched, DhtFound, DhtKind, DhtOp, DhtRecords,

@@ -45,6 +45,10 @@ pub const JOIN: &str = "/v1/join";
 pub const LEAVE: &str = "/v1/leave";
 /// `POST`: [`StopReply`](crate::StopReply).
 pub const STOP: &str = "/v1/stop";
+/// `GET`: [`Settings`](crate::Settings).
+pub const CONFIG: &str = "/v1/config";
+/// `POST`: [`Settings`](crate::Settings).
+pub const CONFIG_RELOAD: &str = "/v1/config/reload";
 /// `GET`: [`Doctor`](crate::Doctor).
 pub const DOCTOR: &str = "/v1/doctor";
 /// `GET`: [`Check`](crate::Check).

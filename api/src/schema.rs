@@ -81,6 +81,7 @@ schemas! {
     crate::Index => "chinwag.index/1",
     crate::Version => "chinwag.version/1",
     crate::Status => "chinwag.status/1",
+    crate::Settings => "chinwag.config/1",
     crate::Doctor => "chinwag.doctor/1",
     crate::Convergence => "chinwag.convergence/1",
     crate::Diff => "chinwag.diff/1",

@@ -6,7 +6,7 @@ use chinwag_base::{Name, OverlayName, RootCode};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-pub(crate) use chinwag_daemon::config::parse_invite;
+pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};

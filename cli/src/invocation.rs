@@ -114,7 +114,7 @@ impl Invocation {
         match command {
             "lab" | "version" | "completions" => (String::new(), ""),
             "up" => (name.clone(), data),
-            "init" | "join" | "doctor" | "check" => (format!("{name}{selector_flags}"), data),
+            "config" | "init" | "join" | "doctor" | "check" => (format!("{name}{selector_flags}"), data),
             _ => (format!("{name}{selector_flags}"), ""),
         }
     }

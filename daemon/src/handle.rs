@@ -1,7 +1,6 @@
 //! The library's interface: [`Daemon::start`], and the [`Handle`] of a running daemon.
 
 use crate::config::Config;
-use crate::engine::health::{Problem, ProblemKind};
 use crate::engine::{State, StopMode, StopReason, Supervisor};
 use crate::events::bus::{EventBus, Subscription};
 use crate::events::{EventSink, LogEvent};
@@ -92,11 +91,6 @@ impl Handle {
     /// The sink for the events of the process.
     pub(crate) fn event_sink(&self) -> &EventSink {
         self.state.events()
-    }
-
-    /// Stores the name for later starts without `--name`.
-    pub(crate) fn save_name(&self, name: &Name) {
-        self.state.data_dir().save_name(name);
     }
 
     /// The node's id.
@@ -219,16 +213,9 @@ impl Handle {
         ))
     }
 
-    /// Records the result of reloading the settings. A refusal is a health problem until a reload succeeds.
-    pub(crate) fn record_reload_result(&self, refused: Option<&Failure>) {
-        match refused {
-            None => self.state.reported_problems().clear(ProblemKind::Config),
-            Some(why) => self.state.reported_problems().report(Problem::new(
-                ProblemKind::Config,
-                format!("the reloaded settings were refused, and the previous ones still apply: {why}"),
-                "correct the settings, then send the daemon SIGHUP",
-            )),
-        }
+    /// Reads the configuration file again, like `POST /v1/config/reload`. The result is logged.
+    pub(crate) async fn reload_config(&self) {
+        let _ = ops::config::reload(&self.state).await;
     }
 
     /// Replaces the member's tags.

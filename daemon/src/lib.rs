@@ -19,7 +19,7 @@
 //! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics |
 //! | `handle` | the library's interface to `ops`: [`Daemon`] and [`Handle`] |
-//! | `process` | the program `chinwagd`: signals, detaching, reloading, the service manager |
+//! | `process` | the program `chinwagd`: signals, detaching, the service manager |
 
 // Only the complete build shows which code is unused.
 #![cfg_attr(not(all(feature = "port-mapping", feature = "rendezvous")), allow(dead_code))]

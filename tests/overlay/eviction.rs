@@ -126,7 +126,7 @@ async fn root_code_evicts_the_only_admin() {
     alpha.client.evict(&evict_request("delta")).await.unwrap();
     wait_for_grant(&beta, "gamma", false).await;
     wait_for_grant(&beta, "delta", true).await;
-    env.run("-n alpha root").await.exits(2).assert_stderr("is not on this machine");
+    env.run("-n alpha config root-code").await.exits(2).assert_stderr("is not on this machine");
 
     // Alpha is stolen. Beta has never been an admin.
     let mistyped =

@@ -46,6 +46,7 @@ mod removal;
 mod replication;
 mod requests;
 mod service;
+mod settings;
 mod shutdown;
 mod standalone;
 mod state;

@@ -3,7 +3,7 @@
 use super::Client;
 use crate::{
     Check, CheckQuery, Compacted, Diff, EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants,
-    LabCut, SnapshotTaken, Trace, paths,
+    LabCut, Settings, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
 use std::time::Duration;
@@ -39,6 +39,22 @@ impl Client {
     /// `storage` if the disk is full, or a transport error.
     pub async fn snapshot(&self) -> Result<SnapshotTaken, Failure> {
         self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
+    }
+
+    /// Lists the daemon's settings.
+    ///
+    /// # Errors
+    /// A transport error.
+    pub async fn config(&self) -> Result<Settings, Failure> {
+        self.get(paths::CONFIG, self.timeout).await
+    }
+
+    /// Makes the daemon read its configuration file again, and apply the settings that need no restart.
+    ///
+    /// # Errors
+    /// `bad_request` if the file is invalid, which changes nothing, or a transport error.
+    pub async fn reload_config(&self) -> Result<Settings, Failure> {
+        self.post(paths::CONFIG_RELOAD, &serde_json::Map::new(), self.timeout).await
     }
 
     /// Makes a daemon of `chinwag lab` drop all traffic with the members `ids`, which replace those of any earlier call.

@@ -27,6 +27,7 @@ pub(crate) enum Command {
     Up(Box<commands::up::UpArgs>),
     Stop(commands::stop::StopArgs),
     Restart(commands::restart::RestartArgs),
+    Config(commands::config::ConfigArgs),
     Lab(commands::lab::LabArgs),
     Init(commands::init::InitArgs),
     Invite(commands::invite::InviteArgs),
@@ -35,7 +36,6 @@ pub(crate) enum Command {
     Evict(commands::evict::EvictArgs),
     Grant(commands::grant::GrantArgs),
     Grants(commands::grants::GrantsArgs),
-    Root(commands::root::RootArgs),
     Top(commands::top::TopArgs),
     Status(commands::status::StatusArgs),
     #[command(alias = "peers", alias = "nodes")]
@@ -79,8 +79,8 @@ pub(crate) enum Command {
 
 /// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Run", &["up", "stop", "restart", "lab", "init", "invite", "join", "leave"]),
-    ("Members", &["evict", "grant", "grants", "root"]),
+    ("Run", &["up", "stop", "restart", "config", "lab", "init", "invite", "join", "leave"]),
+    ("Members", &["evict", "grant", "grants"]),
     (
         "Inspect",
         &["status", "members", "logs", "wait", "top", "explain", "reach", "diff", "web", "doctor", "check"],

@@ -1,6 +1,6 @@
 mod offline;
 
-use super::root;
+use super::config::root_code;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
@@ -47,7 +47,7 @@ impl EvictArgs {
             let time = self.offline_for.expect("a time, because clap requires it without a member");
             return offline::evict(context, time, self.yes, self.dry_run).await;
         };
-        let root = if self.root { Some(root::read_code(context)?) } else { None };
+        let root = if self.root { Some(root_code::read_code(context)?) } else { None };
         let client = context.client()?;
         let mut request = EvictRequest { member, root, renew: None, readmit: Vec::new(), dry_run: true };
         if self.dry_run || !self.yes || !self.drop.is_empty() {

@@ -17,7 +17,7 @@ pub(crate) struct InitArgs {
     /// Use this data directory, and the daemon that runs on it if one does
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
-    /// Also keep the root key on this machine's disk, where `chinwag root` finds it
+    /// Also keep the root key on this machine's disk, where `chinwag config root-code` finds it
     #[arg(long)]
     keep_root: bool,
 }

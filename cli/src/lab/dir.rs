@@ -53,7 +53,8 @@ impl LabDir {
             return Ok(());
         }
         let overlay = "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is no overlay's name"))?;
-        daemon::init_overlay(Some(&self.data(name)), name.parse().ok(), overlay, true).map(|_| ())
+        self.write_default_config(name)?;
+        daemon::init_overlay(Some(&self.data(name)), None, overlay, true).map(|_| ())
     }
 
     /// Writes a daemon's `config.toml` unless the file exists, so that `chinwagd --data DIR/NAME` runs the same daemon again.

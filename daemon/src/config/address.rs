@@ -14,7 +14,7 @@ pub const GATEWAY_PORT: u16 = 7172;
 
 /// A listen address, as a user writes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String")]
+#[serde(try_from = "String", into = "String")]
 pub enum Listen {
     /// TCP and QUIC on every IPv4 and IPv6 interface.
     Port(u16),
@@ -82,6 +82,16 @@ impl TryFrom<String> for Listen {
     }
 }
 
+impl From<Listen> for String {
+    fn from(listen: Listen) -> String {
+        match listen {
+            Listen::Port(port) => port.to_string(),
+            Listen::Socket(socket) => socket.to_string(),
+            Listen::Multiaddr(address) => address.to_string(),
+        }
+    }
+}
+
 pub(super) fn deserialize_gateway<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Listen>, D::Error> {
     Vec::<String>::deserialize(d)?
         .iter()
@@ -98,7 +108,7 @@ pub(super) fn deserialize_external<'de, D: Deserializer<'de>>(d: D) -> Result<Ve
 
 /// The BitTorrent DHT in which members publish their addresses (`--rendezvous`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String")]
+#[serde(try_from = "String", into = "String")]
 pub enum RendezvousDht {
     /// The public DHT.
     Mainline,
@@ -126,6 +136,15 @@ impl TryFrom<String> for RendezvousDht {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
         text.parse()
+    }
+}
+
+impl From<RendezvousDht> for String {
+    fn from(dht: RendezvousDht) -> String {
+        match dht {
+            RendezvousDht::Mainline => "mainline".into(),
+            RendezvousDht::Bootstrap(nodes) => nodes.join(","),
+        }
     }
 }
 

@@ -2,16 +2,17 @@
 
 use bytesize::ByteSize;
 use chinwag_base::limits::STATE_BYTES_MAX;
+use serde::Serializer;
 use serde::de::{Deserialize, Deserializer, Error};
 
-/// The smallest `--history-max`. With less, one large write could be dropped from the write log before any member has received
+/// The smallest `history_max`. With less, one large write could be dropped from the write log before any member has received
 /// it.
 const HISTORY_BYTES_MIN: usize = 64 * 1024;
-/// The largest `--history-max`. The write log is kept in memory, and never needs to be larger than the largest state.
+/// The largest `history_max`. The write log is kept in memory, and never needs to be larger than the largest state.
 const HISTORY_BYTES_MAX: usize = STATE_BYTES_MAX;
-/// The smallest `--checkpoint-every`. With fewer writes, checkpoints would write more bytes than the log does.
+/// The smallest `checkpoint_every`. With fewer writes, checkpoints would write more bytes than the log does.
 const CHECKPOINT_EVERY_MIN: u64 = 64;
-/// The largest `--checkpoint-every`. With more writes, replaying the log at a start takes minutes.
+/// The largest `checkpoint_every`. With more writes, replaying the log at a start takes minutes.
 const CHECKPOINT_EVERY_MAX: u64 = 1_000_000;
 
 pub(super) fn history_max(text: &str) -> Result<usize, String> {
@@ -36,6 +37,13 @@ pub(super) fn deserialize_history_max<'de, D: Deserializer<'de>>(d: D) -> Result
 
 pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(d: D) -> Result<u64, D::Error> {
     checkpoint_every(&number_or_string(d)?).map_err(D::Error::custom)
+}
+
+/// Writes a size exactly, in the largest binary unit that divides it.
+pub(super) fn serialize_bytes<S: Serializer>(bytes: &usize, s: S) -> Result<S::Ok, S::Error> {
+    let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    let (size, unit) = units.into_iter().find(|(size, _)| bytes.is_multiple_of(*size)).unwrap_or((1, ""));
+    s.collect_str(&format_args!("{}{unit}", bytes / size))
 }
 
 fn number_or_string<'de, D: Deserializer<'de>>(d: D) -> Result<String, D::Error> {

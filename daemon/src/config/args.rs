@@ -3,14 +3,13 @@
 use super::Config;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Invite, InviteError, Name};
-use clap::builder::BoolishValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
 /// The flags of `chinwagd` and of `chinwag up`.
-#[derive(Debug, Clone, Default, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct DaemonArgs {
     /// Keep the daemon's data in this directory [default: $XDG_DATA_HOME/chinwag or ~/.local/share/chinwag]
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
@@ -39,7 +38,7 @@ pub struct DaemonArgs {
 }
 
 /// The settings of [`Config`] that flags or environment variables set. They override `config.toml`.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Overrides(Option<ArgMatches>);
 
 impl Overrides {
@@ -47,6 +46,11 @@ impl Overrides {
         if let Some(matches) = &self.0 {
             config.update_from_arg_matches(matches).expect("valid values, because clap has parsed them");
         }
+    }
+
+    /// Whether the command line or the environment has set the setting `name`.
+    pub(super) fn source(&self, name: &str) -> Option<ValueSource> {
+        self.0.as_ref()?.value_source(name)
     }
 
     /// The value of `--name`.
@@ -92,11 +96,11 @@ impl FromArgMatches for Overrides {
 }
 
 /// The flags of [`Config`], without environment variables. A `bool` takes `on` or `off`, and a list takes commas.
-fn flags() -> Vec<Arg> {
+pub(super) fn flags() -> Vec<Arg> {
     let uniform = |flag: Arg| match flag.get_action() {
         ArgAction::SetTrue if !flag.is_hide_set() => flag
             .action(ArgAction::Set)
-            .value_parser(BoolishValueParser::new())
+            .value_parser(parse_switch)
             .value_name("on|off")
             .num_args(0..=1)
             .default_missing_value("on")
@@ -106,6 +110,15 @@ fn flags() -> Vec<Arg> {
     };
     let command = Config::augment_args(Command::new("config"));
     command.get_arguments().map(|flag| uniform(flag.clone().display_order(None))).collect()
+}
+
+/// Parses `on` or `off`. It also accepts the file's spelling, `true` or `false`.
+fn parse_switch(text: &str) -> Result<bool, &'static str> {
+    match text {
+        "on" | "true" => Ok(true),
+        "off" | "false" => Ok(false),
+        _ => Err("expected on or off"),
+    }
 }
 
 /// The flags' default values, with a placeholder for the name.

@@ -1,51 +1,67 @@
-//! `config.toml`. Errors have a line and a column, and suggest the nearest name for an unknown key.
+//! Reading `config.toml`. Errors have a line, a column and the setting's name, or the nearest name for an unknown key.
 
-use super::Config;
+use super::{Config, setting_names};
 use chinwag_api::{Failure, Kind, text_file};
-use chinwag_base::Name;
+use chinwag_base::key::printable;
 use std::path::Path;
+use toml_edit::Document;
 
 /// The Jaro-Winkler similarity above which a key is suggested for a mistyped one.
 const SIMILARITY_MIN: f64 = 0.7;
 
-/// Reads the configuration file, with defaults for the settings that it omits. `None` if the file is missing.
-pub(super) fn read(path: &Path, default_name: &Name) -> Result<Option<Config>, Failure> {
-    let text = match text_file::read(path) {
-        Ok(text) => text,
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+/// Reads the text of the file. `None` if the file is missing.
+pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
+    match text_file::read(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => {
-            return Err(Failure::new(Kind::BadRequest, format!("cannot read {}", path.display()))
-                .because(e.to_string()));
+            Err(Failure::new(Kind::BadRequest, format!("cannot read {}", path.display()))
+                .because(e.to_string()))
         }
-    };
-    let mut config = parse(&text, path)?;
-    if !text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("name")) {
-        config.name = default_name.clone();
     }
-    // A relative path is resolved against the file's directory, because a daemon in the background has another working directory.
-    config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(path).join(file));
-    Ok(Some(config))
 }
 
-/// Parses the text of the file. `path` is for error messages.
+/// Parses the text of the file, with defaults for the settings that it omits. `path` is for error messages.
 pub(crate) fn parse(text: &str, path: &Path) -> Result<Config, Failure> {
     toml::from_str(text).map_err(|error| {
-        let (line, column) = line_and_column(text, error.span().map_or(0, |span| span.start));
-        let position = format!("{}:{line}:{column}", path.display());
-        let message = error.message().lines().next().unwrap_or_default();
-        let unknown = message.strip_prefix("unknown field `");
-        let Some((key, known)) = unknown.and_then(|rest| rest.split_once("`, expected one of ")) else {
-            return Failure::new(Kind::BadRequest, format!("{position}: {message}"));
+        let offset = error.span().map_or(0, |span| span.start);
+        let (line, column) = line_and_column(text, offset);
+        let message = printable(error.message().lines().next().unwrap_or_default());
+        let message = message.replace("expected a boolean", "expected true or false");
+        let mut failure = match key_at(text, offset) {
+            None => Failure::new(Kind::BadRequest, message),
+            Some(key) if setting_names().contains(&key) => invalid_value(&key, &message),
+            Some(key) => unknown_setting(&key, |name| format!("{name} = …")),
         };
-        let known = known.replace('`', "");
-        let similarity = |name: &str| strsim::jaro_winkler(name, key);
-        let nearest = known.split(", ").max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-        let failure = Failure::new(Kind::BadRequest, format!("{position}: there is no setting `{key}`"));
-        match nearest.filter(|name| similarity(name) > SIMILARITY_MIN) {
-            Some(name) => failure.hint(format!("{name} = …")),
-            None => failure.because(format!("settings are {known}")),
-        }
+        failure.message = format!("{}:{line}:{column}: {}", path.display(), failure.message);
+        failure
     })
+}
+
+/// The error for a value of the setting `name`. `why` lists the allowed values.
+pub(super) fn invalid_value(name: &str, why: &str) -> Failure {
+    Failure::new(Kind::BadRequest, format!("invalid value for `{name}`: {why}"))
+}
+
+/// The error for an unknown key. `hint` formats the suggestion of a similar name.
+pub(super) fn unknown_setting(key: &str, hint: impl Fn(&str) -> String) -> Failure {
+    let names = setting_names();
+    let similarity = |name: &str| strsim::jaro_winkler(name, key);
+    let nearest = names.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    let failure = Failure::new(Kind::BadRequest, format!("there is no setting `{}`", printable(key)));
+    match nearest.filter(|name| similarity(name) > SIMILARITY_MIN) {
+        Some(name) => failure.hint(hint(name)),
+        None => failure.because(format!("settings are {}", names.join(", "))),
+    }
+}
+
+/// The top-level key to which the byte at `offset` belongs. `None` if the text is not TOML.
+fn key_at(text: &str, offset: usize) -> Option<String> {
+    let document = Document::parse(text).ok()?;
+    let starts = document.iter().filter_map(|(key, _)| Some((document.key(key)?.span()?.start, key)));
+    // The span of a table starts at its bracket, before its key.
+    let offset = offset + text.get(offset..)?.bytes().take_while(|byte| b"[ ".contains(byte)).count();
+    starts.filter(|(start, _)| *start <= offset).max().map(|(_, key)| key.to_owned())
 }
 
 fn line_and_column(text: &str, offset: usize) -> (usize, usize) {

@@ -2,30 +2,44 @@
 //!
 //! Each setting is one field of [`Config`]. The field `on_member` is the flag `--on-member`, the environment variable
 //! `CHINWAG_ON_MEMBER` and the key `on_member` in `config.toml`, in this order of precedence. Its doc comment is the help.
+//! `chinwag config` and the flags of `chinwag up` derive from the same fields: see [`Change`] and [`SettingFlags`].
 
 mod address;
 mod amount;
 mod args;
+mod change;
+mod document;
+mod edit;
 pub(crate) mod file;
+pub(crate) mod log_filter;
+mod origin;
 
 pub use address::{GATEWAY_PORT, Listen, PORT, RendezvousDht};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
+pub use change::{Change, SettingFlags, setting_names};
+pub use edit::{Edit, edit};
+pub use origin::{Origin, file_path};
 
-use crate::store::data_dir::{self, DataDir};
+use crate::store::data_dir;
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, SettingSource};
 use chinwag_base::tag::{self, TagError};
 use chinwag_base::{Name, OverlayName, Tag, Tags};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
+/// The heading in `chinwagd --help` of the settings for a start without a person, as in a container.
+const UNATTENDED: &str = "Unattended start";
+/// The heading in `chinwagd --help` of the settings that few daemons need.
+const TUNING: &str = "Tuning";
+
 /// The configuration of a daemon. A program that embeds one starts from [`Config::new`].
 #[derive(Debug, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default = "args::defaults", deny_unknown_fields)]
 #[group(skip)]
 pub struct Config {
-    /// The member's name, kept for later starts on the same data [default: the host name]
+    /// The member's name [default: the host name]
     #[arg(long, value_name = "NAME", required = false)]
     pub name: Name,
     /// Listen at PORT, IP, IP:PORT (port 0: any free one) or a multiaddr; may be repeated [default: every interface, port
@@ -56,40 +70,45 @@ pub struct Config {
     #[arg(long, value_name = "DHT")]
     pub rendezvous: Option<RendezvousDht>,
     /// The timing of failure detection
-    #[arg(long, value_enum, value_name = "PROFILE", default_value_t)]
+    #[arg(long, value_enum, value_name = "PROFILE", default_value_t, help_heading = TUNING)]
     pub profile: ProfileName,
     /// Tag this member, for example role=db,zone=a; adds to the tags in config.toml
     #[arg(long, value_name = "NAME=VALUE,…", value_parser = parse_tags, default_value = "", hide_default_value = true)]
+    #[serde(deserialize_with = "deserialize_tags")]
     pub tags: Tags,
     /// Run this shell command when a member comes up, is suspected, goes down, leaves or changes
     #[arg(long, value_name = "COMMAND")]
     pub on_member: Option<String>,
     /// Create an overlay of this name first, unless the data directory already belongs to it
-    #[arg(long, value_name = "OVERLAY")]
+    #[arg(long, value_name = "OVERLAY", help_heading = UNATTENDED)]
     pub init: Option<OverlayName>,
     /// Keep an invite in this file, renewed every half hour, for daemons that start with --join @FILE
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = UNATTENDED)]
     pub invite_to: Option<PathBuf>,
     /// On TERM or Ctrl-C, leave the overlay permanently, like `chinwag leave`: for a container without a volume
-    #[arg(long, default_value = "off")]
+    #[arg(long, default_value = "off", help_heading = UNATTENDED)]
     pub leave_on_terminate: bool,
     /// Take a snapshot of all keys once a day, for `chinwag restore`
-    #[arg(long, default_value = "on")]
+    #[arg(long, default_value = "on", help_heading = TUNING)]
     pub snapshots: bool,
     /// Keep this much history for offline members; one that lacks more gets a state transfer. K, M and G are powers of 1000;
     /// KiB, MiB and GiB of 1024
-    #[arg(long, value_name = "BYTES", value_parser = amount::history_max, default_value = "32MiB")]
-    #[serde(deserialize_with = "amount::deserialize_history_max")]
+    #[arg(long, value_name = "BYTES", value_parser = amount::history_max, default_value = "32MiB", help_heading = TUNING)]
+    #[serde(
+        serialize_with = "amount::serialize_bytes",
+        deserialize_with = "amount::deserialize_history_max"
+    )]
     pub history_max: usize,
     /// Write a checkpoint of the state after this many writes; more make the start slower, fewer the disk busier
-    #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, default_value = "4096")]
+    #[arg(long, value_name = "WRITES", value_parser = amount::checkpoint_every, default_value = "4096", help_heading = TUNING)]
     #[serde(deserialize_with = "amount::deserialize_checkpoint_every")]
     pub checkpoint_every: u64,
     /// The log level (error, warn, info, debug or trace), or a filter such as chinwag=debug,libp2p_swarm=info
-    #[arg(long, value_name = "FILTER", default_value = "warn,chinwag=info")]
+    #[arg(long, value_name = "FILTER", value_parser = log_filter::check, default_value = "warn,chinwag=info")]
+    #[serde(deserialize_with = "log_filter::deserialize")]
     pub log: String,
     /// The format of the log
-    #[arg(long, value_enum, value_name = "FORMAT", default_value_t)]
+    #[arg(long, value_enum, value_name = "FORMAT", default_value_t, help_heading = TUNING)]
     pub log_format: LogFormat,
 
     /// Accept `POST /v1/lab/cut`, which partitions this daemon from others. For `chinwag lab` only
@@ -112,6 +131,10 @@ pub struct Config {
     #[arg(skip)]
     #[serde(skip)]
     pub runtime_dir: Option<PathBuf>,
+    /// The flags and the file from which these settings were read. `None` if a program has set them.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub origin: Option<Origin>,
 }
 
 /// The timing profile of the failure detector.
@@ -151,14 +174,22 @@ impl Config {
     /// If the file is unreadable, has an unknown key or an invalid value, or if the invite is invalid.
     pub fn from_args(args: &DaemonArgs) -> Result<Self, Failure> {
         let data = args.data.clone().map_or_else(data_dir::default_dir, Ok)?;
-        let default_name = DataDir::read_only(&data).last_name().unwrap_or_else(data_dir::default_name);
-        let file = match &args.config {
-            Some(path) => Some(file::read(path, &default_name)?.ok_or_else(|| {
-                Failure::new(Kind::BadRequest, format!("there is no file {}", path.display()))
-            })?),
-            None => file::read(&data.join("config.toml"), &default_name)?,
+        let path = file_path(&data, args.config.as_deref());
+        let text = match file::read(&path)? {
+            None if args.config.is_some() => {
+                return Err(Failure::new(Kind::BadRequest, format!("there is no file {}", path.display())));
+            }
+            text => text.unwrap_or_default(),
         };
-        let mut config = Config { data, ..file.unwrap_or_else(|| Config::new("", default_name)) };
+        let origin = Origin::new(args, &path, &text);
+        let mut config = Config { data, ..file::parse(&text, &path)? };
+        if origin.source("name") == SettingSource::Default {
+            config.name = data_dir::default_name();
+        }
+        // A relative path is resolved against the file's directory, because a daemon in the background has another working
+        // directory.
+        config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(&path).join(file));
+        config.origin = Some(origin);
 
         let mut tags = std::mem::take(&mut config.tags);
         args.settings.apply(&mut config);
@@ -175,21 +206,15 @@ impl Config {
         config.runtime_dir = Some(Runtime::of_user().path().to_owned());
         Ok(config)
     }
-
-    /// The keys of the settings whose values differ in `other`.
-    pub(crate) fn changed_keys(&self, other: &Config) -> Vec<String> {
-        // Only a path that isn't UTF-8 fails to serialize.
-        let [old, new] = [self, other].map(|config| serde_json::to_value(config).unwrap_or_default());
-        let settings = old.as_object().into_iter().flatten();
-        settings
-            .filter(|(key, value)| new.get(key.as_str()) != Some(*value))
-            .map(|(key, _)| key.clone())
-            .collect()
-    }
 }
 
 fn parse_tags(text: &str) -> Result<Tags, TagError> {
     text.split_terminator(',').map(|tag| tag.parse().map(|Tag { name, value }| (name, value))).collect()
+}
+
+fn deserialize_tags<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Tags, D::Error> {
+    let tags = Tags::deserialize(d)?;
+    tag::check(&tags).map(|()| tags).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]

@@ -24,10 +24,11 @@ fn load(file: impl AsRef<[u8]>, flags: &str) -> Result<Config, String> {
     load_in(tempfile::tempdir().unwrap().path(), file, flags)
 }
 
-/// The keys of `config.toml`, as the error for an unknown key lists them.
+/// The keys of `config.toml`, as serde knows them.
 fn keys() -> Vec<String> {
-    let failure = file::parse("zzz = 1", Path::new("c.toml")).unwrap_err();
-    failure.because[0].strip_prefix("settings are ").unwrap().split(", ").map(Into::into).collect()
+    let error = toml::from_str::<Config>("zzz = 1").unwrap_err();
+    let (_, keys) = error.message().split_once("expected one of ").unwrap();
+    keys.trim().replace('`', "").split(", ").map(Into::into).collect()
 }
 
 #[test]
@@ -38,6 +39,7 @@ fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
     let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
     let flags: Vec<_> = flags.filter(|flag| !start_options.contains(&flag.get_id().as_str())).collect();
     assert_eq!(flags.len(), keys().len());
+    assert_eq!(setting_names(), keys());
     for (flag, key) in flags.into_iter().zip(keys()) {
         assert_eq!(flag.get_long().unwrap(), key.replace('_', "-"));
         let variable = (key != "name").then(|| format!("CHINWAG_{}", key.to_uppercase()));
@@ -101,12 +103,10 @@ fn a_boolean_flag_takes_on_or_off_and_is_on_without_a_value() {
 }
 
 #[test]
-fn the_name_precedence_is_flag_then_config_file_then_saved_name_then_host_name() {
+fn the_name_precedence_is_flag_then_config_file_then_host_name() {
     let dir = tempfile::tempdir().unwrap();
     let name = |file, flags| load_in(dir.path(), file, flags).unwrap().name;
     assert_eq!(name("", ""), data_dir::default_name());
-    DataDir::open(dir.path()).unwrap().save_name(&"cy".parse().unwrap());
-    assert_eq!(name("", "").as_str(), "cy");
     assert_eq!(name("name = 'ada'", "").as_str(), "ada");
     assert_eq!(name("name = 'ada'", "--name bob").as_str(), "bob");
 }
@@ -147,12 +147,14 @@ fn an_unknown_config_key_is_reported_with_its_line_and_the_most_similar_key() {
 #[test]
 fn an_invalid_config_value_is_reported_with_its_line_and_column() {
     for (text, expected) in [
-        ("profile = 'quick'", "c.toml:1:11: unknown variant"),
-        ("name = 'a b'", "c.toml:1:8: a name has"),
+        ("profile = 'quick'", "c.toml:1:11: invalid value for `profile`: unknown variant"),
+        ("name = 'a b'", "c.toml:1:8: invalid value for `name`: a name has"),
         ("name = ", "c.toml:1:8: "),
-        ("listen = ['nowhere']", "c.toml:1:10: expected PORT, IP"),
-        ("open = ['7172']", "c.toml:1:8: expected IP, IP:PORT"),
-        ("history_max = true", "c.toml:1:15: expected a number of bytes"),
+        ("listen = ['nowhere']", "c.toml:1:10: invalid value for `listen`: expected PORT, IP"),
+        ("open = ['7172']", "c.toml:1:8: invalid value for `open`: expected IP, IP:PORT"),
+        ("history_max = true", "c.toml:1:15: invalid value for `history_max`: expected a number of bytes"),
+        ("mdns = true\nlog = 'loud'", "c.toml:2:7: invalid value for `log`: not a log filter"),
+        ("mdns = true\n[tags]\n'a b' = 'c'", "c.toml:2:1: invalid value for `tags`: a tag's name"),
     ] {
         let error = parse_file(text).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
@@ -169,11 +171,33 @@ fn the_config_file_may_have_a_byte_order_mark_and_crlf_but_not_utf16() {
 }
 
 #[test]
-fn changed_keys_lists_each_setting_that_differs() {
-    let old = args::defaults();
-    assert_eq!(old.changed_keys(&old), [""; 0]);
-    let new =
-        parse_file("listen = ['/ip4/127.0.0.1/tcp/1']\nmdns = false\nrelay = true\nrendezvous = 'mainline'")
-            .unwrap();
-    assert_eq!(old.changed_keys(&new), ["listen", "mdns", "rendezvous"]);
+fn each_listed_value_has_its_source_and_is_valid_for_config_set() {
+    let file = "listen = ['/ip4/127.0.0.1/tcp/1', '2']\nmdns = false\nrendezvous = 'mainline'\ntags.a = 'b'";
+    let settings = load(file, "--mdns on --history-max 1M").unwrap().settings().settings;
+    let listed = |name: &str| {
+        let setting = settings.iter().find(|setting| setting.name == name).unwrap();
+        (setting.value.as_str(), setting.source)
+    };
+    assert_eq!(listed("listen"), ("/ip4/127.0.0.1/tcp/1,2", SettingSource::File));
+    assert_eq!(listed("tags"), ("a=b", SettingSource::File));
+    assert_eq!(listed("mdns"), ("on", SettingSource::Flag));
+    assert_eq!(listed("history_max"), ("1000000", SettingSource::Flag));
+    assert_eq!(listed("on_member"), ("", SettingSource::Default));
+    for setting in settings.iter().filter(|setting| !setting.value.is_empty()) {
+        Change::set(&setting.name, &setting.value).unwrap();
+    }
+}
+
+#[test]
+fn only_typed_flags_are_saved_and_their_tags_add_to_the_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("config.toml");
+    std::fs::write(&path, "[tags]\na = 'b'\n").unwrap();
+    let mut command = SettingFlags::augment_args(Command::new("up"));
+    let help = command.render_help().to_string();
+    assert!(help.contains("--mdns [<on|off>]") && !help.contains("--history-max"), "{help}");
+    let matches = command.get_matches_from("up --listen 1 --listen 2 --relay --tags c=d".split(' '));
+    edit(&path, &SettingFlags::from_arg_matches(&matches).unwrap().changes().unwrap()).unwrap();
+    let expected = "listen = [\"1\", \"2\"]\nrelay = true\n[tags]\na = 'b'\nc = \"d\"\n";
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);
 }

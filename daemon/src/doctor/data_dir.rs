@@ -220,7 +220,7 @@ fn root_key_finding(data_dir: &DataDir, overlay: OverlayId) -> Finding {
     match data_dir.root() {
         Ok(Some(root)) if OverlayId::of_root(&root.id()) == overlay => Finding::good(
             "root",
-            "the overlay's root key is on this disk, and a thief would have it too; keep its code elsewhere: chinwag root",
+            "the overlay's root key is on this disk, and a thief would have it too; keep its code elsewhere: chinwag config root-code",
         ),
         Ok(Some(_)) => Finding::warning(
             "root",

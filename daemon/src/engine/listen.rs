@@ -124,4 +124,5 @@ fn listen_failure(config: &Config, error: NetworkError) -> Failure {
         );
     Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
         .hint("leave --listen out: the daemon then chooses a free port")
+        .hint("chinwag config unset listen")
 }

@@ -30,6 +30,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 /// A running daemon: its settings, its data directory, its events, and the current [`Engine`].
 pub(crate) struct State {
     config: Config,
+    /// `config` with the changes of reloads. It is locked during a reload.
+    active_config: tokio::sync::Mutex<Config>,
     data_dir: DataDir,
     name: Name,
     started: Moment,
@@ -86,6 +88,7 @@ impl State {
             history: History::open(data_dir.history_path(), me, clock::wall(), events.clone()),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
+            active_config: tokio::sync::Mutex::new(config.clone()),
             config,
             data_dir,
             started: clock::now(),
@@ -106,6 +109,11 @@ impl State {
     /// The settings with which the daemon started.
     pub(crate) fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// The settings in effect, which a reload changes.
+    pub(crate) fn active_config(&self) -> &tokio::sync::Mutex<Config> {
+        &self.active_config
     }
 
     pub(crate) fn data_dir(&self) -> &DataDir {

@@ -160,12 +160,14 @@ async fn the_library_stores_and_fetches_dht_records() {
 }
 
 /// The endpoints that a former member still serves. A new endpoint must fail on a former member, or be added here.
-const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 19] = [
+const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 21] = [
     ("GET", paths::ROOT),
     ("GET", paths::V1),
     ("GET", paths::VERSION),
     ("GET", paths::STATUS),
     ("GET", paths::EVENTS),
+    ("GET", paths::CONFIG),
+    ("POST", paths::CONFIG_RELOAD),
     ("GET", paths::DOCTOR),
     ("GET", paths::HEALTHZ),
     ("GET", paths::READYZ),

@@ -48,6 +48,8 @@ fn daemon_routes() -> Router<Api> {
         .route(paths::READYZ, get(health))
         .route(paths::METRICS, get(metrics::metrics))
         .route(paths::EVENTS, get(sse::events))
+        .route(paths::CONFIG, get(async |d: Daemon| Json(ops::config::list(&d).await)))
+        .route(paths::CONFIG_RELOAD, post(async |d: Daemon| json(ops::config::reload(&d).await)))
         .route(paths::DOCTOR, get(async |d: Daemon| json(doctor::examine(&d).await)))
         .route(paths::CHECK, get(async |d: Daemon, Query(q)| json(doctor::check(&d, q).await)))
         .route(paths::COMPACT, post(async |d: Daemon| json(store::compact(&d).await)))

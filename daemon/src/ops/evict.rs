@@ -79,7 +79,8 @@ async fn count_acks(engine: &Engine, evicted: NodeId) -> Result<(usize, usize), 
 
 fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failure> {
     let code: RootCode = code.parse().map_err(|e: RootCodeError| {
-        Failure::new(Kind::BadRequest, e.to_string()).hint("type it as `chinwag root` has shown it")
+        Failure::new(Kind::BadRequest, e.to_string())
+            .hint("type it as `chinwag config root-code` has shown it")
     })?;
     if OverlayId::of_root(&code.0.id()) != overlay.overlay() {
         return Err(Failure::new(

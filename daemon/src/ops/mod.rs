@@ -11,6 +11,7 @@
 //! [`State::member_engine`]: crate::engine::State::member_engine
 //! [`State::engine`]: crate::engine::State::engine
 
+pub(crate) mod config;
 pub(crate) mod convergence;
 pub(crate) mod dht;
 pub(crate) mod diff;

@@ -2,13 +2,12 @@
 
 mod background;
 mod launch;
-mod reload;
 mod serve;
 mod service;
 
 pub use background::{failure_in_log, log_file};
 
-use crate::config::{Config, DaemonArgs};
+use crate::config::{self, Config, DaemonArgs};
 use crate::engine::StopMode;
 use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::{Failure, Kind};
@@ -111,13 +110,13 @@ pub fn init_overlay(
     Ok((credentials, data_dir.keypair(clock::entropy)?.id(), root))
 }
 
-/// The name of a daemon that starts on the data directory `data`. Stores `given`, if there is one, for that start.
+/// The name of a daemon that starts on the data directory `data`. Saves `given`, if there is one, in its `config.toml`.
 ///
 /// # Errors
-/// If a daemon runs there, or `config.toml` is invalid.
+/// If `config.toml` is invalid or can't be written.
 pub fn resolve_name(data: &Path, given: Option<Name>) -> Result<Name, Failure> {
     if let Some(name) = &given {
-        DataDir::open(data)?.save_name(name);
+        config::edit(&config::file_path(data, None), &[config::Change::set("name", name.as_str())?])?;
     }
     let config = Config::from_args(&DaemonArgs { data: Some(data.to_owned()), ..DaemonArgs::default() })?;
     Ok(given.unwrap_or(config.name))

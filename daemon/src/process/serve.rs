@@ -3,7 +3,6 @@
 //! TERM and INT stop the daemon gracefully, and a second signal exits at once. HUP reloads the configuration, except on a
 //! terminal, where it means that the terminal was closed and stops the daemon.
 
-use super::reload::Reloader;
 use super::service;
 use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::engine::StopMode;
@@ -23,11 +22,10 @@ pub(super) async fn serve(
     config: Config,
     log_file: Option<PathBuf>,
 ) -> Result<StopMode, Failure> {
-    let log = log::install(&config.log, config.log_format, log_file)?;
+    let _log = log::install(&config.log, config.log_format, log_file)?;
     let mut stop = stop_requests(args.stop_on_stdin_close)?;
     let mut hangup = listen_for_signals(&[ProcessSignal::Hangup])?;
     let is_on_terminal = io::stdin().is_terminal();
-    let mut reloader = Reloader::new(args, &log, config.clone());
     notify(Notification::Starting(&startup_status(&config)));
     let daemon = tokio::select! {
         daemon = Daemon::start(config) => daemon?,
@@ -35,9 +33,6 @@ pub(super) async fn serve(
         _ = stop.recv() => return Ok(StopMode::Stop),
         () = hangup.recv(), if is_on_terminal => return Ok(StopMode::Stop),
     };
-    if let Some(name) = args.settings.name() {
-        daemon.save_name(name);
-    }
     log_started(&daemon).await;
     let handle_hangups = async {
         loop {
@@ -46,7 +41,7 @@ pub(super) async fn serve(
                 break;
             }
             notify(Notification::Reloading);
-            reloader.reload(&daemon).await;
+            daemon.reload_config().await;
             notify(Notification::Ready);
         }
     };

@@ -48,6 +48,41 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     std::fs::rename(&temporary, path)
 }
 
+/// Replaces a file that a person maintains, atomically and durably. Follows a symbolic link, and keeps the file's permissions
+/// and, on Unix, its owner. A missing file is created private, for the owner of its directory.
+///
+/// If writing fails, the file is unchanged and no temporary file is left.
+pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+    let dir = path.parent().unwrap_or(&path);
+    let old = path.metadata().ok();
+    if old.as_ref().is_some_and(|old| old.permissions().readonly()) {
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the file is read-only"));
+    }
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(format!(".{}.new", std::process::id()));
+    let write = || {
+        // Never opens an existing file: under `sudo`, another user could have put a link there.
+        let mut file = private_options().write(true).create_new(true).open(&temporary)?;
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::{MetadataExt as _, fchown};
+            let model = old.clone().map_or_else(|| dir.metadata(), Ok)?;
+            // Only root may give a file away.
+            let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
+        }
+        if let Some(old) = &old {
+            file.set_permissions(old.permissions())?;
+        }
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        drop(file);
+        std::fs::rename(&temporary, &path)
+    };
+    write().inspect_err(|_| _ = std::fs::remove_file(&temporary))?;
+    sync_dir(dir)
+}
+
 /// Makes the creation, renaming and removal of the files in `dir` durable.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     imp::sync_dir(dir)
@@ -133,6 +168,22 @@ mod tests {
             let access = Access::of(&path.metadata().unwrap());
             assert!(access.is_private() && access.owner() == User::current(), "{path:?}: {access}");
         }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn replace_keeping_access_follows_a_link_and_keeps_the_mode() {
+        use std::os::unix::fs::{PermissionsExt as _, symlink};
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link) = (dir.path().join("file"), dir.path().join("link"));
+        replace_keeping_access(&file, b"old").unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
+        symlink(&file, &link).unwrap();
+        replace_keeping_access(&link, b"new").unwrap();
+        assert!(link.is_symlink());
+        assert_eq!(std::fs::read(&file).unwrap(), b"new");
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o644);
+        assert_eq!(dir.path().read_dir().unwrap().count(), 2);
     }
 
     #[test]

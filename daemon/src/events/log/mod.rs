@@ -7,7 +7,7 @@ mod line;
 
 pub use line::{Style, line};
 
-use crate::config::LogFormat;
+use crate::config::{LogFormat, log_filter};
 use crate::events::backlog;
 use crate::store::data_dir::DataDir;
 use chinwag_api::event::Level;
@@ -18,11 +18,11 @@ use std::fmt;
 use std::fs::{self, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use tracing::field::{Field, Visit};
-use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
-use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt;
@@ -50,33 +50,23 @@ pub fn stored_events(data: &Path) -> io::Result<Vec<NodeEvent>> {
 pub struct Guard {
     #[expect(dead_code, reason = "held for its Drop")]
     writer: WorkerGuard,
-    set_filter: Box<dyn Fn(Targets) -> Result<(), reload::Error> + Send + Sync>,
 }
 
-impl Guard {
-    /// Replaces the log's filter.
-    ///
-    /// # Errors
-    /// If the filter doesn't parse, or the embedding program has installed its own subscriber. The old filter stays.
-    pub fn set_filter(&self, filter: &str) -> Result<(), Failure> {
-        (self.set_filter)(parse(filter)?).map_err(|e| {
-            Failure::new(Kind::Internal, "this program's log has a filter of its own").because(e.to_string())
-        })
-    }
+/// The filter of the process's log, once [`install`] has run.
+static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+
+/// Replaces the log's filter.
+///
+/// # Errors
+/// If the filter doesn't parse, or the embedding program has installed its own subscriber. The old filter stays.
+pub(crate) fn set_filter(filter: &str) -> Result<(), Failure> {
+    let filter = parse(filter)?;
+    let replaced = FILTER.get().and_then(|handle| handle.reload(filter).ok());
+    replaced.ok_or_else(|| Failure::new(Kind::Refused, "this program's log has a filter of its own"))
 }
 
 pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {
-    let refused = |why: String| {
-        Failure::new(Kind::BadRequest, format!("`{filter}` is not a log filter"))
-            .because(why)
-            .hint("--log info    or: --log debug    or: --log chinwag=debug,libp2p_swarm=info")
-    };
-    let parts: Vec<&str> = filter.split(',').map(str::trim).collect();
-    // `tracing_subscriber` takes a misspelt level for a target, and would log nothing.
-    if let Some(part) = parts.iter().find(|p| !p.contains('=') && p.parse::<LevelFilter>().is_err()) {
-        return Err(refused(format!("{part:?} is not a level: off, error, warn, info, debug or trace")));
-    }
-    parts.join(",").parse().map_err(|e: ParseError| refused(e.to_string()))
+    log_filter::parse(filter).map_err(|why| Failure::new(Kind::BadRequest, why))
 }
 
 /// Sends the log to standard error, through a separate thread. `file` is the path of standard error, if that is a file.
@@ -99,7 +89,8 @@ pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) ->
         .event_format(Formatter::new(format));
     // A program that embeds a daemon may have a subscriber of its own, which then stays.
     let _ = tracing::subscriber::set_global_default(Registry::default().with(filter).with(lines));
-    Ok(Guard { writer: guard, set_filter: Box::new(move |filter| handle.reload(filter)) })
+    let _ = FILTER.set(handle);
+    Ok(Guard { writer: guard })
 }
 
 /// Standard error, with rotation if it is a file. Write errors are ignored, so that the daemon survives a closed pipe.

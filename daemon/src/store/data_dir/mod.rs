@@ -19,7 +19,6 @@
 //! | `unsent-ID.jsonl` | writes that this machine never sent before its eviction | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `port` | the last listening port | 0600 |
-//! | `name` | the name that the daemon was last started with by a flag, if any | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!
@@ -38,7 +37,6 @@ pub(crate) use defaults::default_name;
 pub use keys::{remove_root, root_of};
 
 use chinwag_api::{Failure, Kind};
-use chinwag_base::Name;
 use chinwag_os::fs::{create_private_dir_all, open_private, replace, sync_dir};
 use chinwag_os::lock;
 use std::fs::{self, File, TryLockError};
@@ -197,18 +195,6 @@ impl DataDir {
     pub(crate) fn save_port(&self, port: u16) {
         if self.last_port() != Some(port) {
             let _ = self.write("port", port.to_string().as_bytes());
-        }
-    }
-
-    /// The name given to the daemon by a flag at an earlier start.
-    pub(crate) fn last_name(&self) -> Option<Name> {
-        read_small(&self.dir.join("name")).ok().flatten()?.trim().parse().ok()
-    }
-
-    /// Stores the name for starts without a flag. Errors are ignored: a disk that refuses this file refuses the store too.
-    pub(crate) fn save_name(&self, name: &Name) {
-        if self.last_name().as_ref() != Some(name) {
-            let _ = self.write("name", format!("{name}\n").as_bytes());
         }
     }
 

@@ -6,21 +6,24 @@ use chinwag_base::{OverlayName, RootCode};
 use crossterm::terminal;
 use serde::Serialize;
 use std::io::{self, BufRead, IsTerminal as _};
+use std::path::Path;
 
-/// Show the overlay's root code, to be kept on paper
+/// Show the overlay's root code
 ///
-/// With the root code, `chinwag evict --root` evicts any member from any machine. It is needed if the machine of the only
-/// admin is stolen. `chinwag init` shows it. The key behind it is on the disk only after `chinwag init --keep-root`, or
-/// if the daemon has created the overlay unattended. Remove it there once you have the code elsewhere: a thief of that
-/// machine could use it too.
+/// With the root code, `chinwag evict --root` evicts any member from any machine, even the only admin. `chinwag init` shows
+/// it once. This command works only if the root key is on this disk: after `chinwag init --keep-root`, or if the daemon has
+/// created the overlay unattended. Write the code down, then remove the key: a thief of this machine could use it too.
 #[derive(Debug, clap::Args)]
-pub(crate) struct RootArgs {
+#[command(
+    after_help = "Examples:\n  chinwag config root-code\n  chinwag config root-code --remove  # asks for the code"
+)]
+pub(super) struct RootCodeArgs {
     /// Delete the root key from this machine's disk. The code must be typed on standard input
     #[arg(long)]
     remove: bool,
 }
 
-/// The output of `root --json`.
+/// The output of `config root-code --json`.
 #[derive(Debug, Serialize)]
 struct Root {
     overlay: OverlayName,
@@ -31,10 +34,9 @@ impl Schema for Root {
     const SCHEMA: &'static str = "chinwag.root/1";
 }
 
-impl RootArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let data = context.client()?.status().await?.data;
-        let (overlay, code) = daemon::root(&data)?;
+impl RootCodeArgs {
+    pub(super) fn run(self, context: &mut Context, data: &Path) -> Result<Exit, Abort> {
+        let (overlay, code) = daemon::root(data)?;
         if self.remove {
             let typed: RootCode = read_code(context)?.parse().map_err(|e| {
                 Failure::new(Kind::BadRequest, format!("{e}")).because("the root key is still on this disk")
@@ -46,7 +48,7 @@ impl RootArgs {
                 )
                 .into());
             }
-            daemon::remove_root(&data)?;
+            daemon::remove_root(data)?;
             context.out.done(&format!("the root key of {overlay} is no longer on this machine"))?;
             return Ok(Exit::Yes);
         }
@@ -55,7 +57,7 @@ impl RootArgs {
             let Root { overlay, code } = &root;
             context.out.note(&format!("The root code of {overlay}. It evicts every member:"))?;
             context.out.line(code)?;
-            let remove = context.out.localize_hint("chinwag root --remove");
+            let remove = context.out.localize_hint("chinwag config root-code --remove");
             context
                 .out
                 .note(&format!("Once you have it on paper, delete the key from this machine: {remove}"))?;
@@ -65,7 +67,7 @@ impl RootArgs {
 }
 
 /// Reads a root code from standard input, which keeps the code out of the shell's history. A terminal doesn't echo it.
-pub(super) fn read_code(context: &mut Context) -> Result<String, Abort> {
+pub(crate) fn read_code(context: &mut Context) -> Result<String, Abort> {
     let mut code = String::new();
     if io::stdin().is_terminal() {
         // Enable raw mode before the prompt, or input that follows the prompt at once would be echoed.

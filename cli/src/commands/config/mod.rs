@@ -1,0 +1,131 @@
+//! The daemon's settings. This process edits the file, because a daemon may be stopped, or unable to write to it.
+
+pub(crate) mod root_code;
+#[expect(dead_code, reason = "up, init and join do not save their flags yet")]
+mod save;
+mod set;
+mod show;
+
+use crate::context::Context;
+use crate::daemon::{self, DaemonArgs, config};
+use crate::exit::Abort;
+use crate::select;
+use chinwag_api::{Client, Exit, Failure, Kind, Settings};
+use clap::{Args as _, FromArgMatches as _};
+use std::path::{Path, PathBuf};
+
+/// Show and change the daemon's settings
+///
+/// Settings are saved in config.toml in the data directory. These commands also work while the daemon is stopped.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ConfigArgs {
+    /// Use this data directory, and the daemon that runs on it if one does
+    #[arg(long, global = true, value_name = "DIR", env = "CHINWAG_DATA")]
+    data: Option<PathBuf>,
+    /// The configuration file of a stopped daemon [default: config.toml in the data directory]
+    #[arg(long, global = true, value_name = "FILE", env = "CHINWAG_CONFIG")]
+    config: Option<PathBuf>,
+    #[command(subcommand)]
+    command: ConfigCommand,
+}
+
+/// The commands, in the order of the help.
+#[derive(Debug, clap::Subcommand)]
+enum ConfigCommand {
+    Show(show::ShowArgs),
+    Set(set::SetArgs),
+    Unset(set::UnsetArgs),
+    RootCode(root_code::RootCodeArgs),
+}
+
+impl ConfigArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let (data, running) = self.select(context).await?;
+        let target = Target { data: &data, file: self.config.as_deref(), daemon: running.as_ref() };
+        match self.command {
+            ConfigCommand::Show(args) => args.run(context, target).await,
+            ConfigCommand::Set(args) => args.run(context, target).await,
+            ConfigCommand::Unset(args) => args.run(context, target).await,
+            ConfigCommand::RootCode(args) => args.run(context, &data),
+        }
+    }
+
+    /// Returns the data directory, and its daemon if that is running.
+    async fn select(&self, context: &Context) -> Result<(PathBuf, Option<Client>), Failure> {
+        let selector = context.global.selector();
+        let is_chosen = selector.name.is_some() || selector.overlay.is_some() || selector.socket.is_some();
+        let found = match &self.data {
+            Some(data) if !is_chosen => select::find_at(data, &context.runtime),
+            _ => select::find(&selector, &context.runtime),
+        };
+        let not_running = match found {
+            Ok(Some(client)) => return Ok((client.status().await?.data, Some(client))),
+            Ok(None) => Failure::new(Kind::Unreachable, "the selected daemon is not running"),
+            Err(failure) if failure.kind == Kind::Unreachable => failure,
+            Err(failure) => return Err(failure),
+        };
+        // A stopped daemon is known only by its directory, which must not be that of another daemon.
+        let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
+        let own = Target { data: &data, file: self.config.as_deref(), daemon: None }.read_file().ok();
+        let is_other = selector.name.is_some_and(|name| own.is_some_and(|own| own.name != name))
+            || selector.overlay.is_some_and(|overlay| daemon::overlay_of(&data) != Some(overlay))
+            || select::find_at(&data, &context.runtime)?.is_some();
+        if is_other {
+            return Err(not_running.hint("select a stopped daemon by its data directory alone: --data DIR"));
+        }
+        Ok((data, None))
+    }
+}
+
+/// The daemon whose settings a command reads or changes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Target<'a> {
+    /// Its data directory.
+    pub(crate) data: &'a Path,
+    /// The value of `--config`.
+    pub(crate) file: Option<&'a Path>,
+    /// Its client, if it is running.
+    pub(crate) daemon: Option<&'a Client>,
+}
+
+impl Target<'_> {
+    /// The settings of the running daemon, or those with which this process would start one.
+    async fn settings(self) -> Result<Settings, Failure> {
+        let Some(client) = self.daemon else { return Ok(self.read_file()?.settings()) };
+        let settings = client.config().await?;
+        match (self.file, &settings.file) {
+            (Some(given), Some(file)) if given.canonicalize().ok() != file.canonicalize().ok() => {
+                let message = format!("the running daemon reads {}, not {}", file.display(), given.display());
+                Err(Failure::new(Kind::BadRequest, message)
+                    .hint("leave --config out, or stop the daemon first"))
+            }
+            _ => Ok(settings),
+        }
+    }
+
+    /// The configuration file.
+    async fn path(self) -> Result<PathBuf, Failure> {
+        if self.daemon.is_none() {
+            return Ok(config::file_path(self.data, self.file));
+        }
+        self.settings().await?.file.ok_or_else(|| {
+            Failure::new(Kind::Refused, "this daemon has no configuration file")
+                .because("the program that embeds it chooses its settings")
+        })
+    }
+
+    /// Combines the file with this process's environment.
+    fn read_file(self) -> Result<config::Config, Failure> {
+        let command = config::Overrides::augment_args(clap::Command::new("chinwagd"));
+        let settings = command
+            .try_get_matches_from(["chinwagd"])
+            .and_then(|matches| config::Overrides::from_arg_matches(&matches))
+            .map_err(|error| {
+                let why = error.to_string();
+                Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")
+                    .because(why.lines().next().unwrap_or_default().trim_start_matches("error: "))
+            })?;
+        let (data, config) = (Some(self.data.to_owned()), self.file.map(Path::to_owned));
+        config::Config::from_args(&DaemonArgs { data, config, settings, ..DaemonArgs::default() })
+    }
+}

@@ -1,0 +1,127 @@
+//! Saves settings, makes a running daemon reload them, and reports which of them are in effect.
+
+use super::Target;
+use crate::daemon::SettingFlags;
+use crate::daemon::config::{self, Change, Edit};
+use crate::exit::Abort;
+use crate::render::output::Output;
+use crate::render::text;
+use chinwag_api::{Client, Failure, Setting, SettingSource, Settings};
+use chinwag_base::Name;
+use chinwag_base::key::printable;
+
+/// Saves the settings that `up`, `init` or `join` was given. `name` is the member's new name.
+///
+/// # Errors
+/// If the file is invalid or can't be written, or a running daemon doesn't reload it. The file is unchanged then.
+pub(crate) async fn save(
+    flags: &SettingFlags,
+    name: Option<&Name>,
+    target: Target<'_>,
+) -> Result<SavedFlags, Failure> {
+    let name = name.map(|name| Change::set("name", name.as_str())).transpose()?;
+    let changes: Vec<Change> = name.into_iter().chain(flags.changes()?).collect();
+    if changes.is_empty() {
+        return Ok(SavedFlags(None));
+    }
+    let saved = Saved::new(&changes, target).await?;
+    if let Err(failure) = &saved.settings {
+        saved.edit.undo()?;
+        return Err(failure.clone());
+    }
+    Ok(SavedFlags(Some(saved)))
+}
+
+/// The result of [`save`]; `None` if no setting was given.
+#[must_use = "the command must report or undo the saved settings"]
+pub(crate) struct SavedFlags(Option<Saved>);
+
+impl SavedFlags {
+    /// Prints which settings were saved, and which of them are not in effect.
+    pub(crate) fn report(&self, out: &mut Output) -> Result<(), Abort> {
+        let Some(saved) = &self.0 else { return Ok(()) };
+        if saved.has_changed() {
+            out.note(&format!("Saved {} in {}", text::list(&saved.names), saved.file()))?;
+        }
+        saved.report_effect(out)
+    }
+
+    /// Restores the file after the command has failed, so that a setting such as a taken port doesn't block the next start.
+    pub(crate) async fn undo(&self) {
+        // An error here must not hide that of the command.
+        if let Some(saved) = &self.0
+            && saved.edit.undo().is_ok()
+            && let Some(daemon) = &saved.daemon
+        {
+            let _ = daemon.reload_config().await;
+        }
+    }
+}
+
+/// Changes that are in the file.
+pub(super) struct Saved {
+    names: Vec<String>,
+    edit: Edit,
+    daemon: Option<Client>,
+    /// All settings after the changes, or the reason why they can't be loaded.
+    settings: Result<Settings, Failure>,
+}
+
+impl Saved {
+    /// Edits the file, and makes a running daemon reload it.
+    pub(super) async fn new(changes: &[Change], target: Target<'_>) -> Result<Self, Failure> {
+        let edit = config::edit(&target.path().await?, changes)?;
+        let settings = match target.daemon {
+            Some(daemon) => daemon.reload_config().await,
+            None => target.settings().await,
+        };
+        let mut names: Vec<String> = changes.iter().map(|change| change.name().to_owned()).collect();
+        names.dedup();
+        Ok(Saved { names, edit, daemon: target.daemon.cloned(), settings })
+    }
+
+    pub(super) fn file(&self) -> String {
+        printable(&self.edit.path().to_string_lossy()).into_owned()
+    }
+
+    pub(super) fn has_changed(&self) -> bool {
+        self.edit.has_changed()
+    }
+
+    /// The changed settings.
+    ///
+    /// # Errors
+    /// If the file has another error, or the daemon did not reload it.
+    pub(super) fn settings(&self) -> Result<Settings, Failure> {
+        let mut listing = self.settings.clone().map_err(|failure| match self.has_changed() {
+            true => failure.because(format!("the change is saved in {}, but is not in effect", self.file())),
+            false => failure,
+        })?;
+        listing.settings.retain(|setting| self.names.contains(&setting.name));
+        Ok(listing)
+    }
+
+    /// Prints which of the changed settings need a restart, or are overridden.
+    pub(super) fn report_effect(&self, out: &mut Output) -> Result<(), Abort> {
+        let mut pending = Vec::new();
+        for Setting { name, source, after_restart, .. } in self.settings()?.settings {
+            let owner = if self.daemon.is_some() { "the running daemon's" } else { "this" };
+            let overrider = match source {
+                SettingSource::Flag => format!("--{} on {owner} command line", name.replace('_', "-")),
+                SettingSource::Environment => {
+                    format!("CHINWAG_{} in {owner} environment", name.to_uppercase())
+                }
+                _ => {
+                    pending.extend(after_restart.map(|_| name));
+                    continue;
+                }
+            };
+            out.note(&format!("! {overrider} takes precedence over the file."))?;
+        }
+        if !pending.is_empty() {
+            let restart = out.localize_hint("chinwag restart");
+            out.note(&format!("Changing {} needs a restart: {restart}", text::list(&pending)))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,71 @@
+use super::Target;
+use super::save::Saved;
+use super::show::shown;
+use crate::context::Context;
+use crate::daemon::config::{self, Change};
+use crate::exit::Abort;
+use chinwag_api::Exit;
+use chinwag_base::key::printable;
+use clap_complete::{ArgValueCandidates, CompletionCandidate};
+
+/// Change a setting
+///
+/// The value is saved in config.toml, whose comments are kept. A running daemon applies `log` and `tags` at once, and other
+/// settings after `chinwag restart`. `chinwagd --help` describes each setting.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag config set mdns off
+  chinwag config set listen 192.168.1.20,10.8.0.3
+  chinwag config set tags.role db  # keeps the other tags")]
+pub(super) struct SetArgs {
+    /// A name from `chinwag config show`, or tags.NAME for one tag
+    #[arg(add = setting_names())]
+    setting: String,
+    /// The value, as for the flag: on or off for a switch, commas in a list
+    value: String,
+}
+
+impl SetArgs {
+    pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
+        let saved = Saved::new(&[Change::set(&self.setting, &self.value)?], target).await?;
+        let message =
+            format!("saved {} = {} in {}", printable(&self.setting), shown(&self.value), saved.file());
+        finish(context, &saved, &message)
+    }
+}
+
+/// Reset a setting to its default
+///
+/// The setting is removed from config.toml, whose comments are kept.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag config unset listen\n  chinwag config unset tags.role")]
+pub(super) struct UnsetArgs {
+    /// A name from `chinwag config show`, or tags.NAME for one tag
+    #[arg(add = setting_names())]
+    setting: String,
+}
+
+impl UnsetArgs {
+    pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
+        let saved = Saved::new(&[Change::unset(&self.setting)], target).await?;
+        let (setting, file) = (printable(&self.setting), saved.file());
+        let message = match saved.has_changed() {
+            true => format!("removed {setting} from {file}"),
+            false => format!("{setting} is not set in {file}; nothing changed"),
+        };
+        finish(context, &saved, &message)
+    }
+}
+
+fn finish(context: &mut Context, saved: &Saved, message: &str) -> Result<Exit, Abort> {
+    let settings = saved.settings()?;
+    if !context.out.json(&settings)? {
+        context.out.done(message)?;
+        saved.report_effect(&mut context.out)?;
+    }
+    Ok(Exit::Yes)
+}
+
+fn setting_names() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| config::setting_names().into_iter().map(CompletionCandidate::new).collect())
+}

@@ -1,0 +1,64 @@
+use super::Target;
+use crate::context::Context;
+use crate::daemon::config;
+use crate::exit::Abort;
+use crate::render::text::Align;
+use chinwag_api::{Exit, Setting};
+use chinwag_base::key::printable;
+use clap::builder::PossibleValuesParser;
+
+/// List the settings, and where each value comes from
+///
+/// The source is default, file, environment or flag; each overrides those before it. The values are those of the running
+/// daemon, or else those with which a daemon would start.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag config show\n  chinwag config show listen  # only the value")]
+pub(super) struct ShowArgs {
+    /// Print only the value of this setting
+    #[arg(value_parser = PossibleValuesParser::new(config::setting_names()), hide_possible_values = true)]
+    setting: Option<String>,
+}
+
+impl ShowArgs {
+    pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
+        let mut listing = target.settings().await?;
+        listing.settings.retain(|setting| self.setting.as_ref().is_none_or(|name| *name == setting.name));
+        if context.out.json(&listing)? {
+            return Ok(Exit::Yes);
+        }
+        if let (Some(_), [setting]) = (&self.setting, &listing.settings[..]) {
+            context.out.line(&printable(&setting.value))?;
+        } else {
+            let row =
+                |s: &Setting| vec![printable(&s.name).into(), s.source.as_str().into(), shown(&s.value)];
+            let rows: Vec<Vec<String>> = listing.settings.iter().map(row).collect();
+            let columns = ["SETTING", "SOURCE", "VALUE"].map(|name| (name, Align::Left));
+            context.out.table(&columns, &rows, |_| None)?;
+            if let Some(file) = &listing.file {
+                let stopped = if target.daemon.is_none() { "; the daemon is not running" } else { "" };
+                context.out.note(&format!("The file is {}{stopped}.", printable(&file.to_string_lossy())))?;
+            }
+        }
+        for Setting { name, after_restart, .. } in &listing.settings {
+            if let Some(value) = after_restart {
+                let restart = context.out.localize_hint("chinwag restart");
+                context.out.note(&format!(
+                    "! {} becomes {} after: {restart}",
+                    printable(name),
+                    shown(value)
+                ))?;
+            }
+        }
+        if let Some(why) = &listing.invalid {
+            context
+                .out
+                .note(&format!("! The daemon would not start again: {}", crate::render::text::lines(why)))?;
+        }
+        Ok(Exit::Yes)
+    }
+}
+
+/// A value for a terminal.
+pub(super) fn shown(value: &str) -> String {
+    if value.is_empty() { "–".into() } else { printable(value).into() }
+}

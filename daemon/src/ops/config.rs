@@ -1,0 +1,81 @@
+//! Listing and reloading the settings. The log filter and the tags change at once; other settings need a restart.
+
+use crate::config::Config;
+use crate::engine::State;
+use crate::engine::health::{Problem, ProblemKind};
+use crate::events::{LogEvent, log};
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind, Settings};
+
+/// Lists the settings in effect, and those that the file would change at a restart.
+pub(crate) async fn list(state: &State) -> Settings {
+    let active = state.active_config().lock().await;
+    match read_again(&active).await {
+        Ok(next) => compare(&active, &next),
+        Err(failure) => {
+            Settings { invalid: active.origin.is_some().then(|| failure.to_string()), ..active.settings() }
+        }
+    }
+}
+
+/// Reads the file again, applies what needs no restart, and logs the result.
+///
+/// # Errors
+/// If the file is invalid. That changes no setting, and is a health problem until a reload succeeds.
+pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
+    let mut active = state.active_config().lock().await;
+    let (events, problems) = (state.events(), state.reported_problems());
+    let next = match read_again(&active).await {
+        Ok(next) => next,
+        Err(failure) if active.origin.is_none() => return Err(failure),
+        Err(failure) => {
+            events.emit(LogEvent::new(Level::Error, "config.refused").with("why", failure.to_string()));
+            problems.report(Problem::new(
+                ProblemKind::Config,
+                format!("the reloaded settings were refused, and the previous ones still apply: {failure}"),
+                "correct the settings: chinwag config set, or chinwag config unset",
+            ));
+            return Err(failure);
+        }
+    };
+    problems.clear(ProblemKind::Config);
+    if next.log != active.log {
+        log::set_filter(&next.log)?;
+        active.log.clone_from(&next.log);
+    }
+    if next.tags != active.tags {
+        state.set_tags(next.tags.clone()).await?;
+        active.tags.clone_from(&next.tags);
+    }
+    events.emit(LogEvent::new(Level::Info, "config.reloaded").with("log", active.log.as_str()));
+    let settings = compare(&active, &next);
+    let pending = settings.settings.iter().filter(|setting| setting.after_restart.is_some());
+    let pending: Vec<&str> = pending.map(|setting| setting.name.as_str()).collect();
+    if !pending.is_empty() {
+        events.emit(LogEvent::new(Level::Warn, "config.needs_restart").with("settings", pending.join(", ")));
+    }
+    Ok(settings)
+}
+
+async fn read_again(active: &Config) -> Result<Config, Failure> {
+    let Some(origin) = active.origin.clone() else {
+        return Err(Failure::new(Kind::Refused, "this daemon has no configuration file")
+            .because("the program that embeds it chooses its settings"));
+    };
+    tokio::task::spawn_blocking(move || origin.read_again()).await.map_err(|panic| {
+        Failure::new(Kind::Internal, "reading the settings panicked").because(panic.to_string())
+    })?
+}
+
+/// Lists the `active` settings, each with its value in `next` if that differs.
+fn compare(active: &Config, next: &Config) -> Settings {
+    let mut listing = active.settings();
+    for (setting, next) in listing.settings.iter_mut().zip(next.settings().settings) {
+        if setting.value == next.value {
+            setting.source = next.source;
+        } else {
+            setting.after_restart = Some(next.value);
+        }
+    }
+    listing
+}

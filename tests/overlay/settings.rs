@@ -1,0 +1,79 @@
+//! `chinwag config`, and the settings that `up`, `init` and `join` save.
+
+use crate::support::{TestEnv, ensure, eventually};
+use std::fs;
+
+/// The value and the source of a setting, by `chinwag config show`.
+async fn shown(env: &TestEnv, data: &str, name: &str) -> (String, String) {
+    let reply = env.run(&format!("config show {name} --data {data} --json")).await.exits(0).json();
+    let field = |field: &str| reply["settings"][0][field].as_str().unwrap().to_owned();
+    (field("value"), field("source"))
+}
+
+fn pair(value: &str, source: &str) -> (String, String) {
+    (value.to_owned(), source.to_owned())
+}
+
+#[tokio::test]
+async fn config_edits_the_file_of_a_stopped_daemon() {
+    let env = TestEnv::new();
+    env.run("config set mdns off --data ada").await.exits(0);
+    let file = env.data_dir("ada").join("config.toml");
+    fs::write(&file, format!("# mine\n{}", fs::read_to_string(&file).unwrap())).unwrap();
+    env.run("config set mdns maybe --data ada").await.exits(2).assert_stderr("`mdns`: expected on or off");
+    env.run("config set msdn off --data ada").await.exits(2).assert_stderr("there is no setting `msdn`");
+    env.run("-n bob config set mdns on --data ada").await.exits(3);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "# mine\nmdns = false\n");
+    assert_eq!(shown(&env, "ada", "mdns").await, pair("off", "file"));
+
+    let mut show = env.chinwag();
+    let output = show.env("CHINWAG_MDNS", "on").args(["config", "show", "--data", "ada", "--json"]).output();
+    let output = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(output.contains(r#"{"name":"mdns","value":"on","source":"environment"}"#), "{output}");
+
+    env.run("config unset mdns --data ada").await.exits(0);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "# mine\n");
+    assert_eq!(shown(&env, "ada", "mdns").await, pair("on", "default"));
+}
+
+#[tokio::test]
+async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restart() {
+    let env = TestEnv::new();
+    let [mut alpha] = env.overlay(["alpha"]).await;
+    assert_eq!(env.run("config set tags.role db").await.exits(0).stderr, "");
+    eventually("the tag is announced", async || {
+        let tags = alpha.member("alpha").await.ok_or("no member")?.tags;
+        ensure(tags.get("role").is_some_and(|role| role == "db"), || format!("{tags:?}"))
+    })
+    .await;
+    env.run("config set relay off").await.exits(0).assert_stderr("Changing relay needs a restart");
+    env.run("config set listen 1")
+        .await
+        .exits(0)
+        .assert_stderr("--listen on the running daemon's command line");
+    assert_eq!(shown(&env, "alpha", "relay").await, pair("on", "default"));
+    assert_eq!(shown(&env, "alpha", "listen").await, pair("127.0.0.1:0", "flag"));
+
+    alpha.kill_9();
+    alpha.restart().await;
+    assert_eq!(shown(&env, "alpha", "relay").await, pair("off", "file"));
+
+    fs::write(alpha.data.join("config.toml"), "relay = 3\n").unwrap();
+    env.run("config show").await.exits(0).assert_stderr("would not start again");
+    assert!(alpha.client.reload_config().await.is_err());
+    env.run("config set relay off").await.exits(0);
+    assert_eq!(alpha.client.config().await.unwrap().invalid, None);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_full_disk_leaves_the_file_as_it_was() {
+    let env = TestEnv::new();
+    let data = env.data_dir("ada");
+    let Some(_disk) = crate::full_disk::Disk::mount(&data, "128k") else { return };
+    fs::write(data.join("config.toml"), "mdns = false\n").unwrap();
+    fs::write(data.join("filler"), vec![0; 256 * 1024]).unwrap_err();
+    env.run("config set relay off --data ada").await.exits(4).assert_stderr("free some disk space");
+    assert_eq!(fs::read_to_string(data.join("config.toml")).unwrap(), "mdns = false\n");
+    assert_eq!(data.read_dir().unwrap().count(), 2, "no temporary file is left");
+}
