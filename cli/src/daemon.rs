@@ -1,17 +1,17 @@
 //! The CLI's imports of the daemon's crate: to run a daemon, and to prepare or examine its data directory.
 
-use crate::exit::Abort;
-use chinwag_api::{Exit, Failure, Finding, InitReply, Kind, Overlay};
+use chinwag_api::{Failure, Finding, InitReply, Overlay};
 use chinwag_base::{Name, OverlayName, RootCode};
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
-pub(crate) use chinwag_daemon::{DaemonArgs, command, failure_in_log, run};
+pub(crate) use chinwag_daemon::{
+    Background, DaemonArgs, command, failure_in_log, log_file, resolve_name, run,
+};
 
 /// Creates an overlay in a data directory that no daemon uses. `name` is stored as the daemon's name for its next start.
 pub(crate) fn init_overlay(
@@ -22,7 +22,7 @@ pub(crate) fn init_overlay(
 ) -> Result<InitReply, Failure> {
     let data = data.map_or_else(default_dir, |dir| Ok(dir.to_owned()))?;
     let (credentials, id, root) = chinwag_daemon::init_overlay(&data, overlay, keeps_root)?;
-    let name = chinwag_daemon::resolve_name(&data, name)?;
+    let name = resolve_name(&data, name)?;
     let overlay = Overlay { id: credentials.overlay(), name: credentials.name };
     Ok(InitReply { overlay, name: name.to_string(), id, root: root.to_string() })
 }
@@ -46,29 +46,5 @@ pub(crate) fn examine(data: &Path) -> Vec<Finding> {
 
 /// The length of a background daemon's log file.
 pub(crate) fn log_len(data: &Path) -> u64 {
-    std::fs::metadata(chinwag_daemon::log_file(data)).map_or(0, |meta| meta.len())
-}
-
-/// Starts a daemon in the background, and returns once it runs. Its errors are printed to this process's standard error.
-pub(crate) fn start_detached(data: Option<&Path>, name: Option<&Name>) -> Result<(), Abort> {
-    let failed = |error: std::io::Error| {
-        Failure::new(Kind::Permission, "the daemon cannot be started").because(error.to_string())
-    };
-    let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-    command.args(["up", "--detach"]).stdin(Stdio::null()).stdout(Stdio::null());
-    if let Some(data) = data {
-        command.arg("--data").arg(data);
-    }
-    if let Some(name) = name {
-        command.args(["--name", name.as_str()]);
-    }
-    let status = command.status().map_err(failed)?;
-    match status.code() {
-        Some(0) => Ok(()),
-        // The daemon's process has already printed the error.
-        Some(code) => {
-            Err(Abort::Reported(u8::try_from(code).ok().and_then(Exit::from_code).unwrap_or(Exit::Bug)))
-        }
-        None => Err(Failure::new(Kind::Internal, format!("the daemon ended at its start: {status}")).into()),
-    }
+    std::fs::metadata(log_file(data)).map_or(0, |meta| meta.len())
 }

@@ -1,6 +1,6 @@
 //! The ways in which a command ends early.
 
-use chinwag_api::{Exit, Failure};
+use chinwag_api::Failure;
 
 /// The reason why a command ends early.
 #[derive(Debug)]
@@ -9,8 +9,6 @@ pub(crate) enum Abort {
     Failure(Failure),
     /// The reader of the output has closed it, as in `chinwag keys | head`. This is no error.
     BrokenPipe,
-    /// A child process has reported the error already.
-    Reported(Exit),
 }
 
 impl From<Failure> for Abort {

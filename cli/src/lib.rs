@@ -23,6 +23,7 @@
 //! | `complete` | shell completion |
 //! | `context` | global flags, and the context of a command |
 //! | `progress` | progress bars |
+//! | `start` | starting and stopping a daemon |
 //! | `web` | the web page and its server |
 //! | `top` | the terminal dashboard |
 //! | `lab` | several daemons on one machine |
@@ -52,6 +53,7 @@ mod progress;
 mod render;
 mod run;
 mod select;
+mod start;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "top")]

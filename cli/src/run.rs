@@ -15,12 +15,9 @@ use std::time::Instant;
 pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
     let Cli { global, command } = cli;
     let mut out = Output::standard(global.json, global.color, global.invocation.clone());
-    if let Command::Up(args) = command {
-        if global.invocation.selects_daemon() {
-            return finish(Err(args.selector_error(global.overlay.as_ref()).into()), &mut out);
-        }
+    if let Command::Daemon(args) = command {
         // The daemon creates its own tokio runtime.
-        return daemon::run(&args.daemon);
+        return daemon::run(&args);
     }
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -38,8 +35,9 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
 /// Runs a command that asks a daemon.
 pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<Exit, Abort> {
     match command {
-        Command::Up(_) => unreachable!("`run` takes it, because a daemon brings its own runtime"),
-        Command::Stop(args) => args.run(context).await,
+        Command::Daemon(_) => unreachable!("`run` takes it, because a daemon brings its own runtime"),
+        Command::Up(args) => args.run(context).await,
+        Command::Down(args) => args.run(context).await,
         Command::Restart(args) => args.run(context).await,
         Command::Config(args) => args.run(context).await,
         Command::Lab(args) => args.run(context).await,
@@ -100,7 +98,7 @@ async fn until_output_closed(
 /// Prints a command's error, if any, and returns its exit code.
 pub(crate) fn finish(result: Result<Exit, Abort>, out: &mut Output) -> ExitCode {
     let exit = match result {
-        Ok(exit) | Err(Abort::Reported(exit)) => exit,
+        Ok(exit) => exit,
         Err(Abort::BrokenPipe) => Exit::Yes,
         Err(Abort::Failure(failure)) => {
             // If standard error is closed too, the exit code still reports the error.

@@ -30,6 +30,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "complete",
             "context",
             "progress",
+            "start",
             "web",
             "top",
             "lab",

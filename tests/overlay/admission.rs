@@ -1,7 +1,7 @@
 //! Joining an overlay, and the errors for refused invites.
 
-use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
-use chinwag_api::runtime::{Entry, Runtime};
+use crate::support::{KillOnDrop, TestEnv, ensure, eventually, register, set, wait_converged};
+use chinwag_api::runtime::Entry;
 use chinwag_api::{InviteRequest, JoinRequest, Kind};
 use chinwag_base::auth::invite::OverlayHint;
 use chinwag_base::{Invite, Role};
@@ -33,20 +33,8 @@ async fn invite_joins_daemons_without_a_shared_directory() {
         (Some("beta"), Some("member")),
         "{output}"
     );
-    there.run("stop").await.exits(0);
+    there.run("down").await.exits(0);
     drop(guard);
-}
-
-/// Kills the daemon that `join` started in the background, in case the test fails before stopping it.
-struct KillOnDrop<'a>(&'a TestEnv);
-
-impl Drop for KillOnDrop<'_> {
-    fn drop(&mut self) {
-        for entry in Runtime::at(self.0.runtime()).list().unwrap_or_default().live {
-            let pid = rustix::process::Pid::from_raw(entry.pid as i32).unwrap();
-            let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-        }
-    }
 }
 
 #[tokio::test]

@@ -126,7 +126,7 @@ async fn sudo_reaches_the_calling_users_daemon() {
         env.chinwag().env("CHINWAG_RUNTIME_DIR", &runtime).args(["up", "--data", "mine"]).output().unwrap();
     assert_eq!(output.status.code(), Some(4), "{output:?}");
 
-    let stopped = sudo("-n theirs stop");
+    let stopped = sudo("-n theirs down");
     assert!(stopped.status.success(), "{stopped:?}");
     drop(daemon);
     std::fs::remove_dir_all(&runtime).unwrap();

@@ -361,7 +361,7 @@ async fn one_of_two_members_serves_records_after_the_other_stops() {
     let env = TestEnv::new();
     let [a, _b] = env.overlay(["a", "b"]).await;
     env.run("-n a dht put motto hello --w 2").await.exits(0);
-    env.run("-n b stop").await.exits(0);
+    env.run("-n b down").await.exits(0);
     a.wait_for_state("b", MemberState::Stopped).await;
     assert_eq!(get(&a, "motto").await, Ok(register("hello")));
     put(&a, "motto", "bye").await;
@@ -372,10 +372,10 @@ async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
     let env = TestEnv::new();
     let [desk, mut travel] = env.overlay(["desk", "travel"]).await;
     env.run("-n travel dht get ticket").await.exits(1);
-    env.run("-n travel stop").await.exits(0);
+    env.run("-n travel down").await.exits(0);
     desk.wait_for_state("travel", MemberState::Stopped).await;
     put(&desk, "ticket", "42").await;
-    env.run("-n desk stop").await.exits(0);
+    env.run("-n desk down").await.exits(0);
     travel = env.start(&travel.name).await;
     eventually("travel knows that desk is offline", async || {
         let got = get(&travel, "ticket").await;

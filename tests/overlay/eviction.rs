@@ -117,7 +117,7 @@ async fn member_evicted_while_offline_rejoins_with_one_command() {
 #[tokio::test]
 async fn root_code_evicts_the_only_admin() {
     let env = TestEnv::new();
-    let output = env.run("init home --data alpha --json").await.exits(0).json();
+    let output = env.run("init home --no-start --data alpha --json").await.exits(0).json();
     let code = output["root"].as_str().unwrap().to_owned();
     let alpha = env.start("alpha").await;
     let join = async |name| env.start_with(name, &[], &["--join", &alpha.invite().await]).await;
@@ -196,7 +196,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         let name = daemon.name.clone();
         let run = async |line: &str| env.run(&line.replace("NAME", &name)).await;
         eventually("its files show it", async || {
-            let output = run("up -d --data NAME").await.exits(0);
+            let output = run("up --data NAME").await.exits(0);
             ensure(output.out.contains(why), || format!("{output:?}"))
         })
         .await;
@@ -205,7 +205,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         for command in ["set k v", "wait", "watch", "leave"] {
             run(&format!("-n NAME {command}")).await.exits(4).assert_stderr(why).assert_stderr(hint);
         }
-        run(&format!("up -d --data NAME --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
+        run(&format!("up --data NAME --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
 
         // The daemon exits with success, so that a service manager doesn't restart it.
         daemon.terminate();
@@ -305,7 +305,7 @@ async fn an_evicted_embedded_daemon_refuses_reads_and_writes() {
 #[tokio::test]
 async fn members_evicted_by_a_stolen_admin_are_readmitted_with_their_roles() {
     let env = TestEnv::new();
-    let code = env.run("init home --data alpha --json").await.exits(0).json()["root"].clone();
+    let code = env.run("init home --no-start --data alpha --json").await.exits(0).json()["root"].clone();
     let mut alpha = env.start("alpha").await;
     let beta = env.start_with("beta", &[], &["--join", &alpha.invite().await]).await;
     let invite = env.run("-n alpha invite --role reader --json").await.exits(0).json();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 const CHINWAG: &str = env!("CARGO_BIN_EXE_chinwag");
-const UP_DETACHED_ARGS: &str = "up -d --listen 127.0.0.1:0 --mdns off";
+const UP: &str = "up --listen 127.0.0.1:0 --mdns off";
 
 /// Kills the daemon that runs on this data directory when the test ends.
 struct DetachedDaemon(PathBuf);
@@ -53,7 +53,7 @@ async fn detached_daemon_inherits_no_lock_cwd_or_notify_socket() {
     let daemon = DetachedDaemon(env.data_dir("ada"));
     sh(&env, "mkdir stick; touch ada.toml");
     let flags = "--name ada --data ../ada --config=../ada.toml --init home --invite-to ../invite";
-    sh(&env, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP_DETACHED_ARGS} {flags}"));
+    sh(&env, &format!("cd stick; NOTIFY_SOCKET=/unit flock ../job.lock chinwag {UP} {flags}"));
     sh(&env, "flock --nonblock job.lock true");
     assert_eq!(fs::read_link(daemon.proc("cwd")).unwrap(), daemon.0.canonicalize().unwrap());
     assert!(!contains(daemon.proc("environ"), "NOTIFY_SOCKET"));
@@ -72,7 +72,7 @@ async fn an_invite_does_not_stay_in_the_process_list() {
     let [alpha] = env.overlay(["alpha"]).await;
     let token = alpha.invite().await;
     let detached = DetachedDaemon(env.data_dir("beta"));
-    sh(&env, &format!("chinwag {UP_DETACHED_ARGS} --name beta --data beta --join {token}"));
+    sh(&env, &format!("chinwag {UP} --name beta --data beta --join {token}"));
     assert!(!contains(detached.proc("cmdline"), &token));
     env.run("-n beta restart").await.exits(0);
     assert!(!contains(detached.proc("cmdline"), &token));
@@ -90,7 +90,7 @@ async fn restart_runs_the_new_target_of_a_symlink() {
     sh(&env, "mkdir bin");
     let (link, upgrade) = (env.path().join("bin/chinwag"), env.path().join("upgrade"));
     symlink(CHINWAG, &link).unwrap();
-    sh(&env, &format!("PATH=$PWD/bin chinwag {UP_DETACHED_ARGS} --name ada --data ada"));
+    sh(&env, &format!("PATH=$PWD/bin chinwag {UP} --name ada --data ada"));
 
     fs::write(&upgrade, format!("#!/bin/sh\nexport UPGRADED=yes\nexec '{CHINWAG}' \"$@\"\n")).unwrap();
     fs::set_permissions(&upgrade, fs::Permissions::from_mode(0o755)).unwrap();
@@ -104,7 +104,7 @@ async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
     let env = TestEnv::new();
     let latin1 = env.path().join(OsStr::from_bytes(b"caf\xe9"));
     let with = |line: &'static str| line.split(' ').map(OsStr::new).chain([latin1.as_os_str()]);
-    for line in ["up --data", "up -d --data", "init home --data", "lab --json --dir"] {
+    for line in ["daemon --data", "up --data", "init home --data", "lab --json --dir"] {
         env.cli(with(line)).await.exits(2).assert_stderr("UTF-8");
         assert!(!latin1.exists(), "{line}");
     }
@@ -134,10 +134,10 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         mount -t tmpfs none /tmp; cd /; install -d -o 4711 /run/home
         login() { install -d -o 4711 -m 700 /run/user/4711; }
         c() { setpriv --reuid 4711 --regid 4711 --clear-groups env -i HOME=/run/home /run/bin/chinwag "$@"; }
-        login; c up -d; c set greeting hello
+        login; c up; c set greeting hello
         rm -r /run/user/4711
         timeout 30 sh -c 'until ls /tmp/chinwag-4711/*.json; do sleep 0.1; done'
-        login; c up -d; c get greeting
+        login; c up; c get greeting
     "#;
     let mut command = Command::new("unshare");
     command.args([

@@ -9,7 +9,7 @@ use std::time::Instant;
 #[tokio::test]
 async fn three_daemons_join_by_invite_and_converge() {
     let env = TestEnv::new();
-    env.run("init home --data alpha").await.exits(0);
+    env.run("init home --no-start --data alpha").await.exits(0);
     let alpha = env.start("alpha").await;
     let output = env.run("invite").await.exits(0);
     let token = output.out.trim().strip_prefix("chinwag join ").unwrap().to_owned();

@@ -25,7 +25,7 @@ impl Service {
         let log = env.path().join(format!("{name}.log"));
         let to = std::fs::File::options().create(true).append(true).open(&log).unwrap();
         let mut command = env.chinwag();
-        command.args(["up", "--stop-on-stdin-close", "--name", name, "--data"]).arg(env.data_dir(name));
+        command.args(["daemon", "--stop-on-stdin-close", "--name", name, "--data"]).arg(env.data_dir(name));
         command.args(flags).envs(vars.iter().copied()).env("CHINWAG_RUNTIME_DIR", &runtime);
         let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(to).spawn().unwrap();
         Service { child, runtime, log }

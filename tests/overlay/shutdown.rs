@@ -1,6 +1,6 @@
 //! Stopping and restarting daemons, and detached daemons.
 
-use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
+use crate::support::{Daemon, KillOnDrop, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::{MemberState, StopRequest};
 use std::time::Instant;
 
@@ -48,16 +48,11 @@ async fn daemon_exits_when_its_stdin_closes() {
 async fn a_stopped_daemon_stays_a_member() {
     let env = TestEnv::new();
     let [alpha, mut beta] = env.overlay(["alpha", "beta"]).await;
-    let output = env.run("-n beta stop").await.exits(0);
+    let output = env.run("-n beta down").await.exits(0);
     assert!(output.out.starts_with("✓ beta has stopped after "), "{output:?}");
     assert!(output.out.ends_with("; it stays a member of home\n"), "{output:?}");
     let data = env.data_dir("beta").canonicalize().unwrap();
-    // The restart hint must repeat the flags, or the daemon would listen on all interfaces.
-    let flags = "--listen 127.0.0.1:0";
-    output.assert_stderr(&format!(
-        "To start it again: chinwag -n beta up -d --data {} {flags}",
-        data.display()
-    ));
+    output.assert_stderr(&format!("To start it again: chinwag -n beta up --data {}\n", data.display()));
     assert_eq!(beta.wait_exit().await.code(), Some(0));
     assert_seen_stopped("beta", &[&alpha]).await;
     alpha.write(vec![set("k", "missed")]).await.unwrap();
@@ -86,15 +81,15 @@ async fn a_restart_keeps_flags_log_and_process() {
 }
 
 #[tokio::test]
-async fn stop_and_restart_are_refused_for_a_systemd_service() {
+async fn down_and_restart_are_refused_for_a_systemd_service() {
     let env = TestEnv::new();
     // Like systemd, set `SYSTEMD_EXEC_PID` to the pid of the started process.
     let shell = ["sh", "-c", "SYSTEMD_EXEC_PID=$$ exec \"$0\" \"$@\""];
     let alpha = env.start_under(&shell, "alpha", &[], &[]).await;
-    for command in ["stop", "restart"] {
+    for (command, verb) in [("down", "stop"), ("restart", "restart")] {
         let output = env.run(command).await.exits(4);
         let output = output
-            .assert_stderr(&format!("error: alpha is a systemd service, which only systemd can {command}"));
+            .assert_stderr(&format!("error: alpha is a systemd service, which only systemd can {verb}"));
         assert!(
             output.err.contains("try: sudo systemctl") || output.err.contains("try: systemctl --user"),
             "{output:?}"
@@ -104,54 +99,54 @@ async fn stop_and_restart_are_refused_for_a_systemd_service() {
     assert_eq!(alpha.status().await.name, "alpha", "it keeps running");
 }
 
-/// `--name` is given once, as by `join`, and the suggested `chinwag up -d` repeats only the data directory.
+/// `--name` is given once, as by `join`, and the suggested `chinwag up` repeats only the data directory.
 #[tokio::test]
 async fn a_daemon_keeps_its_name_for_the_next_start() {
     let env = TestEnv::new();
-    env.run("up -d --data solo --name cy").await.exits(0);
+    env.run("up --data solo --name cy").await.exits(0);
     let guard = KillOnDrop(&env);
-    env.run("stop").await.exits(0).assert_stderr("chinwag up -d --data ");
-    let output = env.run("up -d --data solo").await.exits(0);
+    env.run("down").await.exits(0).assert_stderr("chinwag up --data ");
+    let output = env.run("up --data solo").await.exits(0);
     assert!(output.out.starts_with("✓ cy is running "), "{output:?}");
-    env.run("stop").await.exits(0);
+    env.run("down").await.exits(0);
     // The name is given to `init`, before any daemon ran.
-    env.run("-n dan init home --data other").await.exits(0);
-    let output = env.run("up -d --data other").await.exits(0);
+    env.run("-n dan init home --no-start --data other").await.exits(0);
+    let output = env.run("up --data other").await.exits(0);
     assert!(output.out.starts_with("✓ dan is running "), "{output:?}");
-    env.run("stop").await.exits(0);
+    env.run("down").await.exits(0);
     drop(guard);
 }
 
 #[tokio::test]
-async fn detached_up_succeeds_if_the_daemon_already_runs() {
+async fn up_succeeds_if_the_daemon_already_runs() {
     let env = TestEnv::new();
-    env.run("up -d --data solo --name solo").await.exits(0);
+    env.run("up --data solo --name solo").await.exits(0);
     let guard = KillOnDrop(&env);
     let runs = "✓ solo is already running (pid ";
-    for line in ["up -d --data solo", "up --detach --data=solo --name solo"] {
+    for line in ["up --data solo", "up --data=solo --name solo"] {
         let output = env.run(line).await.exits(0);
         assert!(output.out.starts_with(runs) && output.err.is_empty(), "{output:?}");
     }
     // Two concurrent starts both succeed.
-    env.run("stop").await.exits(0);
+    env.run("down").await.exits(0);
     let (one, two) =
-        tokio::join!(env.run("up -d --data solo --name solo"), env.run("up -d --data solo --name solo"));
+        tokio::join!(env.run("up --data solo --name solo"), env.run("up --data solo --name solo"));
     assert!(one.exits(0).out.starts_with("✓ solo is ") && two.exits(0).out.starts_with("✓ "));
 
     // Flags that can't be applied are reported.
-    let output = env.run("up -d --data solo --tags role=db --log debug").await.exits(0);
+    let output = env.run("up --data solo --tags role=db --log debug").await.exits(0);
     assert!(output.out.contains(" is already running"), "{output:?}");
     output.assert_stderr(
-        "It keeps its settings. To change --tags and --log: chinwag stop, and then this command again.",
+        "It keeps its settings. To change --tags and --log: chinwag down, and then this command again.",
     );
-    let output = env.run("up -d --data solo --init home").await.exits(4);
+    let output = env.run("up --data solo --init home").await.exits(4);
     output.assert_stderr("it does not belong to home yet").assert_stderr("try: chinwag init home");
     env.run("init home").await.exits(0);
-    env.run("up -d --data solo --init home").await.exits(0);
-    env.run("up -d --data solo --init work").await.exits(4).assert_stderr("already belongs to overlay home");
-    let output = env.run("up -d --data solo --name other").await.exits(4);
+    env.run("up --data solo --init home").await.exits(0);
+    env.run("up --data solo --init work").await.exits(4).assert_stderr("already belongs to overlay home");
+    let output = env.run("up --data solo --name other").await.exits(4);
     output.assert_stderr("a daemon named other needs a data directory of its own");
-    env.run("stop").await.exits(0);
+    env.run("down").await.exits(0);
     drop(guard);
 }
 
@@ -159,7 +154,7 @@ async fn detached_up_succeeds_if_the_daemon_already_runs() {
 #[tokio::test]
 async fn detached_daemon_serves_requests_until_stopped() {
     let env = TestEnv::new();
-    let output = env.run("up -d --data solo --name solo").await.exits(0);
+    let output = env.run("up --data solo --name solo").await.exits(0);
     assert!(output.out.starts_with("✓ solo is running (pid "), "{output:?}");
     let guard = KillOnDrop(&env);
     let log = std::fs::read_to_string(env.data_dir("solo").join("chinwagd.log")).unwrap();
@@ -168,7 +163,7 @@ async fn detached_daemon_serves_requests_until_stopped() {
         "each line has a date: {log}"
     );
     env.run("set k v").await.exits(0);
-    let output = env.run("stop").await.exits(0);
+    let output = env.run("down").await.exits(0);
     assert!(output.out.starts_with("✓ solo has stopped after "), "{output:?}");
     eventually("its entry is gone", async || {
         ensure(!env.runtime().join("solo.json").exists(), || "it is there".into())
@@ -178,16 +173,32 @@ async fn detached_daemon_serves_requests_until_stopped() {
     env.run("get k").await.exits(3);
 }
 
-/// On drop, kills every detached daemon in the test's runtime directory, so that a failed test leaves no process behind.
-struct KillOnDrop<'a>(&'a TestEnv);
+#[tokio::test]
+async fn up_returns_with_the_writes_that_the_member_has_missed() {
+    let env = TestEnv::new();
+    let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;
+    let _guard = KillOnDrop(&env);
+    let mut round = 0;
+    // On a busy machine the first sync may take longer than `up` waits.
+    eventually("up reports the first sync", async || {
+        round += 1;
+        env.run("-n beta down").await.exits(0);
+        alpha.write(vec![set("round", &round.to_string())]).await.unwrap();
+        let up = env.run("up --data beta --name beta --listen 127.0.0.1:0 --json").await.exits(0).json();
+        ensure(up["synced"] == true, || up.to_string())
+    })
+    .await;
+    assert_eq!(env.run("-n beta get round").await.exits(0).out, round.to_string());
+}
 
-impl Drop for KillOnDrop<'_> {
-    fn drop(&mut self) {
-        let listing = chinwag_api::runtime::Runtime::at(self.0.runtime()).list();
-        for entry in listing.into_iter().flat_map(|listing| listing.live) {
-            if let Some(pid) = rustix::process::Pid::from_raw(entry.pid as i32) {
-                let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-            }
-        }
-    }
+#[tokio::test]
+async fn init_prints_the_root_code_even_if_the_daemon_cannot_start() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    // A directory in place of the log file.
+    let log = env.data_dir("solo").join("chinwagd.log");
+    std::fs::create_dir_all(&log).unwrap();
+    let output = env.run("init home --data solo").await.exits(4);
+    assert!(output.out.contains("cwroot-"), "{output:?}");
+    output.assert_stderr("the overlay was created, but").assert_stderr("chinwag up --data solo");
 }

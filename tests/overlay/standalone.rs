@@ -1,6 +1,6 @@
 //! A daemon without an overlay.
 
-use crate::support::{TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
+use crate::support::{KillOnDrop, TestEnv, add, ensure, eventually, incr, register, set, wait_converged};
 use chinwag_api::{JoinRequest, Kind};
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn a_daemon_is_found_again_after_its_runtime_directory_was_deleted() {
     })
     .await;
     env.run("set k v").await.exits(0);
-    env.run("stop").await.exits(0);
+    env.run("down").await.exits(0);
 }
 
 #[tokio::test]
@@ -111,11 +111,12 @@ async fn init_and_join_work_beside_daemons_of_another_overlay() {
     let env = TestEnv::new();
     let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;
     env.run("status").await.exits(2).assert_stderr("2 daemons are running");
-    env.run("-n ada init work").await.exits(0).assert_stderr("-n ada up");
+    let _guard = KillOnDrop(&env);
+    env.run("-n ada init work").await.exits(0).assert_stderr("-n ada invite");
     env.run("-n alpha init work").await.exits(4).assert_stderr("already belongs to overlay");
     let there = TestEnv::new();
     there.overlay(["gamma", "delta"]).await;
     let output = there.run(&format!("-n eve join {}", alpha.invite().await)).await.exits(0);
     assert!(output.out.contains("joined"), "{output:?}");
-    there.run("-n eve stop").await.exits(0);
+    there.run("-n eve down").await.exits(0);
 }

@@ -221,7 +221,7 @@ async fn one_of_two_daemons_with_the_same_key_exits() {
     // If a supervisor restarts the daemon that exited, it exits again and the other daemon keeps running.
     assert_eq!(loser.try_restart().await.unwrap_err().code(), Some(code));
     let data = loser.data.to_str().unwrap();
-    env.cli(["up", "-d", "--data", data]).await.exits(code).assert_stderr("has taken over");
+    env.cli(["up", "--data", data]).await.exits(code).assert_stderr("has taken over");
     assert!(env.cli(["doctor", "--data", data]).await.exits(1).out.contains("has taken over"));
     alpha.write(vec![set("later", "v")]).await.unwrap();
     winner.expect_ready().await;

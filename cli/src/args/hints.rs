@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 const SUBCOMMANDS: [(&[&str], &str); 19] = [
     (&["remove", "unset", "erase", "drop"], "chinwag del KEY, or chinwag rm KEY ELEMENT for a set"),
     (&["ps", "info", "whoami", "show"], "chinwag status"),
-    (&["start", "run", "serve", "daemon"], "chinwag up"),
+    (&["start", "run", "serve"], "chinwag up"),
     (&["events", "journal"], "chinwag logs -f"),
     (&["config", "settings"], "chinwag up --help lists the settings of config.toml"),
     (&["create", "new", "found"], "chinwag init NAME"),

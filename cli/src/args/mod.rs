@@ -25,7 +25,7 @@ pub(crate) struct Cli {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Up(Box<commands::up::UpArgs>),
-    Stop(commands::stop::StopArgs),
+    Down(commands::down::DownArgs),
     Restart(commands::restart::RestartArgs),
     Config(commands::config::ConfigArgs),
     Lab(commands::lab::LabArgs),
@@ -72,6 +72,10 @@ pub(crate) enum Command {
     Trace(commands::trace::TraceArgs),
     Dht(commands::dht::DhtArgs),
     Completions(commands::completions::CompletionsArgs),
+    /// Run a daemon in the foreground, like `chinwagd`
+    // `up`, `lab` and autostart entries run it, so that a machine needs only this program.
+    #[command(hide = true)]
+    Daemon(Box<crate::daemon::DaemonArgs>),
     #[command(hide = true)]
     Man(commands::man::ManArgs),
     Version(commands::version::VersionArgs),
@@ -79,7 +83,7 @@ pub(crate) enum Command {
 
 /// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Run", &["up", "stop", "restart", "config", "lab", "init", "invite", "join", "leave"]),
+    ("Run", &["up", "down", "restart", "config", "lab", "init", "invite", "join", "leave"]),
     ("Members", &["evict", "grant", "grants"]),
     (
         "Inspect",
@@ -205,10 +209,9 @@ mod tests {
 
     #[test]
     fn up_parses_the_name_flag_as_the_new_daemons_name() {
-        let cli = parse("chinwag up --name ada --data /tmp/x --detach").unwrap();
+        let cli = parse("chinwag up --name ada --data /tmp/x").unwrap();
         let Command::Up(up) = cli.command else { panic!("{:?}", cli.command) };
         assert_eq!(up.daemon.settings.name().unwrap().as_str(), "ada");
-        assert!(up.daemon.detach);
         assert!(parse("chinwag -n bob up --name ada").is_ok());
     }
 

@@ -82,7 +82,7 @@ fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     };
     let message = format!("no daemon runs, so this machine is missing in overlay {overlay}; {unchecked}");
     let of = if is_named { format!(" --data {}", data.display()) } else { String::new() };
-    Finding::bad("daemon", message, format!("chinwag up -d{of}"))
+    Finding::bad("daemon", message, format!("chinwag up{of}"))
 }
 
 /// Builds the report for a data directory without a responding daemon.
@@ -155,7 +155,7 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
             Err(failure) => findings.push(Finding::bad(
                 "daemon",
                 format!("{} (pid {}) runs and does not answer: {}", entry.name, entry.pid, failure.message),
-                format!("see its log; if it hangs: kill {}, then chinwag up -d", entry.pid),
+                format!("see its log; if it hangs: kill {}, then chinwag up", entry.pid),
             )),
         }
     }

@@ -1,6 +1,7 @@
 use crate::context::Context;
+use crate::daemon::{self, DaemonArgs};
 use crate::exit::Abort;
-use crate::{daemon, select};
+use crate::{select, start};
 use chinwag_api::{Exit, InitRequest};
 use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
@@ -8,9 +9,11 @@ use std::path::PathBuf;
 
 /// Create an overlay, with this machine as its first member
 ///
-/// A running daemon becomes the first member. Without one the data directory is prepared, and `chinwag up` starts the
-/// daemon.
+/// Starts the daemon in the background, unless it is already running.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  chinwag init home\n  chinwag -n atwork init work --data work  # a second overlay"
+)]
 pub(crate) struct InitArgs {
     /// The overlay's name: lower-case letters and digits
     overlay: OverlayName,
@@ -20,6 +23,9 @@ pub(crate) struct InitArgs {
     /// Also keep the root key on this machine's disk, where `chinwag config root-code` finds it
     #[arg(long)]
     keep_root: bool,
+    /// Only prepare the data directory, for example for `chinwagd`
+    #[arg(long)]
+    no_start: bool,
 }
 
 impl InitArgs {
@@ -37,22 +43,33 @@ impl InitArgs {
             }
             None => daemon::init_overlay(self.data.as_deref(), name, self.overlay, self.keep_root)?,
         };
-        if context.out.json(&reply)? {
-            return Ok(Exit::Yes);
+        // The root code is printed before the start, which may fail.
+        if !context.out.json(&reply)? {
+            let (overlay, name) = (&reply.overlay.name, &reply.name);
+            context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
+            context.out.note(
+                "Write its root code down. It evicts any machine that is stolen, and is not shown again:",
+            )?;
+            context.out.line(&format!("  {}", printable(&reply.root)))?;
         }
-        let (overlay, name) = (&reply.overlay.name, &reply.name);
-        context.out.done(&format!("overlay {overlay} made, {name} is its first member"))?;
-        context.out.note(
-            "Write its root code down. It evicts any machine that is stolen, and is not shown again:",
-        )?;
-        context.out.line(&format!("  {}", printable(&reply.root)))?;
         // If other daemons are running, the suggested command must select the new daemon with `-n`.
         let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
+        let mut name = reply.name;
+        if !is_running && !self.no_start {
+            let args = DaemonArgs { data: self.data, ..DaemonArgs::default() };
+            let started = start::start(&args).map_err(|failure| {
+                failure.because("the overlay was created, but its daemon is not running").hint("chinwag up")
+            })?;
+            if !context.out.is_json() {
+                started.print(context)?;
+            }
+            name = started.entry.name.to_string();
+        }
         let invite = match is_running || is_alone || context.global.name.is_some() {
             true => "chinwag invite".to_owned(),
-            false => format!("chinwag -n {} invite", reply.name),
+            false => format!("chinwag -n {name} invite"),
         };
-        let up = if is_running { "" } else { "chinwag up -d && " };
+        let up = if !is_running && self.no_start { "chinwag up && " } else { "" };
         let next = context.out.localize_hint(&format!("{up}{invite}"));
         context.out.note(&format!("Next: {next}"))?;
         Ok(Exit::Yes)

@@ -1,10 +1,11 @@
 mod own_keys;
 
 use crate::context::Context;
+use crate::daemon::{self, DaemonArgs};
 use crate::exit::Abort;
 use crate::render::text;
-use crate::{daemon, process, progress, select};
-use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Kind, Schema, Status, Unsent};
+use crate::{process, progress, select, start};
+use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Schema, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
 use own_keys::{MergeOutcome, OwnKeys};
@@ -20,9 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The wait for the overlay's state ends after this time without progress. The join itself is complete by then.
 const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Join an overlay by an invite
+/// Join an overlay with an invite
 ///
-/// Without a running daemon one is started in the background. On a member of the same overlay, an invite reconnects it to
+/// Starts the daemon in the background, unless it is already running. On a member of the same overlay, an invite reconnects it to
 /// the others when all addresses have changed.
 ///
 /// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag import`.
@@ -30,6 +31,7 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keys that this daemon holds already are saved to a file first. `--merge` or `--leave-keys` decides about them; without
 /// either, `join` asks on a terminal and refuses elsewhere.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {
     /// The invite, cw2…; spaces and line breaks from a mail or a chat are ignored
     #[arg(required = true, num_args = 1.., value_name = "TOKEN")]
@@ -102,11 +104,9 @@ impl JoinArgs {
 
     /// Starts a daemon in the background.
     fn start_daemon(&self, context: &Context) -> Result<Client, Abort> {
-        daemon::start_detached(self.data.as_deref(), context.global.name.as_ref())?;
         let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
-        let gone =
-            || Failure::new(Kind::Gone, "the daemon that was started has ended").hint("chinwag status");
-        Ok(select::find_at(&data, &context.runtime)?.ok_or_else(gone)?)
+        daemon::resolve_name(&data, context.global.name.clone())?;
+        Ok(start::start(&DaemonArgs { data: Some(data), ..DaemonArgs::default() })?.client())
     }
 
     async fn join(

@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// The daemon first hands over every write and DHT record that only this machine has; that needs another member that is online and
 /// may write. Then it erases its key and moves its copy of the data to a directory left-* in the data directory. Members that it
-/// has invited stay. To come back it needs a new invite. For a pause, however long, use `chinwag stop`.
+/// has invited stay. To come back it needs a new invite. For a pause, however long, use `chinwag down`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LeaveArgs {
     /// Leave even if the handoff fails, or no other member is online

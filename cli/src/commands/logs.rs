@@ -99,14 +99,14 @@ impl LogsArgs {
     fn print_stored_log(&self, context: &mut Context, data: &Path, since: u64) -> Result<(), Abort> {
         let not_running = || Failure::new(Kind::Unreachable, format!("no daemon runs on {}", data.display()));
         let events = daemon::stored_events(data).map_err(|error| {
-            not_running().because(format!("its log can't be read: {error}")).hint("chinwag up -d")
+            not_running().because(format!("its log can't be read: {error}")).hint("chinwag up")
         })?;
         let mut wanted = events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since);
         wanted.try_for_each(|event| print_event(context, event))?;
         if self.follow || self.level < Level::Info {
             return Err(not_running()
                 .because("only past events from info up are kept")
-                .hint("chinwag up -d")
+                .hint("chinwag up")
                 .into());
         }
         Ok(context.out.note(&not_running().message)?)

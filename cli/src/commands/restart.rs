@@ -10,10 +10,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval between two checks of whether the daemon has restarted.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Restart the daemon with the same settings
+/// Restart the daemon
 ///
-/// It keeps its flags, environment and log, and runs the program that is installed now. It stays a member of its overlay.
+/// The daemon reads config.toml again, and runs the program that is installed now. It stays a member of its overlay.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag restart  # after an upgrade")]
 pub(crate) struct RestartArgs {}
 
 impl RestartArgs {

@@ -1,20 +1,89 @@
+use crate::context::Context;
 use crate::daemon::{self, DaemonArgs};
-use chinwag_api::{Failure, Kind};
-use chinwag_base::OverlayName;
+use crate::exit::Abort;
+use crate::start;
+use chinwag_api::{Exit, Failure, Kind, Schema};
+use chinwag_base::{Name, OverlayName};
+use serde::Serialize;
 
-/// Run a daemon
+/// Start the daemon in the background
 ///
-/// It runs until `chinwag stop`, `chinwag leave`, TERM or Ctrl-C. HUP makes it read its settings again. The program
-/// `chinwagd` is the same daemon.
+/// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already running. The log goes
+/// to chinwagd.log in the data directory. To run a daemon in the foreground, use the program `chinwagd`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag up\n  chinwag up --data work --name atwork  # a second daemon")]
 pub(crate) struct UpArgs {
     #[command(flatten)]
     pub(crate) daemon: DaemonArgs,
 }
 
+/// The output of `--json`.
+#[derive(Serialize)]
+struct Up {
+    name: Name,
+    pid: u32,
+    was_running: bool,
+    /// Whether the first sync has completed; absent if the daemon was running, or is no member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    synced: Option<bool>,
+}
+
+impl Schema for Up {
+    const SCHEMA: &'static str = "chinwag.up/1";
+}
+
 impl UpArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        if context.global.invocation.selects_daemon() {
+            return Err(self.selector_error(context.global.overlay.as_ref()).into());
+        }
+        let started = start::start(&self.daemon)?;
+        if let Some(failure) = started.exclusion.clone().filter(|_| self.daemon.join.is_some()) {
+            let why = format!("{}, but --join does not admit it again", started.summary());
+            return Err(failure.because(why).into());
+        }
+        let (entry, was_running) = (&started.entry, started.was_running);
+        let synced = match !was_running && entry.overlay.is_some() && started.exclusion.is_none() {
+            true => Some(start::wait_for_first_sync(&started.client()).await),
+            false => None,
+        };
+        if context.out.json(&Up { name: entry.name.clone(), pid: entry.pid, was_running, synced })? {
+            return Ok(Exit::Yes);
+        }
+        started.print(context)?;
+        if entry.overlay.is_none() {
+            context
+                .out
+                .line("It belongs to no overlay yet. Next: chinwag init NAME, or chinwag join TOKEN")?;
+        }
+        if let Some(failure) = &started.exclusion {
+            context.out.line(&format!("! It is not a member: {}. See chinwag status", failure.message))?;
+        }
+        // Offline members are normal, and a script that starts the daemon at each login should stay quiet about them.
+        if synced == Some(false) && context.out.is_terminal() {
+            context
+                .out
+                .note("It has not synced with another member yet, so its values may be out of date.")?;
+        }
+        let ignored = self.flags_that_need_a_start();
+        if was_running && !ignored.is_empty() {
+            context.out.note(&format!(
+                "It keeps its settings. To change {}: chinwag down, and then this command again.",
+                ignored.join(" and ")
+            ))?;
+        }
+        Ok(Exit::Yes)
+    }
+
+    /// The typed flags that a running daemon ignores. The start has compared `--name` and `--init` with that daemon.
+    fn flags_that_need_a_start(&self) -> Vec<String> {
+        let flags = self.daemon.settings.to_flags().into_iter();
+        let names = flags.filter_map(|flag| flag.to_string_lossy().split('=').next().map(str::to_owned));
+        names.filter(|name| name != "--name" && name != "--init").collect()
+    }
+
     /// Returns the error for `up` with `-o` or `--socket`, which only select running daemons. `wanted` is the value of `-o`.
-    pub(crate) fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
+    fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
         let data = self.daemon.data.clone().or_else(|| daemon::default_dir().ok());
         let failure = Failure::new(
             Kind::BadRequest,

@@ -52,7 +52,7 @@ impl Child {
                 command.env_remove(variable);
             }
         }
-        command.args(["up", "--stop-on-stdin-close", "--lab", "--log-format", "json", "--data"]);
+        command.args(["daemon", "--stop-on-stdin-close", "--lab", "--log-format", "json", "--data"]);
         command.arg(lab_dir.data(name)).env(RUNTIME_DIR_ENV, lab_dir.runtime.path());
         if let Some(profile) = profile {
             command.args(["--profile", profile]);

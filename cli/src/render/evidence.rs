@@ -13,7 +13,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     match member.state {
         _ if member.is_self => format!("{name} is the daemon that answers."),
         MemberState::Stopped => {
-            format!("{name} has stopped: its daemon was ended with `chinwag stop`, Ctrl-C or SIGTERM.")
+            format!("{name} has stopped: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.")
         }
         _ if is_offline => {
             let last = member

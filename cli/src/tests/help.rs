@@ -37,11 +37,8 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     let home = invocation("chinwag -o home get x");
     assert_eq!(home.localize_hint("chinwag members"), "chinwag -o home members");
     let data = invocation("chinwag init home --data a/b");
-    assert_eq!(
-        data.localize_hint("chinwag up -d && chinwag invite"),
-        "chinwag up --data a/b -d && chinwag invite"
-    );
-    assert_eq!(data.localize_hint("chinwag up --data DIR -d"), "chinwag up --data DIR -d");
+    assert_eq!(data.localize_hint("chinwag up && chinwag invite"), "chinwag up --data a/b && chinwag invite");
+    assert_eq!(data.localize_hint("chinwag up --data DIR"), "chinwag up --data DIR");
     assert!(home.selects_daemon() && !data.selects_daemon(), "`home` is the overlay to found");
     assert_eq!(invocation("chinwag get x").localize_hint("chinwag get y"), "chinwag get y");
 }

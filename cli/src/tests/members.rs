@@ -213,7 +213,7 @@ async fn an_explanation_begins_with_its_conclusion() {
             member("cy", MemberState::Stopped),
             vec![],
             "refused",
-            "cy has stopped: its daemon was ended with `chinwag stop`, Ctrl-C or SIGTERM.",
+            "cy has stopped: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.",
         ),
     ] {
         let evidence = [&earlier[..], &[not_reached(why), gone.clone()]].concat();

@@ -5,6 +5,7 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::{Invite, InviteError, Name};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
@@ -26,9 +27,9 @@ pub struct DaemonArgs {
         conflicts_with = "init"
     )]
     pub join: Option<String>,
-    /// Run in the background, unless the daemon already runs; the log goes to chinwagd.log in the data directory
-    #[arg(long, short)]
-    pub detach: bool,
+    /// Stands for CHINWAG_RUNTIME_DIR in an autostart entry, which doesn't have the environment of the user's shell
+    #[arg(long, value_name = "DIR", hide = true)]
+    pub runtime_dir: Option<PathBuf>,
     /// Stop when standard input closes, so that the daemon does not outlive its parent
     #[arg(long, hide = true)]
     pub stop_on_stdin_close: bool,
@@ -56,6 +57,22 @@ impl Overrides {
     /// The value of `--name`.
     pub fn name(&self) -> Option<&Name> {
         self.0.as_ref()?.get_one("name")
+    }
+
+    /// The settings that were typed, each as `--flag=VALUE` or `--flag`.
+    pub fn to_flags(&self) -> Vec<OsString> {
+        let Some(matches) = &self.0 else { return Vec::new() };
+        let is_typed =
+            |flag: &Arg| matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);
+        let word = |flag: Arg| {
+            let mut word = OsString::from(format!("--{}", flag.get_long()?));
+            if flag.get_action().takes_values() {
+                word.push("=");
+                word.push(matches.get_raw(flag.get_id().as_str())?.collect::<Vec<_>>().join(OsStr::new(",")));
+            }
+            Some(word)
+        };
+        flags().into_iter().filter(is_typed).filter_map(word).collect()
     }
 
     pub(crate) fn invite_to(&self) -> Option<&PathBuf> {

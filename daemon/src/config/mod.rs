@@ -203,7 +203,7 @@ impl Config {
         }
         config.announce.iter_mut().for_each(|address| address.default_port_from(&config.listen));
         config.on_member.take_if(|command| command.trim().is_empty());
-        config.runtime_dir = Some(Runtime::of_user().path().to_owned());
+        config.runtime_dir = args.runtime_dir.clone().or_else(|| Some(Runtime::of_user().path().to_owned()));
         Ok(config)
     }
 }

@@ -35,7 +35,7 @@ fn keys() -> Vec<String> {
 fn each_setting_has_a_key_a_flag_and_a_variable_of_the_same_name() {
     let command = command();
     command.clone().debug_assert();
-    let start_options = ["data", "config", "join", "detach"];
+    let start_options = ["data", "config", "join"];
     let flags = command.get_arguments().filter(|flag| !flag.is_hide_set());
     let flags: Vec<_> = flags.filter(|flag| !start_options.contains(&flag.get_id().as_str())).collect();
     assert_eq!(flags.len(), keys().len());

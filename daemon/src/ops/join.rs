@@ -216,7 +216,7 @@ pub(crate) fn wrong_overlay_failure(
         format!("this daemon already belongs to overlay {own}, and the invite is to {other}"),
     )
     .hint("join with a second daemon and its own data directory: --data DIR")
-    .hint(format!("abandon {own} on this machine, then join again: chinwag stop && mv {dir} {dir}-old"))
+    .hint(format!("abandon {own} on this machine, then join again: chinwag down && mv {dir} {dir}-old"))
 }
 
 /// The error for a joining daemon whose store has keys: they could overwrite the overlay's values on all members.

@@ -20,7 +20,7 @@ pub(crate) async fn leave(
 ) -> Result<LeaveReply, Failure> {
     let engine = state.engine().await?;
     let Some(credentials) = engine.credentials() else {
-        return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag stop"));
+        return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag down"));
     };
     // No member accepts data from an evicted node or an expired guest. A node that has left may still have to erase its key.
     if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {

@@ -7,6 +7,7 @@ use super::os_failure;
 use crate::config::DaemonArgs;
 use crate::store::data_dir;
 use chinwag_api::Failure;
+use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -16,7 +17,7 @@ use std::process::Command;
 /// The environment variable that stands for `--join`.
 const JOIN_ENV: &str = "CHINWAG_JOIN";
 /// The flags that [`Launch`] rewrites.
-const REPLACED_FLAGS: [&str; 4] = ["--data", "--config", "--invite-to", "--join"];
+const REPLACED_FLAGS: [&str; 5] = ["--data", "--config", "--invite-to", "--join", "--runtime-dir"];
 
 /// The program, arguments and invite with which to run this daemon again.
 pub(super) struct Launch {
@@ -24,6 +25,7 @@ pub(super) struct Launch {
     args: Vec<OsString>,
     data: PathBuf,
     join: Option<OsString>,
+    runtime_dir: Option<PathBuf>,
 }
 
 impl Launch {
@@ -33,14 +35,27 @@ impl Launch {
     /// # Errors
     /// If the program is not found, or a path is relative and the working directory was deleted.
     pub(super) fn of_process(flags: &DaemonArgs) -> Result<Self, Failure> {
-        let data = flags.data.clone().map_or_else(data_dir::default_dir, Ok)?;
-        Launch::resolve(flags, &data).map_err(os_failure("cannot find this program or the working directory"))
+        Launch::new(flags, env::args_os().skip(1).collect())
     }
 
-    fn resolve(flags: &DaemonArgs, data: &Path) -> io::Result<Self> {
+    /// The command `chinwag daemon` with these flags. This process must be the program `chinwag`.
+    ///
+    /// # Errors
+    /// As [`of_process`](Self::of_process).
+    pub(super) fn in_background(flags: &DaemonArgs) -> Result<Self, Failure> {
+        Launch::new(flags, ["daemon".into()].into_iter().chain(flags.settings.to_flags()).collect())
+    }
+
+    fn new(flags: &DaemonArgs, args: Vec<OsString>) -> Result<Self, Failure> {
+        let data = flags.data.clone().map_or_else(data_dir::default_dir, Ok)?;
+        Launch::resolve(flags, &data, args)
+            .map_err(os_failure("cannot find this program or the working directory"))
+    }
+
+    fn resolve(flags: &DaemonArgs, data: &Path, args: Vec<OsString>) -> io::Result<Self> {
         // A symbolic link may be retargeted later, and the daemon must restart as the same member.
         let data = data.canonicalize().or_else(|_| absolute(data))?;
-        let mut args = without_replaced_flags(env::args_os().skip(1));
+        let mut args = without_replaced_flags(args.into_iter());
         args.extend(["--data".into(), data.clone().into()]);
         for (flag, path) in [("--config", flags.config.as_ref()), ("--invite-to", flags.settings.invite_to())]
         {
@@ -52,13 +67,15 @@ impl Launch {
             Some(file) => Some([OsStr::new("@"), absolute(file)?.as_os_str()].into_iter().collect()),
             None => flags.join.clone().map(OsString::from),
         };
-        Ok(Launch { program: program()?, args, data, join })
+        let runtime_dir = flags.runtime_dir.as_ref().map(absolute).transpose()?;
+        Ok(Launch { program: program()?, args, data, join, runtime_dir })
     }
 
     /// The command that replaces this process.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.args).envs(self.join.iter().map(|join| (JOIN_ENV, join)));
+        command.envs(self.runtime_dir.iter().map(|dir| (RUNTIME_DIR_ENV, dir)));
         command
     }
 
@@ -78,7 +95,10 @@ pub(super) fn is_invite_in_args(flags: &DaemonArgs) -> bool {
 
 /// The path by which this program was called. [`env::current_exe`] follows links, and so names the old version after an upgrade
 /// that changes a link, as Homebrew and Nix do.
-fn program() -> io::Result<PathBuf> {
+///
+/// # Errors
+/// If the system does not reveal the running program.
+pub fn program() -> io::Result<PathBuf> {
     let running = env::current_exe()?;
     let argv0 = PathBuf::from(env::args_os().next().unwrap_or_default());
     let candidates: Vec<PathBuf> = if argv0.components().count() > 1 {
@@ -116,9 +136,9 @@ mod tests {
 
     #[test]
     fn replaced_flags_are_removed_with_and_without_an_equals_sign() {
-        let line = "up --data d --join=cw2-x --tags a=b --on-member=--data --config=a=b -d --";
+        let line = "daemon --data d --join=cw2-x --tags a=b --on-member=--data --config=a=b --lab --";
         let kept = without_replaced_flags(line.split(' ').map(OsString::from));
-        assert_eq!(kept, ["up", "--tags", "a=b", "--on-member=--data", "-d"]);
+        assert_eq!(kept, ["daemon", "--tags", "a=b", "--on-member=--data", "--lab"]);
     }
 
     #[test]

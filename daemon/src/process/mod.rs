@@ -5,7 +5,8 @@ mod launch;
 mod serve;
 mod service;
 
-pub use background::{failure_in_log, log_file};
+pub use background::{Background, failure_in_log, log_file};
+pub use launch::program;
 
 use crate::config::{self, Config, DaemonArgs};
 use crate::engine::StopMode;
@@ -41,9 +42,9 @@ pub fn main() -> ExitCode {
     run(&Args::parse().daemon)
 }
 
-/// Runs a daemon until it stops, or starts one in the background: `chinwagd` and `chinwag up`.
+/// Runs a daemon until it stops: `chinwagd`, and the hidden command `chinwag daemon`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
-    hide_invite(args);
+    move_flags_to_environment(args);
     let result = match reaper::is_needed() {
         true => reaper::run().map_err(os_failure("the daemon cannot be started")),
         false => try_run(args).map(|()| ExitCode::SUCCESS),
@@ -54,23 +55,23 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     })
 }
 
-/// Re-executes this process with the invite moved to its environment, because all users can read a command line.
-fn hide_invite(args: &DaemonArgs) {
-    if launch::is_invite_in_args(args)
-        && !args.detach
+/// Re-executes this process with two flags moved to its environment: the invite, because all users can read a command line,
+/// and the runtime directory, in which the commands of `--on-member` must look for this daemon.
+fn move_flags_to_environment(args: &DaemonArgs) {
+    let has_invite = launch::is_invite_in_args(args);
+    if (has_invite || args.runtime_dir.is_some())
         && let Ok(launch) = Launch::of_process(args)
     {
         let error = process::exec(&mut launch.command());
-        let _ = writeln!(io::stderr(), "warning: the invite stays in the process list: {error}");
+        if has_invite {
+            let _ = writeln!(io::stderr(), "warning: the invite stays in the process list: {error}");
+        }
     }
 }
 
 fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     let config = Config::from_args(args)?;
     let is_detached = process::is_detached();
-    if args.detach && !is_detached {
-        return background::start(args, &config);
-    }
     let launch = Launch::of_process(args)?;
     let log_file = is_detached.then(|| log_file(&config.data));
     if is_detached {

@@ -27,7 +27,7 @@ async fn port_mapping_connects_hard_nats_and_is_removed_on_stop() {
             let is_renewed = async || ensure(matches!(gateway.requests()[..], [(2..), (2..)]), String::new);
             eventually("both ports are renewed", is_renewed).await;
         }
-        bob.run("stop").await.exits(0);
+        bob.run("down").await.exits(0);
         assert_eq!(gateway.requests(), [0; 0], "{protocol}");
     }
 }

@@ -189,7 +189,7 @@ impl TestEnv {
     /// Creates an overlay in the data directory of `name`, without starting its daemon.
     pub(crate) async fn init(&self, name: &str, overlay: &str) {
         let data = self.data_dir(name);
-        self.cli([OsStr::new("init"), overlay.as_ref(), "--data".as_ref(), data.as_os_str()]).await.exits(0);
+        self.cli(["init", overlay, "--no-start", "--data", data.to_str().unwrap()]).await.exits(0);
     }
 
     /// Starts a daemon that listens on loopback, and waits until it answers.
@@ -263,6 +263,20 @@ impl TestEnv {
         }
         wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
         daemons.try_into().unwrap()
+    }
+}
+
+/// On drop, kills every detached daemon in the test's runtime directory, so that a failed test leaves no process behind.
+pub(crate) struct KillOnDrop<'a>(pub(crate) &'a TestEnv);
+
+impl Drop for KillOnDrop<'_> {
+    fn drop(&mut self) {
+        let listing = Runtime::at(self.0.runtime()).list();
+        for entry in listing.into_iter().flat_map(|listing| listing.live) {
+            if let Some(pid) = rustix::process::Pid::from_raw(entry.pid as i32) {
+                let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
+            }
+        }
     }
 }
 

@@ -117,7 +117,7 @@ impl ProcessOverlay {
 
     fn init_overlay(&self) -> Result<()> {
         let mut command = self.chinwag();
-        command.args(["init", "bench", "--data"]).arg(self.dir.path().join(DAEMON_NAMES[0]));
+        command.args(["init", "bench", "--no-start", "--data"]).arg(self.dir.path().join(DAEMON_NAMES[0]));
         let output = command.output().context("cannot run chinwag init")?;
         ensure!(output.status.success(), "chinwag init: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())

@@ -71,7 +71,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     let connections = &gauges.connections;
     if connections.is_empty() && peers.iter().all(|peer| peer.is_stopped) {
         let message = "all other members are shut down, so new writes are only on this machine";
-        return Finding::warning("members", message, "start one of them: chinwag up -d, on its machine");
+        return Finding::warning("members", message, "start one of them: chinwag up, on its machine");
     }
     if connections.is_empty() {
         let at = |peer: &Peer| {

@@ -7,11 +7,12 @@ use chinwag_base::key::printable;
 
 /// Stop the daemon; it stays a member of its overlay
 ///
-/// The others see it as stopped at once, and keep the writes that it misses. TERM and Ctrl-C do the same. `chinwag up -d` starts it again.
+/// The other members see it as stopped at once, and keep the writes that it misses. `chinwag up` starts it again.
 #[derive(Debug, clap::Args)]
-pub(crate) struct StopArgs {}
+#[command(after_help = "Examples:\n  chinwag down\n  chinwag -n atwork down  # one of several daemons")]
+pub(crate) struct DownArgs {}
 
-impl StopArgs {
+impl DownArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let status = client.status().await?;
@@ -29,26 +30,13 @@ impl StopArgs {
     }
 }
 
-/// Builds the `chinwag up` command that starts this daemon again, with its data directory and its network flags.
-pub(super) fn up_command(context: &Context, status: &Status) -> String {
-    let mut command = "chinwag up -d".to_owned();
+/// Builds the `chinwag up` command that starts this daemon again.
+fn up_command(context: &Context, status: &Status) -> String {
+    let mut command = "chinwag up".to_owned();
     let is_default =
         daemon::default_dir().is_ok_and(|default| default.canonicalize().is_ok_and(|dir| dir == status.data));
     if !is_default {
         command += &format!(" --data {}", quoted(status.data.as_os_str()));
-    }
-    let line = chinwag_os::process::command_line(status.pid);
-    let mut is_network_flag = false;
-    for word in &line {
-        // A word that is not a flag is the value of the previous flag.
-        if let Some(flag) = word.to_str().and_then(|word| word.strip_prefix('-')) {
-            let name = flag.trim_start_matches('-').split('=').next().unwrap_or_default();
-            is_network_flag =
-                ["listen", "open", "announce", "mdns", "relay", "port-mapping", "rendezvous"].contains(&name);
-        }
-        if is_network_flag {
-            command += &format!(" {}", quoted(word));
-        }
     }
     context.out.localize_hint(&command)
 }
