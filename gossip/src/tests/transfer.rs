@@ -1,9 +1,9 @@
 //! State transfers when the log is too short, and the log's size limit.
 
 use super::world::*;
-use crate::Event;
+use crate::{Event, Input, Message};
 use chinwag_base::Lane;
-use chinwag_crdt::KeyContent;
+use chinwag_crdt::{Clock, Dot, KeyContent};
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
@@ -186,6 +186,23 @@ fn world_with_one_node_far_behind() -> World {
     }
     world.run(5_000 * MS);
     world
+}
+
+/// Node 2 refuses the clock of node 1 until it has skipped the counters, and can't skip them during a session.
+#[test]
+fn an_interrupted_transfer_does_not_delay_the_skip_of_claimed_counters() {
+    let mut world = world_with_one_node_far_behind();
+    world.connect(0, 2);
+    world.run_until(5_000 * MS, "the session has begun", |w| w.gossip(2).replica().len() > 200);
+    world.crash(0);
+    world.run(100 * MS);
+    assert!(world.gossip(2).replica().session().is_some());
+    world.connect(1, 2);
+    let unused = Dot::new(world.gossip(2).replica().me(), 3);
+    let message = Message::Ack { clock: Clock::up_to(unused) };
+    world.handle(2, Input::Message { from: id(1), message });
+    world.run_until(500 * MS, "it has skipped them", |w| w.gossip(2).replica().clock().covers(unused));
+    world.run_until(20_000 * MS, "a new session ends", |w| w.gossip(2).replica().len() == 2_500);
 }
 
 /// The only peer that covers the context loses its disk. The session is abandoned, and a new session starts with another peer.

@@ -242,7 +242,10 @@ impl Transfer {
         self.without_peer_since = is_without_peer.then(|| self.without_peer_since.unwrap_or(cx.now()));
         let timeout = cx.config().round * ROUNDS_WITHOUT_PEER_MAX;
         let has_timed_out = self.without_peer_since.is_some_and(|since| since + timeout <= cx.now());
-        if waits_since + SESSION_TIMEOUT <= cx.now() || has_timed_out {
+        // Counters are skipped only between sessions. Until then this node refuses the clocks that cover those counters, so
+        // it would wait in vain for a peer that covers the context.
+        let blocks_skip = sources.is_none() && state.counter_to_skip_to().is_some();
+        if waits_since + SESSION_TIMEOUT <= cx.now() || has_timed_out || blocks_skip {
             self.rows.push((cx.me().node, Row::TransferAborted));
         } else if let Some(peer) = sources {
             self.request_by_range(cx, state.replica(), peer);
