@@ -32,6 +32,8 @@ pub enum Event {
         id: NodeId,
         /// The member's name.
         name: Name,
+        /// The member's generation.
+        generation: Generation,
         /// The member's incarnation.
         incarnation: Incarnation,
         /// The member that raised the suspicion; may be this node.
@@ -45,6 +47,8 @@ pub enum Event {
         id: NodeId,
         /// The member's name.
         name: Name,
+        /// The member's generation.
+        generation: Generation,
         /// The member's incarnation.
         incarnation: Incarnation,
         /// The member that reached the verdict; may be this node.

@@ -160,6 +160,20 @@ fn a_member_that_joined_and_went_offline_during_a_partition_is_known_afterwards(
     }
 }
 
+/// The record of an offline member causes no event, so the verdict is the first event about the new generation.
+#[test]
+fn a_verdict_about_a_generation_that_was_never_seen_alive_names_that_generation() {
+    let mut network = network_with_two_offline_members(1);
+    network.events.clear();
+    network.inject(0, 3, Update::Offline(record(1, 2, 1)));
+    let verdict = claim(&network, 1, Verdict::Down);
+    network.inject(0, 3, verdict);
+    let [(_, 0, Event::Down { generation, .. })] = &network.events[..] else {
+        panic!("{:?}", network.events)
+    };
+    assert_eq!(generation.get(), 2);
+}
+
 #[test]
 fn two_members_that_stopped_together_reconnect() {
     let mut network = Network::converged(Profile::Lan, 4, 2, s(5));

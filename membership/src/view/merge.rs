@@ -228,24 +228,25 @@ fn reject_accusation_if_heard(
 /// Applies an accusation: a verdict of our own, or an accepted claim.
 pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: State, by: NodeId, phi: f64) {
     let Some(entry) = view.get(&id) else { return };
-    let (name, incarnation, was_down) = (entry.name().clone(), entry.version().incarnation, entry.is_down());
+    let (name, was_down) = (entry.name().clone(), entry.is_down());
+    let Version { generation, incarnation, .. } = entry.version();
     view.accuse(&id, state, by, phi, cx.now());
     cx.log_evidence(id, Evidence::Accused { state, by, phi });
     cx.effect(Effect::BeliefChanged(id));
     if state == State::Suspect {
-        return cx.event(Event::Suspect { id, name, incarnation, by, phi });
+        return cx.event(Event::Suspect { id, name, generation, incarnation, by, phi });
     }
-    cx.event(Event::Down { id, name, incarnation, by, phi, unverified: false });
+    cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: false });
     cx.effect(Effect::Down { id, was_down });
 }
 
 /// Marks a member as down by silence alone. Such a down state is not gossiped.
 pub(crate) fn silence_timeout(cx: &mut Context, view: &mut View, id: NodeId, silent: Duration, phi: f64) {
     let Some(entry) = view.get(&id) else { return };
-    let (name, incarnation) = (entry.name().clone(), entry.version().incarnation);
+    let (name, Version { generation, incarnation, .. }) = (entry.name().clone(), entry.version());
     view.set_unverified(&id, Some(Unverified::Silent), cx.now());
     cx.log_evidence(id, Evidence::SilenceTimeout { silent });
-    cx.event(Event::Down { id, name, incarnation, by: cx.me(), phi, unverified: true });
+    cx.event(Event::Down { id, name, generation, incarnation, by: cx.me(), phi, unverified: true });
     cx.effect(Effect::Down { id, was_down: false });
 }
 

@@ -6,7 +6,7 @@ use crate::events::names::Names;
 use crate::store::convert::dot_text;
 use chinwag_api::TracePath;
 use chinwag_api::event::Level;
-use chinwag_base::{Incarnation, NodeId};
+use chinwag_base::{Generation, Incarnation, NodeId};
 use chinwag_dht::Event as Record;
 use chinwag_gossip::{Event as Gossip, Path};
 use chinwag_membership::Event as Membership;
@@ -80,17 +80,18 @@ impl<'a> Describer<'a> {
         level: Level,
         event: &'static str,
         id: &NodeId,
+        generation: &Generation,
         incarnation: &Incarnation,
     ) -> LogEvent {
         LogEvent::about(level, event, id, self.names)
             .with_some("incarnation", self.is_private.then(|| incarnation.get()))
+            .with_some("generation", self.is_private.then(|| generation.to_string()))
     }
 
     fn describe_membership_event(&self, event: &Membership) -> LogEvent {
         match event {
             Membership::Alive { id, generation, incarnation, .. } => {
-                let line = self.member_event(Level::Info, "member.alive", id, incarnation);
-                line.with_some("generation", self.is_private.then(|| generation.to_string()))
+                self.member_event(Level::Info, "member.alive", id, generation, incarnation)
             }
             Membership::Tagged { id, tags, .. } => {
                 let tags: Vec<String> = tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
@@ -98,12 +99,12 @@ impl<'a> Describer<'a> {
                     .with("name", self.name(id))
                     .with("tags", tags.join(" "))
             }
-            Membership::Suspect { id, incarnation, by, phi, .. } => self
-                .member_event(Level::Warn, "member.suspect", id, incarnation)
+            Membership::Suspect { id, generation, incarnation, by, phi, .. } => self
+                .member_event(Level::Warn, "member.suspect", id, generation, incarnation)
                 .with("phi", round_to_tenths(*phi))
                 .with("by", self.name(by)),
-            Membership::Down { id, incarnation, by, phi, unverified, .. } => self
-                .member_event(Level::Warn, "member.down", id, incarnation)
+            Membership::Down { id, generation, incarnation, by, phi, unverified, .. } => self
+                .member_event(Level::Warn, "member.down", id, generation, incarnation)
                 .with("phi", round_to_tenths(*phi))
                 .with("by", self.name(by))
                 .with_some("unverified", unverified.then_some(true)),

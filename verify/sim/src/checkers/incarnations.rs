@@ -8,9 +8,8 @@
 //! One belief may be withdrawn at the same incarnation: down by silence alone. It is the observer's own and isn't
 //! gossiped, and received rumours are merged as if it didn't exist.
 //!
-//! Only [`Alive`](State::Alive) always names generation and incarnation. An event without a generation refers to the
-//! known generation, because an update about another one always starts with alive or left; left names neither and may have a
-//! higher incarnation.
+//! An event that names no generation or incarnation, such as that of a shutdown, is compared as if it had the known ones. Its
+//! real version may be higher.
 
 use super::Checker;
 use crate::observation::{Fact, Host, Observation};
@@ -138,7 +137,7 @@ mod tests {
         member_changed_at(0, 1, state, Some((generation, incarnation)))
     }
 
-    /// A state change with an incarnation but no generation, as suspect and down events report it.
+    /// A state change with an incarnation but no generation.
     fn at_incarnation(state: State, number: u64, unverified: bool) -> Fact {
         let incarnation = Some(Incarnation::new(number));
         Fact::MemberChanged {

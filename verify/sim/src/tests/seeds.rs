@@ -32,7 +32,7 @@ const REGRESSIONS: [(u64, &str); 15] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 8] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 9] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
@@ -46,6 +46,10 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 8] = [
     (
         8001180,
         "a transfer lost its sender, and its receiver refused all other clocks until it could skip its counters",
+    ),
+    (
+        8001295,
+        "a member restarted and crashed unseen, and the event of its verdict didn't name the new generation",
     ),
 ];
 

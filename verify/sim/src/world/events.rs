@@ -31,13 +31,20 @@ impl World {
                 self.on_member_changed(host, id, State::Alive, Some(generation), Some(incarnation), false);
             }
             E::Tagged { .. } => self.count("tags_changed"),
-            E::Suspect { id, incarnation, .. } => {
+            E::Suspect { id, generation, incarnation, .. } => {
                 self.count("suspicions");
-                self.on_member_changed(host, id, State::Suspect, None, Some(incarnation), false);
+                self.on_member_changed(host, id, State::Suspect, Some(generation), Some(incarnation), false);
             }
-            E::Down { id, incarnation, unverified, .. } => {
+            E::Down { id, generation, incarnation, unverified, .. } => {
                 self.count("verdicts");
-                self.on_member_changed(host, id, State::Down, None, Some(incarnation), unverified);
+                self.on_member_changed(
+                    host,
+                    id,
+                    State::Down,
+                    Some(generation),
+                    Some(incarnation),
+                    unverified,
+                );
             }
             E::Stopped { id, .. } => self.on_member_changed(host, id, State::Stopped, None, None, false),
             E::Expired { id, .. } => {
