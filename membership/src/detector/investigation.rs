@@ -287,7 +287,7 @@ impl Investigations {
         let phi = self.phi_of(cx, view, links, now, &subject, investigation);
         let (phi_suspect, phi_down) = (cx.config().phi_suspect, cx.config().phi_down);
         let (needed, nacks) = (self.nacks_needed(cx, view, &subject), investigation.nacks.len());
-        let (since, limit) = (investigation.silent_since, silence_limit(cx, view, &subject));
+        let (since, limit) = (investigation.silent_since, silence_limit(cx, view, links, &subject));
         let verdict = |state, by, phi| Effect::Verdict { id: subject, state, by, phi };
         if view.state(&subject) == Some(State::Alive)
             && nacks > 0
@@ -357,6 +357,7 @@ impl Investigations {
         &self,
         cx: &Context,
         view: &View,
+        links: &Links,
         now: Moment,
         id: &NodeId,
     ) -> Option<Duration> {
@@ -367,7 +368,7 @@ impl Investigations {
             None => return None,
         };
         let silent = if self.nacks_needed(cx, view, id) == 0 {
-            silence_limit(cx, view, id)
+            silence_limit(cx, view, links, id)
         } else {
             estimate::time_to_phi(0.0, 1, cx.config().phi_down, view.stall_mean(cx.config(), id))?
         };
@@ -385,8 +386,13 @@ impl Investigations {
 }
 
 /// The silence after which a member counts as down without NACKs.
-fn silence_limit(cx: &Context, view: &View, subject: &NodeId) -> Duration {
-    let mean = view.stall_mean(cx.config(), subject);
+fn silence_limit(cx: &Context, view: &View, links: &Links, subject: &NodeId) -> Duration {
+    // A stalled process doesn't refuse connections, so the stalls that it has advertised don't explain this silence.
+    let mean = if links.is_refused(subject) {
+        cx.config().profile.stall_floor()
+    } else {
+        view.stall_mean(cx.config(), subject)
+    };
     let to_verdict = estimate::time_to_phi(0.0, 1, cx.config().phi_down, mean).unwrap_or(mean);
     cx.config().silence_min.max(to_verdict * SILENCE_FACTOR)
 }

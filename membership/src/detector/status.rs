@@ -87,7 +87,7 @@ impl<'a> Status<'a> {
             tags: entry.record().statement().tags.clone(),
             role: entry.role(),
             suspected_by,
-            down_in: self.investigations.time_to_verdict(cx, view, now, &id),
+            down_in: self.investigations.time_to_verdict(cx, view, self.links, now, &id),
             stall_mean: view.stall_mean(cx.config(), &id),
             connected,
             observed,

@@ -125,6 +125,21 @@ fn a_local_stall_discards_collected_evidence() {
     assert_eq!(network.state(0, 1), Some(State::Down), "collected anew");
 }
 
+/// With two members there is no indirect prober, so silence alone decides.
+#[test]
+fn advertised_stalls_extend_the_silence_limit_only_if_the_host_does_not_refuse() {
+    let time_until_down = |end: fn(&mut Network, usize)| {
+        let mut network = Network::converged(Profile::Lan, 1, 2, s(5));
+        network.handle(1, Input::Stalled { lasted: s(9) });
+        network.run(s(2));
+        end(&mut network, 1);
+        network.wait_for(s(100), |n| n.state(0, 1) == Some(State::Down))
+    };
+    let (killed, unplugged) = (time_until_down(Network::kill), time_until_down(Network::unplug));
+    assert!((s(30)..s(32)).contains(&killed), "{killed:?}");
+    assert!(unplugged > s(80), "{unplugged:?}");
+}
+
 /// The resumed node reads a queued claim that a member is down before it reads that member's queued refutation.
 #[test]
 fn a_down_claim_queued_during_a_local_stall_is_ignored() {
