@@ -6,7 +6,8 @@
 //! that has run unpaused since, must consider it down or left, or no longer show it.
 //!
 //! A crash is not checked if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
-//! because dissemination and verification may then fail.
+//! because dissemination and verification may then fail. For the same reason an observer is exempt once it is *shut out*:
+//! it is evicted or its grant has expired, and no running host counts it as a member that is alive, so it receives no updates.
 //!
 //! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once all
 //! hosts have connected to each other, every running host is alive.
@@ -18,7 +19,7 @@ use super::{Checker, TimeLimits};
 use crate::observation::{Fact, Host, Observation, Stop};
 use chinwag_base::Moment;
 use chinwag_membership::State;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Tracks which members detect each crash, and when.
@@ -28,6 +29,8 @@ pub struct CrashDetection {
     faults: Faults,
     /// For each member, the hosts that consider that member alive or suspect.
     present: Vec<BitSet>,
+    /// Pairs of a host and a node that the host refuses, because the node is evicted or its grant has expired.
+    refusals: BTreeSet<(Host, Host)>,
     /// The latest crash or shutdown of each host that isn't running.
     crashes: BTreeMap<Host, Crash>,
     /// The time by which each crashed host must have been detected, earliest first.
@@ -72,6 +75,7 @@ impl CrashDetection {
             time_limits,
             faults: Faults::default(),
             present: Vec::new(),
+            refusals: BTreeSet::new(),
             crashes: BTreeMap::new(),
             deadlines: VecDeque::new(),
             detections: Vec::new(),
@@ -110,6 +114,7 @@ impl Checker for CrashDetection {
                 self.forget_views_of(*host);
                 self.exempt_observer(*host);
                 self.start_tracking_crash(*host, *how, now);
+                self.exempt_shut_out_observers();
             }
             Fact::Paused { host } => self.exempt_observer(*host),
             Fact::TimeSkipped { .. } => {
@@ -119,7 +124,12 @@ impl Checker for CrashDetection {
                 self.crashes.values_mut().for_each(|crash| crash.is_undisturbed = false);
             }
             Fact::MemberChanged { host, about, state, .. } => {
+                self.refusals.remove(&(*host, *about));
                 self.on_member_changed(*host, *about, Some(*state), now)
+            }
+            Fact::GuestEnded { host, about } | Fact::Evicted { host, about } => {
+                self.refusals.insert((*host, *about));
+                self.exempt_shut_out_observers();
             }
             Fact::MemberRemoved { host, about } => self.on_member_changed(*host, *about, None, now),
             Fact::Healed => self.is_healed = true,
@@ -173,11 +183,19 @@ impl CrashDetection {
         });
     }
 
-    /// Frees `observer` from having to detect the current crashes, because its own process was paused or ended.
+    /// Frees `observer` from having to detect the current crashes, because its own process was paused or ended, or it is
+    /// shut out.
     fn exempt_observer(&mut self, observer: Host) {
         self.crashes.values_mut().for_each(|crash| {
             crash.waiting.remove(observer.index());
         });
+    }
+
+    fn exempt_shut_out_observers(&mut self) {
+        let refused = self.refusals.iter().map(|(_, about)| *about);
+        let is_shut_out = |host: &Host| self.present.get(host.index()).is_none_or(BitSet::is_empty);
+        let shut_out: BTreeSet<Host> = refused.filter(is_shut_out).collect();
+        shut_out.into_iter().for_each(|observer| self.exempt_observer(observer));
     }
 
     fn on_member_changed(&mut self, host: Host, about: Host, state: Option<State>, now: Moment) {
@@ -193,7 +211,9 @@ impl CrashDetection {
             // down by silence alone stays out.
             Some(State::Suspect) => {}
             Some(State::Down | State::Stopped) | None => {
-                present.remove(host.index());
+                if present.remove(host.index()) && present.is_empty() {
+                    self.exempt_shut_out_observers();
+                }
             }
         }
         let Some(crash) = self.crashes.get_mut(&about) else { return };
@@ -352,6 +372,21 @@ mod tests {
             0,
             "down by silence, and then a rumour"
         );
+    }
+
+    #[test]
+    fn a_guest_that_all_running_hosts_refuse_need_not_detect_a_crash() {
+        let ended = |ms, host| {
+            [(ms, member_removed(host, 1)), (ms, Fact::GuestEnded { host: Host(host), about: Host(1) })]
+        };
+        let detected = || [(5500, declared_down_fact(0))].into_iter();
+        assert_eq!(violations(detected().chain(ended(4000, 0))), 0);
+        assert_eq!(violations(detected().chain(ended(5900, 0))), 0);
+        assert_eq!(violations(detected().chain(ended(4000, 2))), 1, "host 0 still sends it updates");
+        let extended = (4500, member_changed(0, 1, State::Alive));
+        assert_eq!(violations(detected().chain(ended(4000, 0)).chain([extended])), 1);
+        let only_down = (4000, member_changed(0, 1, State::Down));
+        assert_eq!(violations(detected().chain([only_down])), 1, "no host refuses it");
     }
 
     #[test]
