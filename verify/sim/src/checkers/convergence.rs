@@ -3,7 +3,9 @@
 //! Strong eventual consistency (Shapiro, Preguiça, Baquero, Zawirski 2011, section 2): correct replicas that have
 //! received the same updates have equal state. This gives three rules:
 //!
-//! - After `Healed`, all running hosts see each other within [`TimeLimits::meshed`].
+//! - After `Healed`, all running hosts see each other within [`TimeLimits::meshed`]. That includes seeing the others
+//!   offline, so it takes until [`TimeLimits::crash_known`] after the crash of a process that had been paused, if the last
+//!   running host has to decide by silence alone: that host allows for the advertised stalls.
 //! - After `Meshed`, or after the last write, the digests of state *and* clock become equal on all hosts within
 //!   [`TimeLimits::converged`], and stay equal. Equal state with unequal clocks is a violation: an update is missing
 //!   somewhere, even if no value shows it.
@@ -14,7 +16,7 @@
 
 use super::reads::{LastReads, format_hosts};
 use super::{Checker, TimeLimits};
-use crate::observation::{Fact, Host, Observation};
+use crate::observation::{Fact, Host, Observation, Stop};
 use chinwag_base::{Digest, Moment};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,6 +32,8 @@ pub struct Convergence {
     digest_counts: BTreeMap<DigestPair, usize>,
     healed: Option<Moment>,
     meshed: Option<Moment>,
+    /// The crash time of each host that doesn't run, and whose last process had been paused.
+    crashes_after_pause: BTreeMap<Host, Moment>,
     /// Time of the last write. Expiring leases delete their values, which counts as a write.
     written: Option<Moment>,
     /// The time since which all replicas have been equal; `None` while they differ.
@@ -48,6 +52,7 @@ type DigestPair = (Digest, Digest);
 #[derive(Debug, Default)]
 struct Process {
     sum: Option<DigestPair>,
+    was_paused: bool,
 }
 
 impl Convergence {
@@ -60,6 +65,7 @@ impl Convergence {
             digest_counts: BTreeMap::new(),
             healed: None,
             meshed: None,
+            crashes_after_pause: BTreeMap::new(),
             written: None,
             equal: None,
             reads: LastReads::default(),
@@ -93,13 +99,26 @@ impl Checker for Convergence {
         self.check_deadlines(now, is_end, violations);
         self.reads.observe(observation);
         match &observation.fact {
-            Fact::Started { host } => self.replace_process(*host, Some(Process::default()), now),
-            Fact::Stopped { host, .. } => self.replace_process(*host, None, now),
+            Fact::Started { host } => {
+                self.crashes_after_pause.remove(host);
+                self.replace_process(*host, Some(Process::default()), now);
+            }
+            Fact::Paused { host } => self.process_mut(*host).into_iter().for_each(|it| it.was_paused = true),
+            Fact::Stopped { host, how } => {
+                if *how != Stop::Clean && self.process_mut(*host).is_some_and(|process| process.was_paused) {
+                    self.crashes_after_pause.insert(*host, now);
+                }
+                self.replace_process(*host, None, now);
+            }
             Fact::Digests { host, state, clock } => {
                 self.digests_compared += 1;
                 // Ignore digests of a host that doesn't run.
-                if self.hosts.get(host.index()).is_some_and(Option::is_some) {
-                    self.replace_process(*host, Some(Process { sum: Some((*state, *clock)) }), now);
+                if let Some(&mut Process { was_paused, .. }) = self.process_mut(*host) {
+                    self.replace_process(
+                        *host,
+                        Some(Process { sum: Some((*state, *clock)), was_paused }),
+                        now,
+                    );
                 }
             }
             Fact::Applied { local: true, .. } => self.written = Some(now),
@@ -121,6 +140,10 @@ impl Checker for Convergence {
 }
 
 impl Convergence {
+    fn process_mut(&mut self, host: Host) -> Option<&mut Process> {
+        self.hosts.get_mut(host.index())?.as_mut()
+    }
+
     fn replace_process(&mut self, host: Host, process: Option<Process>, now: Moment) {
         if self.hosts.len() <= host.index() {
             self.hosts.resize_with(host.index() + 1, || None);
@@ -156,6 +179,8 @@ impl Convergence {
             && self.meshed.is_none()
             && !self.was_late_to_mesh
             && is_over(healed, self.time_limits.meshed)
+            && (self.running > 1
+                || self.crashes_after_pause.values().all(|at| is_over(*at, self.time_limits.crash_known)))
         {
             self.was_late_to_mesh = true;
             violations.push(format!("some hosts don't see each other {:?} after healing", now.since(healed)));
@@ -274,6 +299,17 @@ mod tests {
             1,
             "reported once"
         );
+    }
+
+    #[test]
+    fn the_last_host_has_the_detection_time_for_a_peer_that_crashed_after_a_pause() {
+        let meshed_at = |ms, faults: Vec<Fact>| {
+            violations(faults.into_iter().map(|fault| (1500, fault)).chain([(ms, Fact::Meshed)]).collect())
+        };
+        let alone = || vec![host_paused(1), host_killed(1), host_killed(2)];
+        assert_eq!((meshed_at(2500, alone()), meshed_at(2501, alone())), (0, 1));
+        assert_eq!(meshed_at(2500, vec![host_killed(1), host_killed(2)]), 1, "no stall was advertised");
+        assert_eq!(meshed_at(2500, vec![host_paused(1), host_killed(1)]), 1, "an indirect prober runs");
     }
 
     #[test]
