@@ -175,6 +175,20 @@ fn a_verdict_about_a_generation_that_was_never_seen_alive_names_that_generation(
 }
 
 #[test]
+fn a_member_that_is_down_until_it_is_heard_is_not_reported_as_suspect() {
+    let mut network = Network::converged(Profile::Lan, 1, 3, s(5));
+    network.pause(2);
+    network.kill(0);
+    network.restart(0, 0);
+    let suspicion = claim(&network, 2, Verdict::Suspect);
+    network.inject(0, 1, suspicion);
+    assert_eq!(network.state(0, 2), Some(State::Down));
+    assert!(network.accusations(2).is_empty(), "{:?}", network.accusations(2));
+    network.resume(2);
+    network.wait_for(s(5), Network::is_complete);
+}
+
+#[test]
 fn two_members_that_stopped_together_reconnect() {
     let mut network = Network::converged(Profile::Lan, 4, 2, s(5));
     (0..2).for_each(|n| network.handle(n, Input::Stop));

@@ -234,7 +234,11 @@ pub(crate) fn accusation(cx: &mut Context, view: &mut View, id: NodeId, state: S
     cx.log_evidence(id, Evidence::Accused { state, by, phi });
     cx.effect(Effect::BeliefChanged(id));
     if state == State::Suspect {
-        return cx.event(Event::Suspect { id, name, generation, incarnation, by, phi });
+        // A member that is down without a verdict stays down for clients, so the suspicion changes nothing for them.
+        if !was_down {
+            cx.event(Event::Suspect { id, name, generation, incarnation, by, phi });
+        }
+        return;
     }
     cx.event(Event::Down { id, name, generation, incarnation, by, phi, unverified: false });
     cx.effect(Effect::Down { id, was_down });

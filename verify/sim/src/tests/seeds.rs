@@ -4,7 +4,7 @@ use crate::run::run;
 use crate::swarm::{Overrides, draw};
 
 /// Seeds that have failed in the past, each with the cause.
-const REGRESSIONS: [(u64, &str); 15] = [
+const REGRESSIONS: [(u64, &str); 16] = [
     (91, "a wiped disk and a clock that is behind: the process stops and isn't restarted"),
     (962, "a stream that a cut has stalled is retried up to as late as the cut was long"),
     (1325, "a record that all owners held was not found: all were late, and stand-ins had never heard of it"),
@@ -28,6 +28,10 @@ const REGRESSIONS: [(u64, &str); 15] = [
     (
         5000716,
         "a hostile write reached correct members only in a state transfer, through another hostile member",
+    ),
+    (
+        9000026,
+        "a restarted host reported a suspicion of a member that it hadn't heard yet, and showed as down",
     ),
 ];
 
