@@ -40,7 +40,7 @@ async fn config_edits_the_file_of_a_stopped_daemon() {
 async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restart() {
     let env = TestEnv::new();
     let [mut alpha] = env.overlay(["alpha"]).await;
-    assert_eq!(env.run("config set tags.role db").await.exits(0).stderr, "");
+    assert_eq!(env.run("config set tags.role db").await.exits(0).err, "");
     eventually("the tag is announced", async || {
         let tags = alpha.member("alpha").await.ok_or("no member")?.tags;
         ensure(tags.get("role").is_some_and(|role| role == "db"), || format!("{tags:?}"))
