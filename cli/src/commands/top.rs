@@ -6,6 +6,7 @@ use chinwag_api::{Exit, Failure, Kind};
 ///
 /// Shows the last 15 minutes and the last minute of each member: a full bar is in sync, a flat one is down. Press ? for the keys.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag top\n  chinwag top --once  # one frame, for a script")]
 pub(crate) struct TopArgs {
     /// Print one frame and exit: with 0 if all members agree, else with 1
     #[arg(long)]

@@ -16,13 +16,11 @@ use std::sync::{Arc, OnceLock};
 /// address. To see it from elsewhere, use SSH: `chinwag web --port 7180` here and `ssh -L 7180:127.0.0.1:7180 HOST`
 /// there.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag web\n  chinwag web --port 7180")]
 pub(crate) struct WebArgs {
     /// The port on 127.0.0.1 [default: a free one]
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     port: u16,
-    /// Also accept writes (`POST /v1/write`) from the page's address
-    #[arg(long)]
-    write: bool,
 }
 
 /// The output of `web --json`, printed once the server listens.
@@ -53,7 +51,7 @@ impl WebArgs {
             context.out.note("Open this address in a browser on this machine. Ctrl-C ends it.")?;
         }
         tokio::select! {
-            () = server.serve(proxy(daemon, self.write)) => {}
+            () = server.serve(proxy(daemon)) => {}
             () = stop.wait() => {}
         }
         Ok(Exit::Yes)

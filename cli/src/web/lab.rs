@@ -60,7 +60,7 @@ struct CutRequest {
 
 type LabResult = Result<Reply<LabState>, ErrorResponse>;
 
-/// Builds the routes of a lab's page: the proxy to the daemons' API, with writes allowed, and the routes below `/lab`.
+/// Builds the routes of a lab's page: the proxy to the daemons' API, and the routes below `/lab`.
 pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
     let own = Router::new()
         .route("/lab", get(state::<L>))
@@ -68,7 +68,7 @@ pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
         .route("/lab/heal", post(heal::<L>))
         .route("/lab/{action}/{name}", post(perform_member_action::<L>))
         .with_state(lab.clone());
-    proxy(lab, true).merge(own)
+    proxy(lab).merge(own)
 }
 
 async fn state<L: LabControl>(State(lab): State<L>) -> LabResult {

@@ -1,13 +1,12 @@
-//! Forwards the web page's requests to a daemon: a fixed list of reads, and writes if the command line allows them.
+//! Forwards the web page's requests to a daemon: a fixed list of reads.
 
-use super::{ErrorResponse, Reply};
+use super::ErrorResponse;
 use axum::Router;
-use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, RawQuery, State};
+use axum::extract::{RawQuery, State};
 use axum::http::{Uri, header};
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
-use chinwag_api::{Client, Failure, Kind, WriteReply, json, paths};
+use axum::routing::get;
+use chinwag_api::{Client, Failure, Kind, paths};
 use std::future::Future;
 use std::time::Duration;
 
@@ -17,8 +16,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 /// The size limit of a daemon's reply.
 const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The size limit of a write request, which fits a JSON-escaped value of 64 KiB.
-const WRITE_BYTES_MAX: usize = 512 * 1024;
 
 /// The API paths whose `GET` requests are forwarded, because the web page needs them.
 const FORWARDED_READ_PATHS: [&str; 6] =
@@ -32,8 +29,8 @@ pub(crate) trait Daemons: Clone + Send + Sync + 'static {
     fn find(&self, name: Option<&str>) -> impl Future<Output = Result<Client, Failure>> + Send;
 }
 
-/// Builds the forwarded routes below `/v1/`. Other API paths, such as `leave`, `invite` or `compact`, are not forwarded.
-pub(crate) fn proxy<D: Daemons>(daemons: D, may_write: bool) -> Router {
+/// Builds the forwarded routes below `/v1/`. Other API paths, such as `write`, `leave` or `invite`, are not forwarded.
+pub(crate) fn proxy<D: Daemons>(daemons: D) -> Router {
     let mut router = Router::new();
     for path in FORWARDED_READ_PATHS {
         router = router.route(path, get(read::<D>));
@@ -41,8 +38,7 @@ pub(crate) fn proxy<D: Daemons>(daemons: D, may_write: bool) -> Router {
     for path in FORWARDED_READ_PATHS_WITH_NAME {
         router = router.route(&format!("{path}/{{*name}}"), get(read::<D>));
     }
-    let write = if may_write { post(write::<D>) } else { post(refuse_write) };
-    router.route(paths::WRITE, write.layer(DefaultBodyLimit::max(WRITE_BYTES_MAX))).with_state(daemons)
+    router.with_state(daemons)
 }
 
 async fn read<D: Daemons>(
@@ -56,21 +52,6 @@ async fn read<D: Daemons>(
     let client = daemons.find(name.as_deref()).await?.with_timeout(timeout);
     let reply = client.forward(&format!("{}{query}", uri.path()), REPLY_BYTES_MAX).await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], reply))
-}
-
-async fn write<D: Daemons>(
-    State(daemons): State<D>,
-    RawQuery(query): RawQuery,
-    body: Bytes,
-) -> Result<Reply<WriteReply>, ErrorResponse> {
-    let (name, _) = split_daemon_name(query.as_deref().unwrap_or_default())?;
-    let request = json::parse(&body)?;
-    let client = daemons.find(name.as_deref()).await?.with_timeout(ANSWER_TIMEOUT);
-    Ok(Reply(client.write(&request).await?))
-}
-
-async fn refuse_write() -> ErrorResponse {
-    Failure::new(Kind::Permission, "this page may only read").hint("chinwag web --write").into()
 }
 
 /// Splits a query into the daemon name from `as=NAME`, and the remaining query to forward, including its `?`.

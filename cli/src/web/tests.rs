@@ -32,16 +32,13 @@ struct HttpResponse {
 }
 
 impl TestServer {
-    async fn open(
-        may_write: bool,
-        respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static,
-    ) -> Self {
+    async fn open(respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let daemon = Fake::listen(&dir.path().join("s"), respond);
         let server = Server::bind(0).await.unwrap();
         let url = server.url();
         let (address, token) = (server.address, url.split_once("/#").unwrap().1.to_owned());
-        tokio::spawn(server.serve(proxy(SingleDaemon(daemon.socket().to_owned()), may_write)));
+        tokio::spawn(server.serve(proxy(SingleDaemon(daemon.socket().to_owned()))));
         TestServer { address, token, daemon, _dir: dir }
     }
 
@@ -74,11 +71,9 @@ fn echo(asked: &FakeRequest) -> FakeResponse {
     FakeResponse::Reply(200, format!(r#"{{"schema":"echo/1","path":"{}"}}"#, asked.path))
 }
 
-const WRITE: &str = r#"{"ops":[{"op":"incr","key":"visits","by":1}]}"#;
-
 #[tokio::test]
 async fn the_page_files_need_no_token_and_have_a_strict_content_security_policy() {
-    let server = TestServer::open(false, echo).await;
+    let server = TestServer::open(echo).await;
     let host = format!("host: {}", server.address);
     for (name, text) in FILES {
         let (path, kind) = match *name {
@@ -121,7 +116,7 @@ fn every_file_of_the_page_is_served() {
 
 #[tokio::test]
 async fn foreign_hosts_origins_and_tokens_are_refused() {
-    let server = TestServer::open(true, echo).await;
+    let server = TestServer::open(echo).await;
     let at = server.address;
     let (host, token) = (format!("host: {at}"), format!("authorization: Bearer {}", server.token));
     let tunnel = ["host: localhost:9", "origin: http://localhost:9", &token];
@@ -137,19 +132,19 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
         (401, "GET /v1/status", &[&host, &token.replace("Bearer", "Basic")]),
         (401, "GET /lab", &[&host]),
         (401, "GET /nothing", &[&host]),
-        (401, "POST /v1/write", &[&host, &format!("origin: http://{at}")]),
+        (401, "POST /lab/heal", &[&host, &format!("origin: http://{at}")]),
         // A form or a script of another website.
-        (403, "POST /v1/write", &[&host, &token]),
-        (403, "POST /v1/write", &[&host, &token, "origin: null"]),
-        (403, "POST /v1/write", &[&host, &token, "origin: http://evil.example"]),
-        (403, "POST /v1/write", &[&host, &token, &format!("origin: https://{at}")]),
-        (403, "POST /v1/write", &[&host, &token, "origin: http://localhost:9"]),
+        (403, "POST /lab/heal", &[&host, &token]),
+        (403, "POST /lab/heal", &[&host, &token, "origin: null"]),
+        (403, "POST /lab/heal", &[&host, &token, "origin: http://evil.example"]),
+        (403, "POST /lab/heal", &[&host, &token, &format!("origin: https://{at}")]),
+        (403, "POST /lab/heal", &[&host, &token, "origin: http://localhost:9"]),
         (403, "DELETE /v1/status", &[&host, &token]),
         // An SSH tunnel, which changes the port.
         (200, "GET /v1/status", &tunnel),
     ];
     for (status, line, headers) in cases {
-        let answer = server.send(line, headers, WRITE).await;
+        let answer = server.send(line, headers, "{}").await;
         assert_eq!(answer.status, *status, "{line} {headers:?}: {}", answer.body);
         assert!(*status == 200 || answer.body.contains(r#""schema":"chinwag.error/1""#), "{}", answer.body);
         assert!(answer.head.contains("\r\ncontent-security-policy: default-src 'none'"));
@@ -161,7 +156,7 @@ async fn foreign_hosts_origins_and_tokens_are_refused() {
 /// Lists whether each endpoint of the daemon is forwarded, so a new endpoint fails this test until it is added.
 #[tokio::test]
 async fn the_proxy_forwards_only_allowed_read_endpoints() {
-    let server = TestServer::open(false, echo).await;
+    let server = TestServer::open(echo).await;
     let stale = [
         "/v1/status",
         "/v1/members",
@@ -197,37 +192,12 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
 }
 
 #[tokio::test]
-async fn the_proxy_forwards_writes_only_if_they_are_enabled() {
-    let reply = r#"{"schema":"chinwag.write/1","token":"t","holders":1,"of":1,"met":true,"after_ms":1.5,"results":[]}"#;
-    let server = TestServer::open(false, |_| FakeResponse::Reply(200, reply.into())).await;
-    let answer = server.send_as_page("POST", paths::WRITE, WRITE).await;
-    assert_eq!(answer.status, 403);
-    assert!(answer.body.contains("chinwag web --write"), "{}", answer.body);
-    assert!(server.daemon.requests().is_empty());
-
-    let server = TestServer::open(true, |_| FakeResponse::Reply(200, reply.into())).await;
-    let answer = server.send_as_page("POST", paths::WRITE, WRITE).await;
-    assert_eq!((answer.status, answer.body.as_str()), (200, reply));
-    assert_eq!(server.send_as_page("POST", paths::WRITE, "{").await.status, 400);
-    assert_eq!(server.send_as_page("POST", paths::WRITE, &" ".repeat(600 * 1024)).await.status, 413);
-    for path in
-        [paths::LEAVE, paths::STOP, paths::EVICT, paths::INVITE, paths::JOIN, paths::COMPACT, paths::INIT]
-    {
-        assert_eq!(server.send_as_page("POST", path, "{}").await.status, 404, "{path}");
-    }
-    let asked: Vec<_> = server.daemon.requests().into_iter().map(|asked| asked.path).collect();
-    assert_eq!(asked, [paths::WRITE]);
-}
-
-#[tokio::test]
 #[ignore = "slow"]
 async fn the_proxy_returns_504_for_a_hanging_daemon_and_503_for_a_missing_daemon() {
-    let server = TestServer::open(true, |_| FakeResponse::Hang).await;
-    for (method, path) in [("GET", paths::STATUS), ("POST", paths::WRITE)] {
-        let answer = server.send_as_page(method, path, WRITE).await;
-        assert_eq!(answer.status, 504, "{}", answer.body);
-        assert!(answer.body.contains(r#""schema":"chinwag.error/1","kind":"timeout""#), "{}", answer.body);
-    }
+    let server = TestServer::open(|_| FakeResponse::Hang).await;
+    let answer = server.send_as_page("GET", paths::STATUS, "").await;
+    assert_eq!(answer.status, 504, "{}", answer.body);
+    assert!(answer.body.contains(r#""schema":"chinwag.error/1","kind":"timeout""#), "{}", answer.body);
     std::fs::remove_file(server.daemon.socket()).unwrap();
     let answer = server.send_as_page("GET", paths::STATUS, "").await;
     assert_eq!(answer.status, 503);
