@@ -4,11 +4,11 @@
 
 use super::child::Child;
 use super::{Lab, POLL_INTERVAL};
-use crate::web::{Daemons, LabAction, LabControl, LabProcess, LabState};
-use chinwag_api::{Client, Failure, Kind, WriteOp, WriteRequest};
+use crate::web::{Daemons, LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues};
+use chinwag_api::{CellQuery, Client, Content, Failure, Kind, WriteOp, WriteRequest};
 use chinwag_base::NodeId;
 use chinwag_os::process::Signal;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
@@ -16,6 +16,9 @@ use tokio::sync::{mpsc, oneshot};
 const JOBS_MAX: usize = 64;
 /// The timeout for a daemon's reply, the same as for the web page's reads.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// The keys that the page's button *Write* changes, and that each member's row shows.
+const GREETING: &str = "greeting";
+const VISITS: &str = "visits";
 
 /// Work for the lab's task.
 pub(super) type Job = Box<dyn FnOnce(&mut Lab) + Send>;
@@ -80,6 +83,12 @@ impl LabControl for LabHandle {
         self.run_job(|lab| lab.state()).await
     }
 
+    async fn values(&self) -> Result<LabValues, Failure> {
+        let clients = self.run_job(|lab| lab.responsive_clients()).await?;
+        let answers = join_all(clients.into_iter().map(|(name, client)| read_values(name, client))).await;
+        Ok(LabValues { members: answers.into_iter().flatten().collect() })
+    }
+
     async fn perform(&self, action: LabAction) -> Result<(), Failure> {
         match action {
             LabAction::Cut(side) => {
@@ -132,13 +141,35 @@ pub(super) async fn send_partition_requests(requests: Vec<PartitionRequest>) -> 
 /// Builds the demo write: a counter, whose concurrent increments add up, and a register, which keeps concurrent values.
 fn demo_write_request(name: &str) -> WriteRequest {
     let ops = [
-        WriteOp::Incr { key: "visits".into(), by: 1 },
-        WriteOp::Set { key: "greeting".into(), value: format!("hello from {name}").as_str().into() },
+        WriteOp::Incr { key: VISITS.into(), by: 1 },
+        WriteOp::Set { key: GREETING.into(), value: format!("hello from {name}").as_str().into() },
     ];
     WriteRequest { ops: ops.map(Into::into).into(), ..WriteRequest::default() }
 }
 
+/// Reads the keys of the demo write from the member `name`.
+async fn read_values(name: String, client: Client) -> Result<MemberValues, Failure> {
+    let client = client.with_timeout(ANSWER_TIMEOUT);
+    let greeting = read_key(&client, GREETING).await?;
+    Ok(MemberValues { name, greeting, visits: read_key(&client, VISITS).await? })
+}
+
+/// Reads a key with its concurrent values. Returns `None` if the key is absent.
+async fn read_key(client: &Client, key: &str) -> Result<Option<Content>, Failure> {
+    match client.cell(key, &CellQuery { siblings: true, ..CellQuery::default() }).await {
+        Ok(cell) => Ok(Some(cell.content)),
+        Err(failure) if failure.kind == Kind::NoSuchKey => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
 impl Lab {
+    /// The name and a client of each running, unpaused daemon.
+    fn responsive_clients(&self) -> Vec<(String, Client)> {
+        let responsive = self.children.iter().filter(|child| child.is_running() && !child.is_paused());
+        responsive.filter_map(|child| Some((child.name().to_owned(), child.client().ok()?))).collect()
+    }
+
     fn member(&mut self, name: &str) -> Result<&mut Child, Failure> {
         let unknown = || {
             let what = format!("the lab has no member {}", chinwag_base::key::printable(name));

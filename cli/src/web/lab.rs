@@ -5,7 +5,7 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
-use chinwag_api::{Failure, Kind, Schema, json};
+use chinwag_api::{Content, Failure, Kind, Schema, json};
 use chinwag_base::key::printable;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) trait LabControl: Daemons {
     /// Returns the state of the lab's processes.
     fn state(&self) -> impl Future<Output = Result<LabState, Failure>> + Send;
+    /// Asks each member for the keys that [`LabAction::Write`] changes.
+    fn values(&self) -> impl Future<Output = Result<LabValues, Failure>> + Send;
     /// Performs an action, and returns once it has taken effect.
     fn perform(&self, action: LabAction) -> impl Future<Output = Result<(), Failure>> + Send;
 }
@@ -52,6 +54,24 @@ impl Schema for LabState {
     const SCHEMA: &'static str = "chinwag.lab_state/1";
 }
 
+/// The reply to `GET /lab/values`. A member that doesn't answer is left out.
+#[derive(Debug, Serialize)]
+pub(crate) struct LabValues {
+    pub(crate) members: Vec<MemberValues>,
+}
+
+/// One member's own copy of the lab's two keys; `None` for a key that the member doesn't have.
+#[derive(Debug, Serialize)]
+pub(crate) struct MemberValues {
+    pub(crate) name: String,
+    pub(crate) greeting: Option<Content>,
+    pub(crate) visits: Option<Content>,
+}
+
+impl Schema for LabValues {
+    const SCHEMA: &'static str = "chinwag.lab_values/1";
+}
+
 /// The body of `POST /lab/cut`.
 #[derive(Debug, Deserialize)]
 struct CutRequest {
@@ -64,6 +84,7 @@ type LabResult = Result<Reply<LabState>, ErrorResponse>;
 pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
     let own = Router::new()
         .route("/lab", get(state::<L>))
+        .route("/lab/values", get(values::<L>))
         .route("/lab/cut", post(cut::<L>))
         .route("/lab/heal", post(heal::<L>))
         .route("/lab/{action}/{name}", post(perform_member_action::<L>))
@@ -73,6 +94,10 @@ pub(crate) fn lab_routes<L: LabControl>(lab: L) -> Router {
 
 async fn state<L: LabControl>(State(lab): State<L>) -> LabResult {
     Ok(Reply(lab.state().await?))
+}
+
+async fn values<L: LabControl>(State(lab): State<L>) -> Result<Reply<LabValues>, ErrorResponse> {
+    Ok(Reply(lab.values().await?))
 }
 
 async fn cut<L: LabControl>(State(lab): State<L>, body: Bytes) -> LabResult {

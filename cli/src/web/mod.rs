@@ -9,7 +9,7 @@ mod guard;
 mod lab;
 mod proxy;
 
-pub(crate) use lab::{LabAction, LabControl, LabProcess, LabState, lab_routes};
+pub(crate) use lab::{LabAction, LabControl, LabProcess, LabState, LabValues, MemberValues, lab_routes};
 pub(crate) use proxy::{Daemons, proxy};
 
 use axum::http::{HeaderValue, StatusCode, header};

@@ -54,6 +54,14 @@ fn lab_button(member: &str, n: usize) -> String {
     format!("tr:has(a[href='#/member/{member}']) button:nth-of-type({n})")
 }
 
+/// Waits until the rows of the lab's page read as `rows`: each a member, its `greeting` and its `visits`, or the cut.
+async fn wait_for_rows(browser: &mut Browser, rows: &[&str]) {
+    let row = "(row) => row.matches('.cut') ? 'cut' : \
+               [row.querySelector('th bdi'), ...row.querySelectorAll('.held bdi')].map((e) => e.textContent).join(', ')";
+    let shown = format!("[...document.querySelectorAll('.strip tbody tr')].map({row}).join('; ')");
+    browser.wait_until(&format!("{shown} === {}", json!(rows.join("; ")))).await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn lab_page_shows_writes_and_injects_faults() {
@@ -129,13 +137,32 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
         .await;
     browser.click(".tools button", "Write on both sides").await;
     browser.wait_until("document.querySelector('.writes').textContent.includes('hello from delta')").await;
+    let parted = [
+        "alpha, hello from alpha, 1",
+        "beta, hello from alpha, 1",
+        "gamma, hello from alpha, 1",
+        "cut",
+        "delta, hello from delta, 1",
+        "epsilon, hello from delta, 1",
+    ];
+    wait_for_rows(browser, &parted).await;
+    browser.evaluate("location.hash = '#/keys/greeting'").await;
+    browser.wait_for_heading("greeting is hello from delta").await;
     browser.click(".tools .choice button", "alpha").await;
+    browser.wait_for_heading("greeting is hello from alpha").await;
+    browser.evaluate("location.hash = '#/lab'").await;
     browser.wait_for_heading("delta and epsilon are down").await;
     browser.click(".tools button", "Heal the cut").await;
     browser.wait_for_heading("^All 5").await;
     // Each side has overwritten the value, and neither write is lost.
     browser.evaluate("location.hash = '#/keys'").await;
     browser.wait_for_heading("greeting has two values").await;
+    browser.evaluate("location.hash = '#/lab'").await;
+    browser.wait_until("document.querySelectorAll('.greeting .held bdi').length === 10").await;
+    browser.click(&lab_button("beta", 1), "Write").await;
+    let merged =
+        ["alpha", "beta", "gamma", "delta", "epsilon"].map(|name| format!("{name}, hello from beta, 3"));
+    wait_for_rows(browser, &merged.each_ref().map(String::as_str)).await;
 }
 
 async fn check_small_screens(browser: &mut Browser) {

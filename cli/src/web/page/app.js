@@ -3,7 +3,7 @@ import { h, morph } from "./draw.js";
 import { History } from "./history.js";
 import { keys } from "./keys.js";
 import { member } from "./member.js";
-import { lab } from "./lab.js";
+import { lab, observerSwitch } from "./lab.js";
 import { now } from "./overview.js";
 import { reach } from "./reach.js";
 import { request, MEMBERS_TIMEOUT_MS, FetchError, takeToken } from "./server.js";
@@ -17,7 +17,8 @@ const RETRY_MS = [1000, 2000, 5000];
 
 /**
  * By the first part of the address. A screen has `reads(page)`, the paths that it needs by name, and `draw(page)`, which
- * returns null if their replies have not arrived. If it `hasPast` it can show an earlier moment.
+ * returns null if their replies have not arrived. If it `hasPast` it can show an earlier moment. `poll(page)` starts
+ * requests that the others don't wait for.
  */
 const SCREENS = { "": now, member, keys, reach, lab };
 const TABS = { "": "Now", keys: "Keys", reach: "Connectivity", lab: "Lab" };
@@ -46,6 +47,8 @@ const page = {
   argument: null,
   /** The text in the filter of the keys. */
   filter: "",
+  /** The values that each member of a lab reported last, by name. `isStale` if it did not answer the latest request. */
+  held: new Map(),
   /** The time at which the state's digest last changed. */
   changed: 0,
 
@@ -121,7 +124,7 @@ const calls = new Set();
 async function read(paths, timeout) {
   const as = page.observer && `as=${encodeURIComponent(page.observer)}`;
   const one = async ([name, path]) => {
-    const query = as && name !== "lab" ? `${path.includes("?") ? "&" : "?"}${as}` : "";
+    const query = as && !path.startsWith("/lab") ? `${path.includes("?") ? "&" : "?"}${as}` : "";
     return [name, { path, reply: await request(path + query, { timeout }), at: Date.now() }];
   };
   const results = await Promise.allSettled(Object.entries(paths).map(one));
@@ -139,7 +142,8 @@ async function refresh() {
   if (document.hidden) return;
   const mine = ++turn;
   const began = performance.now();
-  const { reads } = route().screen;
+  const { reads, poll } = route().screen;
+  poll?.(page);
   let wait = POLL_MS;
   try {
     const { replies, error } = await read({ status: "/v1/status", ...reads(page) });
@@ -189,7 +193,9 @@ function draw() {
   const status = page.reply("status");
   let content = (status || screen === lab) && screen.draw(page);
   // Until its replies arrive, a screen leaves the last one in place.
-  if (!content && (page.failure || !main.querySelector("h1"))) content = opening(page);
+  if (!content && (page.failure || !main.querySelector("h1")))
+    // In a lab, another member may still answer.
+    content = [opening(page), page.reply("lab") && h("div.row.tools", observerSwitch(page))];
   if (content) morph(main, h("main", { id: "main", tabindex: "-1" }, content));
   document.documentElement.toggleAttribute("data-lost", page.failure != null);
   morph(document.getElementById("bar"), bar(name, status));

@@ -1,5 +1,6 @@
 // The screen Keys: what each key holds, concurrent values side by side, and how the last write travelled.
 import { h, isolated, time } from "./draw.js";
+import { observerSwitch } from "./lab.js";
 import { brief, clock, count, duration, thousands, value } from "./text.js";
 import { command, screenHead } from "./view.js";
 
@@ -28,10 +29,10 @@ const summary = (cell) => SUMMARY[cell.kind]?.(cell) ?? cell.kind;
 
 const MERGE = {
   counter: "A counter: concurrent increments all count.",
-  set: "A set: an element that is added and removed at the same time stays.",
-  flag: "A flag: if it is switched on and off at the same time, it stays on.",
+  set: "A set: a removal takes away only the additions that it has seen.",
+  flag: "A flag: if it is switched on and off, and neither write saw the other, it stays on.",
   map: "A map: each field merges by itself.",
-  conflict: "Several types were written at the same time. `chinwag del --kind` deletes one of them.",
+  conflict: "It was written with several types, and none of the writes saw the others. `chinwag del --kind` deletes one of them.",
 };
 
 /** A key as an argument of a shell, or null if a terminal could misread it. */
@@ -74,7 +75,7 @@ function heading(page, cell, cells, total) {
 
 function line(page, cell, cells, total) {
   if (cell ? hasSiblings(cell) : page.argument == null && cells.some(hasSiblings))
-    return "They were written at the same time, and neither replaces the other. The next write replaces them all.";
+    return "The writes were concurrent: neither saw the other. The next write replaces them all.";
   if (page.argument == null)
     return total ? `As ${page.reply("status").name} has them.` : `Type \`${command(page, "set greeting hello")}\`.`;
   if (!cell) return "It was deleted, or has expired.";
@@ -150,7 +151,7 @@ function trace(page, cell) {
   const known = page.replies.trace?.path === path ? page.replies.trace : null;
   const isOpen = known?.reply.members?.some((member) => ["lacks", "silent", "offline"].includes(member.path));
   const isDue = !known || page.traced !== cell.version || (isOpen && Date.now() - known.at > TRACE_MS);
-  if (isDue && !page.isCalling("trace")) {
+  if (isDue && !page.failure && !page.isCalling("trace")) {
     page.traced = cell.version;
     page.call("trace", path);
   }
@@ -253,6 +254,7 @@ export const keys = {
     return [
       isChosen && h("a.back.narrow", { href: "#/keys" }, "← Keys"),
       screenHead(page, heading(page, cell, reply.cells, total), line(page, cell, reply.cells, total)),
+      page.reply("lab") && h("div.row.tools", observerSwitch(page)),
       h(
         "div",
         { class: `keys ${isChosen ? "one" : ""}` },

@@ -1,8 +1,9 @@
 // The screen Lab: buttons that break and heal what the strip shows. They follow what a process does, while the strip
-// shows what the observer believes of it.
-import { h, head } from "./draw.js";
+// shows what the observer believes of it. Each row also has the values that its member holds, asked from that member.
+import { h, head, isolated, rich } from "./draw.js";
 import { lists, reads } from "./overview.js";
 import { strip } from "./strip.js";
+import { brief, thousands, value } from "./text.js";
 import { opening, overview } from "./view.js";
 
 /** The polling interval for the processes. They change by the page's buttons, or by a signal from a terminal. */
@@ -21,8 +22,21 @@ function actions(page, { name, runs, paused }) {
   ];
 }
 
+/** The switch that chooses the member whose view the page shows. */
+export function observerSwitch(page) {
+  const { members, seen_by } = page.reply("lab");
+  const shown = page.observer ?? seen_by;
+  const choice = ({ name }) =>
+    h("button", { "aria-pressed": String(name === shown), onclick: () => page.observe(name) }, name);
+  return h(
+    "span.row",
+    h("span.muted", { id: "observers" }, "As seen by"),
+    h("span.choice", { role: "group", "aria-labelledby": "observers" }, members.map(choice)),
+  );
+}
+
 /** The buttons for all members, and the choice of the observer. */
-function tools(page, { members, cut, seen_by }) {
+function tools(page, { members, cut }) {
   const names = members.map((member) => member.name);
   const half = names.slice(Math.ceil(names.length / 2));
   const side = cut.length ? cut : half;
@@ -30,9 +44,6 @@ function tools(page, { members, cut, seen_by }) {
   const writers = [canWrite.find((name) => !side.includes(name)), canWrite.find((name) => side.includes(name))].filter(
     Boolean,
   );
-  const shown = page.observer ?? seen_by;
-  const observer = (name) =>
-    h("button", { "aria-pressed": String(name === shown), onclick: () => page.observe(name) }, name);
   return h(
     "div.row.tools",
     cut.length
@@ -40,9 +51,39 @@ function tools(page, { members, cut, seen_by }) {
       : button(page, "Cut in half", "cut", { body: { side: half }, disabled: !half.length }),
     h("button", { onclick: () => writers.forEach((name) => page.act(`write/${name}`)) }, "Write on both sides"),
     h("span.spring", { role: "status" }, page.refusal),
-    h("span.muted", { id: "observers" }, "As seen by"),
-    h("span.choice", { role: "group", "aria-labelledby": "observers" }, names.map(observer)),
+    observerSwitch(page),
   );
+}
+
+/** The texts of a key that *Write* changes: one, or one for each concurrent value. */
+function texts(content) {
+  if (content?.kind === "counter") return [thousands(content.count)];
+  if (content?.kind !== "register") return [content ? `a ${content.kind}` : "–"];
+  return (content.siblings?.length > 1 ? content.siblings : [content]).map((each) => brief(value(each)));
+}
+
+/** The cell for one key of a member. A changed value gets a new node, which lights up for a moment. */
+function heldCell(page, name, key) {
+  // The lab has no history of values.
+  const held = page.at == null && page.held.get(name);
+  if (!held) return h(`td.${key}`);
+  const all = texts(held[key]);
+  const title = held.isStale ? `${name} does not answer. This is its last known value.` : all.join("\n");
+  const style = held.isStale || !held[key] ? "muted" : all.length > 1 ? "is-suspect" : "";
+  const shown = all.length > 2 ? [all[0], `and ${all.length - 1} more`] : all;
+  return h(
+    `td.${key}`,
+    { title },
+    h("div", { key: JSON.stringify(all), class: `held ${style}` }, shown.map((text) => isolated(text))),
+  );
+}
+
+/** The members in the lab's order, which is the same for every observer: one group, or the two sides of the cut. */
+function sides({ members: processes, cut }, members) {
+  const place = ({ name }) => processes.findIndex((process) => process.name === name) >>> 0;
+  const sorted = members.toSorted((a, b) => place(a) - place(b));
+  const side = (isInside) => sorted.filter(({ name }) => cut.includes(name) === isInside);
+  return cut.length ? [side(false), side(true)] : [sorted];
 }
 
 export const lab = {
@@ -51,6 +92,15 @@ export const lab = {
     const { writes, ...others } = reads(page);
     const isDue = !page.reply("lab") || Date.now() - page.replies.lab.at > LAB_MS;
     return { ...others, ...(isDue ? { lab: "/lab" } : writes && { writes }) };
+  },
+  async poll(page) {
+    if (!page.reply("lab") || page.isCalling("values")) return;
+    await page.call("values", "/lab/values");
+    const answered = page.reply("values")?.members;
+    if (!answered) return;
+    for (const held of page.held.values()) held.isStale = true;
+    for (const held of answered) page.held.set(held.name, { ...held });
+    page.set({});
   },
   draw(page) {
     const [seen, reply] = [overview(page), page.reply("lab")];
@@ -71,7 +121,16 @@ export const lab = {
     return [
       head(seen.heading, [seen.line, page.asOf == null && hint].filter(Boolean).join(" ")),
       tools(page, reply),
-      strip(page, seen.members, seen.heading, buttons),
+      strip(page, seen.members, seen.heading, {
+        sides: sides(reply, seen.members),
+        headings: [["th.greeting", h("code", "greeting")], ["th.visits", h("code", "visits")], ["th.do", "Try"]],
+        cells: (member) => [
+          heldCell(page, member.name, "greeting"),
+          heldCell(page, member.name, "visits"),
+          h("td.do", buttons(member)),
+        ],
+      }),
+      h("p.note.muted", rich("Each member is asked for its own `greeting` and `visits`, also across a cut.")),
       lists(page, seen.members),
     ];
   },

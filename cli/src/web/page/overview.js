@@ -10,19 +10,25 @@ const LINES = 8;
 /** Writes that the daemon keeps. */
 const WRITES_KEPT = 256;
 
+const REMOVALS = { left: "left", evicted: "was evicted", expired: "was removed: its grant expired" };
+
 /** Describes a fault of one or several members, in the present or the past tense. */
 function describeFault({ names: all, kind }, open) {
   const [is, has, was] = all.length === 1 ? ["is", "has", "was"] : ["are", "have", "were"];
+  if (kind in REMOVALS) return `${names(all)} ${REMOVALS[kind]}`;
   if (kind === "blank") return `${names(all)} did not run`;
   if (kind === "stopped") return `${names(all)} ${open ? `${has} stopped` : "stopped"}`;
   return `${names(all)} ${open ? is : was} ${state(kind).words}`;
 }
 
-/** The faults until the shown moment, with their durations. */
+/** The faults until the shown moment with their durations, and the removals of members. */
 function faultList(page, members) {
   const { series, from } = frame(page);
   const end = Math.min(page.at == null ? Infinity : page.at + series.step, series.end + series.step);
-  const faults = outages(page.history, series, from, end).slice(0, LINES);
+  const removals = (page.reply("members").former ?? [])
+    .map(({ name, removal, at_unix_ms }) => ({ names: [name], kind: removal, t: Math.floor(at_unix_ms / 1000) }))
+    .filter(({ t }) => t >= from && (page.at == null || t < end));
+  const faults = [...removals, ...outages(page.history, series, from, end)].sort((a, b) => b.t - a.t).slice(0, LINES);
   if (!faults.length) return h("p.muted.list", "No faults in this time.");
   // The member list is newer than the last complete second, and may show that a fault is over.
   const isFaulty = (name) => members.some((member) => member.name === name && member.health !== 0x30);
@@ -33,7 +39,7 @@ function faultList(page, members) {
       { key: `${fault.t} ${fault.kind} ${fault.names[0]}` },
       time(fault.t * 1000),
       h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, describeFault(fault, open)),
-      h("span.end", `${open ? "for " : ""}${duration((fault.end - fault.t) * 1000)}`),
+      fault.end && h("span.end", `${open ? "for " : ""}${duration((fault.end - fault.t) * 1000)}`),
     );
   };
   return h("ul.list", faults.map(line));
@@ -93,7 +99,7 @@ function latest(page) {
 export function reads({ history, replies, at }) {
   const writes = `/v1/writes?limit=${at == null ? LINES : WRITES_KEPT}`;
   const isKept = at != null && replies.writes?.path === writes;
-  return { history: `/v1/history${History.query(history)}`, members: "/v1/members", ...(!isKept && { writes }) };
+  return { history: `/v1/history${History.query(history)}`, members: "/v1/members?all=true", ...(!isKept && { writes }) };
 }
 
 /** The lists of faults and of the latest writes. */

@@ -138,27 +138,46 @@ function choose(page, rows, { series, from, until }) {
   return [shown, rows.length - shown.length];
 }
 
-/** The table of members. `heading` is the summary; `actions` makes the buttons of a row, in place of its measurements. */
-export function strip(page, members, heading, actions) {
+/** The columns after a member's state, unless the screen has its own. */
+const MEASUREMENTS = {
+  headings: [
+    ["th.n", "Heard"],
+    ["th.n.rtt", "Round trip"],
+  ],
+  cells: (member) => [
+    h("td.n", measured(member.heard_ms, member)),
+    h("td.n.rtt", measured(member.health < 0x50 ? member.rtt_ms : null, member)),
+  ],
+};
+
+/**
+ * The table of members. `heading` is the summary. `headings` and `cells(member)` are the columns after the state. If there
+ * are `sides`, all their members are shown in that order, with a cut between two sides.
+ */
+export function strip(page, members, heading, { headings, cells, sides } = MEASUREMENTS) {
   const span = { ...frame(page), width: page.width };
   const recent = { series: page.history.seconds, from: page.until - RECENT_S, until: page.until, width: page.last };
-  const [shown, hidden] = actions ? [members, 0] : choose(page, members, span);
+  const [shown, hidden] = sides ? [members, 0] : choose(page, members, span);
   const kinds = new Set();
-  const rows = shown.map((member) => row(page, member, span, recent, kinds, actions));
+  const cut = h("tr.cut", { key: "cut" }, h("td", { colspan: 4 + headings.length }, h("p", "Cut: no message crosses")));
+  const rows = (sides ?? [shown]).map((side, n) => [
+    n > 0 && cut,
+    side.map((member) => row(page, member, span, recent, kinds, cells)),
+  ]);
   return h(
     "section.strip",
     { "aria-label": "Members over time" },
     h(
       "table",
-      header(page, span, actions),
+      header(page, span, headings),
       h("tbody", rows, hidden > 0 && rest(page, hidden, span, kinds)),
-      footer(page, span, recent, heading),
+      footer(page, span, recent, heading, 1 + headings.length),
     ),
     legend(kinds),
   );
 }
 
-function header(page, span, actions) {
+function header(page, span, headings) {
   const column = (type, ...words) => h(type, { scope: "col" }, words);
   return h(
     "thead",
@@ -168,12 +187,12 @@ function header(page, span, actions) {
       column("th.time", spans(page, span)),
       column("th.last", "Last minute"),
       column("th.state", page.asOf ? `At ${clock(page.asOf * 1000)}` : "Now"),
-      actions ? column("th.do", "Try") : [column("th.n", "Heard"), column("th.n.rtt", "Round trip")],
+      headings.map((each) => column(...each)),
     ),
   );
 }
 
-function row(page, member, span, recent, kinds, actions) {
+function row(page, member, span, recent, kinds, cells) {
   const { history, at } = page;
   const [long, short] = [history.row(span.series, member.id), history.row(recent.series, member.id)];
   const seek =
@@ -194,16 +213,11 @@ function row(page, member, span, recent, kinds, actions) {
     ),
     h("td.last", { onclick: seek(recent) }, bars({ ...recent, row: short, at, kinds })),
     h("td", { class: `state is-${stateOf(member.health).kind}` }, stateWords(member)),
-    actions
-      ? h("td.do", actions(member))
-      : [
-          h("td.n", measured(member.heard_ms, member)),
-          h("td.n.rtt", measured(member.health < 0x50 ? member.rtt_ms : null, member)),
-        ],
+    cells(member),
   );
 }
 
-function footer(page, span, recent, heading) {
+function footer(page, span, recent, heading, colspan) {
   return h(
     "tfoot",
     h(
@@ -211,7 +225,7 @@ function footer(page, span, recent, heading) {
       h("th", { scope: "row" }, "Writes"),
       h("td.time", writes(span)),
       h("td.last", writes(recent)),
-      h("td", { colspan: 3 }),
+      h("td", { colspan }),
     ),
     h(
       "tr",
@@ -220,7 +234,7 @@ function footer(page, span, recent, heading) {
       h("td.last", h("div.axis", { "aria-hidden": "true" }, h("span.start", "60 s ago"), h("span.end", "now"))),
       h(
         "td.return",
-        { colspan: 3 },
+        { colspan },
         page.at != null && h("button.plain", { onclick: () => page.show(null) }, "Back to now"),
       ),
     ),
