@@ -129,7 +129,7 @@ pub struct LatestWrite {
     pub origin: String,
     /// The number of members known to have the write, including this daemon.
     pub on: u64,
-    /// The number of all members, online or not.
+    /// The number of all members, online or not. With `after_ms`, both counts are those of that time.
     pub of: u64,
     /// The time from the write, by its writer's clock, until this daemon knew that all members had the write. Null while any
     /// member lacks the write.

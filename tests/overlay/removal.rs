@@ -48,6 +48,23 @@ async fn leave_hands_over_records_and_erases_the_key() {
 }
 
 #[tokio::test]
+async fn top_lists_an_eviction_and_keeps_the_counts_of_earlier_writes() {
+    let env = TestEnv::new();
+    let [ada, _bob] = env.overlay(["ada", "bob"]).await;
+    ada.write_everywhere(vec![set("k", "v")]).await;
+    let wait_for_frame = async |texts: &[&str]| {
+        eventually(&format!("top shows {texts:?}"), async || {
+            let frame = env.run("-n ada top --once").await.out;
+            ensure(texts.iter().all(|text| frame.contains(text)), || frame.clone())
+        })
+        .await;
+    };
+    wait_for_frame(&["on 2 after"]).await;
+    env.run("-n ada evict bob --yes").await.exits(0);
+    wait_for_frame(&["bob was evicted", "ada is the only member", "on 2 after"]).await;
+}
+
+#[tokio::test]
 async fn a_member_with_the_only_copy_of_data_cannot_leave_unless_forced() {
     let env = TestEnv::new();
     let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;

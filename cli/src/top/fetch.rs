@@ -45,7 +45,7 @@ pub(crate) async fn replies(client: &Client, after: Option<(u64, u64)>) -> Resul
     let client = client.clone().with_timeout(REPLY_TIMEOUT);
     let (status, members, history, writes) = tokio::try_join!(
         client.status(),
-        client.members(),
+        client.all_members(),
         client.history(after),
         client.writes(WRITES_MAX)
     )?;

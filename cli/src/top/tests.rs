@@ -170,6 +170,38 @@ fn the_summary_is_drawn_at_every_terminal_size() {
     assert_eq!(frame(&model(replies_with_faults()), 40, 1), "attic is down, and nas is suspected.\n");
 }
 
+#[test]
+fn a_narrow_terminal_fills_its_lines_with_both_lists() {
+    for mut replies in [replies_with_faults(), healthy_overlay_replies()] {
+        replies.writes = vec![replies.writes[0].clone(); 60];
+        let frame = frame(&model(replies), 80, 24);
+        let lists: Vec<&str> = frame.lines().take(22).skip_while(|line| *line != "WHAT HAPPENED").collect();
+        assert!(lists.contains(&"LATEST WRITES") && !lists.contains(&""), "{frame}");
+    }
+}
+
+#[test]
+fn a_removal_is_listed_and_ends_the_outage_of_its_member() {
+    let mut replies = replies_with_faults();
+    replies.members.members.remove(1);
+    let former = |n: usize, name: &str, removal: &str, ago: u64| json!({"name": name, "id": id(n), "removal": removal, "at_unix_ms": (NOW - ago) * 1_000});
+    let all = json!([
+        former(1, "attic", "evicted", 10),
+        former(8, "old", "left", 100),
+        former(9, "older", "left", 900)
+    ]);
+    replies.members.former = serde_json::from_value(all).unwrap();
+    let mut model = model(replies);
+    let now = frame(&model, 120, 40);
+    for text in ["02:52:40  attic was evicted", "02:52:20  attic was down", "02:51:10  old left"] {
+        assert!(now.contains(text), "{text} in {now}");
+    }
+    assert!(!now.contains("older"), "{now}");
+    model.at = Some(NOW - 20);
+    let before = frame(&model, 120, 40);
+    assert!(before.contains("02:52:20  attic is down") && !before.contains("evicted"), "{before}");
+}
+
 /// Each name would corrupt the layout if it were drawn without escaping or truncation.
 #[test]
 fn hostile_names_do_not_break_the_layout() {

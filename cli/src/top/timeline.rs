@@ -1,6 +1,6 @@
 //! The members' recorded health from `GET /v1/history`, and the incidents derived from it.
 
-use chinwag_api::{History, HistoryRows};
+use chinwag_api::{FormerMember, History, HistoryRows};
 use chinwag_base::{HealthKind, MemberHealth, NodeId};
 use std::collections::BTreeMap;
 
@@ -129,11 +129,15 @@ impl Timeline {
         (from..until).max_by_key(badness).unwrap_or(from)
     }
 
-    /// All incidents within [`SPAN_S`] before `now`, the latest first.
-    pub(super) fn incidents(&self, now: u64) -> Vec<Incident> {
+    /// All incidents within [`SPAN_S`] before `now`, the latest first. An outage of a `former` member ends at its removal.
+    pub(super) fn incidents(&self, now: u64, former: &[FormerMember]) -> Vec<Incident> {
         let mut found: Vec<Incident> = Vec::new();
         for (row, name) in self.names.iter().enumerate() {
+            let removal = former.iter().find(|member| self.row(&member.id) == Some(row));
+            let removed = removal.map(|member| member.at_unix_ms / 1_000).filter(|second| *second <= now);
             for mut outage in self.outages(row, now) {
+                // The time of a removal is by another member's clock.
+                outage.until = outage.until.or(removed.map(|second| second.max(outage.from + 1)));
                 let is_same = |other: &&mut Incident| {
                     let ends = outage.until.zip(other.until);
                     other.kind == outage.kind

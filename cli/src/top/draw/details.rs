@@ -1,7 +1,7 @@
 //! The detail screens of `chinwag top`: the evidence about a member, the keys, the connectivity, and the help.
 
 use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
-use super::overview;
+use super::{lists, overview};
 use crate::render::evidence::{conclusion, describe_evidence};
 use crate::render::text::{count, list, thousands};
 use crate::render::value::summary;
@@ -72,7 +72,7 @@ pub(super) fn evidence(canvas: &mut Canvas<'_>, model: &Model, first: usize, las
             _ => Style::new(),
         };
         let text = vec![Span::styled(describe_evidence(&entry.what), style)];
-        overview::draw_list_row(canvas, (0, width), y, &at, text, times);
+        lists::draw_list_row(canvas, (0, width), y, &at, text, times);
     }
 }
 
@@ -112,7 +112,11 @@ pub(super) fn keys(
         2 | 3 => format!("{} have several values.", list(&divided)),
         n => format!("{n} keys have several values."),
     };
-    let line = if divided.is_empty() { "" } else { "They were written concurrently, and all are kept." };
+    let line = if divided.is_empty() {
+        ""
+    } else {
+        "The writes were concurrent: neither saw the other. All are kept."
+    };
     let y = sentence(canvas, first, &heading, line) + 1;
     let shown = last.saturating_sub(y);
     let from = (selected + 1).saturating_sub(shown);
@@ -149,7 +153,7 @@ fn key(canvas: &mut Canvas<'_>, model: &Model, cell: &Cell, first: usize, last: 
         for sibling in siblings.iter().take(last.saturating_sub(y)) {
             let at = model.clock(sibling.at_unix_ms / 1_000, "%H:%M:%S");
             let value = cut(&sibling.value.to_string(), width);
-            overview::draw_list_row(
+            lists::draw_list_row(
                 canvas,
                 (0, width),
                 y,

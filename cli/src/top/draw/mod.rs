@@ -2,6 +2,7 @@
 
 mod canvas;
 mod details;
+mod lists;
 mod overview;
 
 use super::model::{Model, Screen, short};

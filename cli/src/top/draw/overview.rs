@@ -1,17 +1,17 @@
 //! The first screen: the summary, a row for each member, the incidents, and the latest writes.
 
 use super::canvas::{BOLD, Canvas, FAINT, cut, sentence};
-use crate::render::text::{UNKNOWN, count, list, thousands};
-use crate::render::value::{change_value, key_path};
-use crate::top::model::{Model, Row, short};
-use crate::top::timeline::{Incident, SPAN_S};
-use chinwag_api::{AppliedOp, LatestWrite, human};
+use super::lists;
+use crate::render::text::{UNKNOWN, count};
+use crate::top::model::{Model, Row};
+use crate::top::timeline::SPAN_S;
+use chinwag_api::human;
 use chinwag_base::{HealthKind, MemberHealth};
-use ratatui::style::{Modifier, Style};
-use ratatui::text::{Line, Span};
+use ratatui::style::Modifier;
+use ratatui::text::Span;
 
-/// The smallest terminal width at which the phi-accrual value, the round-trip time and the latest writes are shown.
-const WIDE_LAYOUT_COLUMNS: usize = 110;
+/// The smallest terminal width at which the phi-accrual value and the round-trip time are shown, and the lists are side by side.
+pub(super) const WIDE_LAYOUT_COLUMNS: usize = 110;
 /// The smallest terminal width at which the last minute has its own health strip (a bar chart over time).
 const MEDIUM_LAYOUT_COLUMNS: usize = 80;
 /// The terminal widths from which the time since a member's last response, and its state in words, are shown.
@@ -19,7 +19,7 @@ const HEARD_SHOWN_FROM_COLUMNS: usize = 56;
 const STATE_SHOWN_FROM_COLUMNS: usize = 44;
 /// The width of the state column, which fits `suspected, down in 12 s`.
 const STATE_WIDTH: usize = 23;
-const COLUMN_GAP: usize = 2;
+pub(super) const COLUMN_GAP: usize = 2;
 const NAME_WIDTH_MIN: usize = 8;
 const NAME_WIDTH_MAX: usize = 20;
 
@@ -150,7 +150,7 @@ pub(super) fn draw(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: u
     }
     if has_heading {
         draw_time_axis(canvas, y, model, &columns, long);
-        draw_incidents_and_writes(canvas, model, y + 2, last);
+        lists::draw(canvas, model, y + 2, last);
     }
     long.step
 }
@@ -277,128 +277,6 @@ fn draw_time_axis(canvas: &mut Canvas<'_>, y: usize, model: &Model, columns: &Co
     if columns.short > 0 {
         canvas.put(columns.short_strip_x(), y, columns.short, Span::styled("-60 s", FAINT));
         canvas.put_right(columns.short_strip_x(), y, columns.short, Span::styled(now, FAINT));
-    }
-}
-
-fn draw_incidents_and_writes(canvas: &mut Canvas<'_>, model: &Model, first: usize, last: usize) {
-    // Don't draw a heading without rows.
-    if last < first + 2 {
-        return;
-    }
-    let (width, rows) = (canvas.width(), last - first - 1);
-    let is_wide = width >= WIDE_LAYOUT_COLUMNS;
-    let half = if is_wide { (width - 4) / 2 } else { width };
-    canvas.put(0, first, half, Span::styled("WHAT HAPPENED", FAINT));
-    let end = model.past().unwrap_or_else(|| model.end());
-    let incidents = model.timeline.incidents(end);
-    if incidents.is_empty() {
-        canvas.put(0, first + 1, half, Span::styled("nothing in the last 15 minutes", FAINT));
-    }
-    for (n, incident) in incidents.iter().take(rows).enumerate() {
-        let until = incident.until.unwrap_or(end + 1);
-        let lasted = match until - incident.from {
-            seconds @ 0..60 => format!("{seconds} s"),
-            seconds => human::duration_ms(seconds as f64 * 1_000.0),
-        };
-        let style = if incident.until.is_none() { canvas.palette.word(incident.kind) } else { Style::new() };
-        let text = Span::styled(describe_incident(model, incident), style);
-        draw_list_row(
-            canvas,
-            (0, half),
-            first + 1 + n,
-            &model.clock(incident.from, "%H:%M:%S"),
-            vec![text],
-            lasted,
-        );
-    }
-    if !is_wide {
-        return;
-    }
-    let x = half + 4;
-    canvas.put(x, first, half, Span::styled("LATEST WRITES", FAINT));
-    // The live view shows all writes, including writes that are newer than the history's last second.
-    let writes = model.writes.iter().filter(|write| model.at.is_none_or(|at| write.at_unix_ms / 1_000 <= at));
-    for (n, write) in writes.take(rows).enumerate() {
-        let at = model.clock(write.at_unix_ms / 1_000, "%H:%M:%S");
-        draw_list_row(
-            canvas,
-            (x, width - x),
-            first + 1 + n,
-            &at,
-            format_write(write),
-            format_replication(write),
-        );
-    }
-}
-
-/// Draws a list row: a time, a text, and a right-aligned value. The text is truncated before it reaches the value.
-pub(super) fn draw_list_row(
-    canvas: &mut Canvas<'_>,
-    (x, width): (usize, usize),
-    y: usize,
-    at: &str,
-    text: Vec<Span<'_>>,
-    value: String,
-) {
-    let value = Span::styled(value, FAINT);
-    let end = value.width() + COLUMN_GAP;
-    canvas.put(x, y, width, Span::styled(at.to_owned(), FAINT));
-    let x_text = at.len() + COLUMN_GAP;
-    let available = width.saturating_sub(x_text + end);
-    let line = Line::from(text);
-    let is_cut = line.width() > available;
-    canvas.put(x + x_text, y, available, line);
-    if is_cut && available > 0 {
-        canvas.put(x + x_text + available - 1, y, 1, "…");
-    }
-    canvas.put_right(x, y, width, value);
-}
-
-/// Formats an incident: `attic, pi and vps were down`.
-fn describe_incident(model: &Model, incident: &Incident) -> String {
-    let names: Vec<String> = incident.names.iter().map(|name| short(name)).collect();
-    let who = if names.len() <= 3 { list(&names) } else { count(names.len() as u64, "member") };
-    let are = match (incident.until.is_some(), names.len()) {
-        (false, 1) => "is",
-        (false, _) => "are",
-        (true, 1) => "was",
-        (true, _) => "were",
-    };
-    match (incident.kind, incident.until.is_some()) {
-        (HealthKind::Silent, false) => format!("{} can't hear {who}", short(&model.status.name)),
-        (HealthKind::Silent, true) => format!("{} couldn't hear {who}", short(&model.status.name)),
-        (HealthKind::Stopped, true) => format!("{who} had stopped"),
-        (HealthKind::Stopped, false) => {
-            format!("{who} {} stopped", if names.len() == 1 { "has" } else { "have" })
-        }
-        (kind, _) => format!("{who} {are} {}", kind.name()),
-    }
-}
-
-/// Formats a write and its writer: `visits + 4 by pi`.
-fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
-    let key = short(&key_path(&write.key, &write.field));
-    let value = match &write.what {
-        AppliedOp::Set { .. } | AppliedOp::Merge { .. } => format!(" = {}", change_value(&write.what)),
-        AppliedOp::Add { .. } => format!(" gains {}", change_value(&write.what)),
-        AppliedOp::Rm { .. } => format!(" loses {}", change_value(&write.what)),
-        AppliedOp::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),
-        AppliedOp::Incr { by, .. } => format!(" + {}", by.0),
-        AppliedOp::Enable {} => " on".into(),
-        AppliedOp::Disable {} => " off".into(),
-        AppliedOp::Del {} => " deleted".into(),
-    };
-    let value = cut(&value, 200);
-    vec![Span::raw(key), Span::styled(format!("{value} by {}", short(&write.origin)), FAINT)]
-}
-
-/// Formats how many members have a write, or which members lack it.
-fn format_replication(write: &LatestWrite) -> String {
-    match (&write.lacked_by[..], write.after_ms) {
-        (_, Some(ms)) => format!("on {} after {}", thousands(write.on), human::duration_ms(ms as f64)),
-        ([], None) => format!("on {} of {}", thousands(write.on), thousands(write.of)),
-        ([one], None) => format!("missing on {}", short(one)),
-        (_, None) => format!("missing on {}", count(write.of.saturating_sub(write.on), "member")),
     }
 }
 

@@ -36,7 +36,10 @@ enum Replication {
     /// The first member, in id order, that is not known to have the change.
     MissingOn(NodeId),
     /// All members have acknowledged the change.
-    Complete,
+    Complete {
+        /// The number of members at that time, including this node.
+        members: u64,
+    },
 }
 
 impl LatestWrites {
@@ -69,7 +72,7 @@ impl LatestWrites {
 
     /// Records which changes have reached all members. Call this when the members' acknowledged vector clocks may have changed.
     pub(crate) fn track_replication(&mut self, now: impl FnOnce() -> WallTime, gossip: &Gossip) {
-        let is_complete = |change: &&TrackedWrite| change.replication == Replication::Complete;
+        let is_complete = |change: &&TrackedWrite| matches!(change.replication, Replication::Complete { .. });
         self.complete += self.changes.range(self.complete..).take_while(is_complete).count();
         if self.complete == self.changes.len() {
             return;
@@ -77,6 +80,7 @@ impl LatestWrites {
         let now = now();
         // A peer that lacks one change usually lacks the later ones too.
         let mut behind = None;
+        let mut members = None;
         for change in self.changes.range_mut(self.complete..) {
             let Replication::MissingOn(first) = change.replication else { continue };
             if behind == Some(first) {
@@ -87,7 +91,9 @@ impl LatestWrites {
                 behind = Some(peer);
                 continue;
             }
-            change.replication = Replication::Complete;
+            let count_members = || 1 + gossip.holders(change.dot, FIRST_ID).count() as u64;
+            change.replication =
+                Replication::Complete { members: *members.get_or_insert_with(count_members) };
             let here_for_ms = now.unix_ms().saturating_sub(change.shown.at_unix_ms);
             change.shown.after_ms = Some(change.age_ms.saturating_add(here_for_ms));
         }
@@ -98,7 +104,11 @@ impl LatestWrites {
         let shown = self.changes.iter().rev().take(limit).map(|change| {
             let (with, without): (Vec<_>, Vec<_>) =
                 gossip.holders(change.dot, FIRST_ID).partition(|(_, has)| *has);
-            let on = 1 + with.len() as u64;
+            let on = match change.replication {
+                // `after_ms` is about the members of that time, so later removals and joins don't change the count.
+                Replication::Complete { members } if without.is_empty() => members,
+                _ => 1 + with.len() as u64,
+            };
             LatestWrite {
                 on,
                 of: on + without.len() as u64,
