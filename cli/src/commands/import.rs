@@ -31,9 +31,15 @@ const BATCH_ATTEMPTS_MAX: usize = 8;
 /// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
 /// to a daemon, and all but the first of concurrent values or types. Then their keys are named, and the exit code is 1.
 ///
+/// The output of `consul kv export` is read too: each pair becomes a register. Skipped, with exit code 1, are flags other than 0,
+/// and keys and values beyond chinwag's limits.
+///
 /// After an error, earlier batches stay written: continue with `--existing skip`, or with `--existing overwrite` if there
 /// are sets of more than 256 elements, which can be written in part.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  chinwag import keys.jsonl --existing skip\n  consul kv export app/ | chinwag import"
+)]
 pub(crate) struct ImportArgs {
     /// The file; without it, or with -, standard input
     file: Option<PathBuf>,
@@ -80,13 +86,15 @@ impl ImportArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let completeness = if self.partial { Completeness::Partial } else { Completeness::Whole };
-        let cells = backup::read(self.file.as_deref(), completeness, |_| true, &mut context.out)
-            .map_err(with_partial_hint)?;
+        let backup::Export { cells, omitted } =
+            backup::read(self.file.as_deref(), completeness, |_| true, &mut context.out)
+                .map_err(with_partial_hint)?;
         // Empty input usually comes from an export that failed at once, or from a truncated file.
-        if cells.is_empty() {
+        if cells.is_empty() && omitted.is_empty() {
             return Err(Failure::new(Kind::NoSuchKey, "the input has no keys").into());
         }
         let mut import = Import::new(client, self.existing, self.wait);
+        import.done.omitted = omitted;
         for (line, cell) in cells {
             import.add_line(line, &cell).await.map_err(|failure| import.with_progress(failure))?;
         }

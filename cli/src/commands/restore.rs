@@ -75,11 +75,13 @@ impl RestoreArgs {
         let snapshots = list_snapshots(&data)?;
         let snapshot = find_snapshot(&snapshots, &self.snapshot, &Zoned::now())?;
         let is_wanted = |cell: &Cell| self.pattern.matches(&cell.key);
-        let cells = backup::read(Some(&snapshot.path), Completeness::Whole, is_wanted, &mut context.out)
-            .map_err(|failure| {
-                let failure = failure.because(format!("the file is {}", snapshot.path.display()));
-                failure.hint("chinwag snapshots    lists others; each member has its own")
-            })?;
+        let backup::Export { cells, .. } =
+            backup::read(Some(&snapshot.path), Completeness::Whole, is_wanted, &mut context.out).map_err(
+                |failure| {
+                    let failure = failure.because(format!("the file is {}", snapshot.path.display()));
+                    failure.hint("chinwag snapshots    lists others; each member has its own")
+                },
+            )?;
         if cells.is_empty() {
             let message = format!("no key in the snapshot {} matches {}", snapshot.name, self.pattern);
             return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag snapshots").into());

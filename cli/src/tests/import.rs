@@ -238,3 +238,38 @@ async fn a_truncated_or_empty_export_is_refused_before_any_write() {
         "{result:?}"
     );
 }
+
+#[tokio::test]
+async fn a_consul_export_is_imported_and_its_skipped_parts_are_named() {
+    let env = daemon_with_keys(&[]);
+    let path = write_export_file(&env, &[]);
+    let pair = |key: &str, flags: u64, value: &str| {
+        format!("\t{{\n\t\t\"key\": \"{key}\",\n\t\t\"flags\": {flags},\n\t\t\"value\": \"{value}\"\n\t}}")
+    };
+    let import = async |pairs: &[String]| {
+        std::fs::write(&path, format!("[\n{}\n]\n", pairs.join(",\n"))).unwrap();
+        env.chinwag(&["import", &path]).await
+    };
+    let result =
+        import(&[pair("app/", 0, ""), pair("app/colour", 0, "Ymx1ZQ=="), pair("bin", 0, "/wA=")]).await;
+    assert!(result.exit == "0" && result.out.starts_with("3 keys imported · on "), "{result:?}");
+    let request = WriteRequest::from_json(received_write_bodies(&env)[0].as_bytes()).unwrap();
+    let set =
+        |key: &str, value: &[u8]| chinwag_api::WriteOp::Set { key: key.into(), value: value.to_vec().into() };
+    let ops: Vec<_> = request.ops.into_iter().map(|op| op.op).collect();
+    assert_eq!(ops, [set("app/", b""), set("app/colour", b"blue"), set("bin", &[0xff, 0])]);
+
+    let result =
+        import(&[pair("a\\tb", 0, ""), pair("large", 0, &"AAAA".repeat(22_000)), pair("lock", 42, "")]).await;
+    assert!(result.exit == "1" && result.out.starts_with("1 key imported · 3 keys incomplete"), "{result:?}");
+    for text in ["write to a key: large\n", "control characters: a\\tb\n", "but not the values: lock\n"] {
+        assert!(result.err.contains(text), "{result:?}");
+    }
+
+    let writes = received_write_bodies(&env).len();
+    let result = import(&[pair("good", 0, ""), pair("bad", 0, "?")]).await;
+    assert!(result.exit == "2" && result.err.contains("not the output of `consul kv export`"), "{result:?}");
+    assert_eq!(import(&[r#"{"key":"a","kind":"register","value":"blue"}"#.into()]).await.exit, "2");
+    assert_eq!(import(&[]).await, output(1, "", "error: the input has no keys\n"));
+    assert_eq!(received_write_bodies(&env).len(), writes);
+}

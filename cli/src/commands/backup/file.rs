@@ -1,5 +1,7 @@
-//! Reads a file in the format of [`chinwag_api::export`].
+//! Reads a file in the format of [`chinwag_api::export`], or in that of `consul kv export`.
 
+use super::consul;
+use super::omitted::Omitted;
 use crate::input::{Lines, at_line};
 use crate::render::output::Output;
 use chinwag_api::export::{Damage, Verifier};
@@ -14,7 +16,16 @@ pub(crate) enum Completeness {
     Partial,
 }
 
-/// Reads the cells that `is_wanted` selects from a file or from standard input, each with its line number.
+/// The content of a file.
+#[derive(Debug, Default)]
+pub(crate) struct Export {
+    /// The cells, each with its line number.
+    pub(crate) cells: Vec<(u64, Cell)>,
+    /// The values that no cell can hold.
+    pub(crate) omitted: Omitted,
+}
+
+/// Reads the cells that `is_wanted` selects from a file or from standard input.
 ///
 /// All cells are buffered in memory, so that a damaged file or pipe is refused before its first key is written.
 ///
@@ -25,7 +36,7 @@ pub(crate) fn read(
     completeness: Completeness,
     is_wanted: impl Fn(&Cell) -> bool,
     out: &mut Output,
-) -> Result<Vec<(u64, Cell)>, Failure> {
+) -> Result<Export, Failure> {
     let judge = |damage: Damage, line| match damage {
         Damage::Checksum => Err(at_line(line, damaged_export_failure("the file is damaged", damage))),
         _ if completeness == Completeness::Partial => Ok(()),
@@ -33,7 +44,14 @@ pub(crate) fn read(
     };
     let mut lines = Lines::open(file, CELL_JSON_BYTES_MAX, out)?;
     let (mut verifier, mut cells) = (Verifier::default(), Vec::new());
+    let mut is_first = true;
     while let Some(line) = lines.next()? {
+        if is_first && line.bytes.starts_with(b"[") {
+            let mut export = consul::read(line, lines)?;
+            export.cells.retain(|(_, cell)| is_wanted(cell));
+            return Ok(export);
+        }
+        is_first = false;
         verifier.line(&line.bytes).map(drop).or_else(|damage| judge(damage, line.number))?;
         let cell = from_json(&line.bytes)
             .map_err(|why| line.parse_failure("this is not a line of an export", why))?;
@@ -42,7 +60,7 @@ pub(crate) fn read(
         }
     }
     verifier.finish().or_else(|damage| judge(damage, 0))?;
-    Ok(cells)
+    Ok(Export { cells, omitted: Omitted::default() })
 }
 
 fn damaged_export_failure(message: &str, damage: Damage) -> Failure {

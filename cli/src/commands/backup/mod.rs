@@ -1,9 +1,10 @@
 //! Code that `import` and `restore` share: reading an export, and planning the writes that restore a key.
 
+mod consul;
 mod file;
 mod omitted;
 mod plan;
 
-pub(super) use file::{Completeness, read};
+pub(super) use file::{Completeness, Export, read};
 pub(super) use omitted::{Omitted, Reason};
 pub(super) use plan::{BatchSize, Plan};

@@ -14,10 +14,14 @@ pub(crate) enum Reason {
     Ephemeral,
     /// The value is one of several concurrent values or types, and one daemon can write only one.
     Concurrent,
-    /// Several daemons together exceeded a limit of a counter, a set or a map.
+    /// Several daemons together exceeded a limit of a counter, a set or a map, or a value from Consul is too large.
     TooLarge,
     /// Another client wrote the key during the restore.
     Changed,
+    /// A key from Consul is too long, or has control characters.
+    InvalidKey,
+    /// A pair from Consul has flags. Its value is written without them.
+    ConsulFlags,
 }
 
 impl Reason {
@@ -27,6 +31,8 @@ impl Reason {
             Reason::Concurrent => "all but the first of concurrent values or types",
             Reason::TooLarge => "values beyond what one daemon can write to a key",
             Reason::Changed => "keys that another client has changed meanwhile",
+            Reason::InvalidKey => "keys that are too long or have control characters",
+            Reason::ConsulFlags => "Consul's flags, but not the values",
         }
     }
 }

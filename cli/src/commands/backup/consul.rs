@@ -1,0 +1,73 @@
+//! Reads the output of `consul kv export`: a JSON array of pairs, each with a key and its value in base64.
+
+use super::file::Export;
+use super::omitted::Reason;
+use crate::input::{Line, Lines};
+use chinwag_api::{Base64, Cell, Content, Failure, Kind, json};
+use chinwag_base::Key;
+use chinwag_base::limits::VALUE_BYTES_MAX;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Pair {
+    key: String,
+    #[serde(default)]
+    flags: u64,
+    /// Null is an empty value, as in Consul's HTTP API.
+    #[serde(deserialize_with = "Option::deserialize")]
+    value: Option<Base64>,
+    /// Only Consul Enterprise has namespaces and partitions. An export has one of each, so they don't tell keys apart.
+    #[serde(default, rename = "namespace")]
+    _namespace: String,
+    #[serde(default, rename = "partition")]
+    _partition: String,
+}
+
+/// Reads an export whose `first` line is already read. Each pair becomes a register, at the line where the pair begins.
+///
+/// # Errors
+/// `bad_request` if the input can't be read, or is not such an export.
+pub(super) fn read(first: Line, mut rest: Lines) -> Result<Export, Failure> {
+    // Blank lines are put back, so that line numbers are those of the file.
+    let (mut text, mut number, mut next) = (Vec::new(), 1, Some(first));
+    while let Some(line) = next {
+        text.extend((number..line.number).map(|_| b'\n'));
+        text.extend(line.bytes);
+        (number, next) = (line.number, rest.next()?);
+    }
+    parse(&text).map_err(|error| {
+        Failure::new(Kind::BadRequest, "the input is a JSON array, but not the output of `consul kv export`")
+            .because(json::explain(&error))
+            .because("nothing is written")
+            .hint("jq -c '.[]' FILE    if it is an array of chinwag's own lines")
+    })
+}
+
+fn parse(text: &[u8]) -> serde_json::Result<Export> {
+    let pairs: Vec<Pair> = serde_json::from_slice(text)?;
+    // The parser reports no positions, but a raw value borrows from the text.
+    let sources: Vec<&RawValue> = serde_json::from_slice(text)?;
+    let (mut export, mut line, mut counted) = (Export::default(), 1, 0);
+    for (Pair { key, flags, value, .. }, source) in pairs.into_iter().zip(sources) {
+        let offset = source.get().as_ptr().addr() - text.as_ptr().addr();
+        line += text[counted..offset].iter().filter(|byte| **byte == b'\n').count() as u64;
+        counted = offset;
+        let Base64(value) = value.unwrap_or_default();
+        if key.parse::<Key>().is_err() {
+            export.omitted.skip(&key, Reason::InvalidKey);
+        } else if value.len() > VALUE_BYTES_MAX {
+            export.omitted.skip(&key, Reason::TooLarge);
+        } else {
+            if flags != 0 {
+                export.omitted.skip(&key, Reason::ConsulFlags);
+            }
+            export.cells.push((
+                line,
+                Cell::new(key, Content::Register { value: value.into(), siblings: Vec::new() }),
+            ));
+        }
+    }
+    Ok(export)
+}
