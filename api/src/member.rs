@@ -142,6 +142,9 @@ pub struct Member {
     pub relay: Option<String>,
     /// All addresses that the member announces, the most useful from this machine first.
     pub addresses: Vec<Address>,
+    /// The DNS name and port that the member announces, as `home.example.org:7171`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// The member's tags.
     #[serde(default, skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,

@@ -74,6 +74,9 @@ pub struct InviteReply {
     pub expires_in_s: u64,
     /// The inviter's addresses in the token.
     pub addresses: Vec<Address>,
+    /// The inviter's DNS name and port in the token, as `home.example.org:7171`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// Live admins with a public address, whose invites work from anywhere.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_admins: Vec<String>,

@@ -146,6 +146,12 @@ pub const OVERLAY_NAME_BYTES_MAX: usize = 24;
 pub const ADDRESS_BYTES_MAX: usize = 160;
 /// Addresses that a member advertises: two transports on a handful of interfaces.
 pub const ADDRESSES_MAX: usize = 16;
+/// Length of the DNS name that a member advertises: the longest that DNS allows (RFC 1035).
+pub const HOST_NAME_BYTES_MAX: usize = 253;
+/// IP addresses of each family that are dialled for one DNS name. With two transports they take half of [`ADDRESSES_MAX`].
+pub const RESOLVED_IPS_PER_FAMILY_MAX: usize = 2;
+/// DNS names that one process resolves at a time. Each takes a thread until the system's resolver returns.
+pub const DNS_LOOKUPS_MAX: usize = 32;
 /// Members whose failure-detection evidence is kept for `explain`: more than are suspected at the same time.
 pub const EVIDENCE_MEMBERS_MAX: usize = 256;
 /// Pieces of evidence kept per member: the probe rounds before it was declared down, and the events after that.

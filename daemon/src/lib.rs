@@ -12,7 +12,7 @@
 //! | `store` | the data directory: keys, credentials, members, replicated state, DHT records |
 //! | `config` | settings from flags, environment variables and `config.toml` |
 //! | `events` | the path of every event to the log and to subscribers; the members' history |
-//! | `net` | connections to peers, admission, NAT traversal, mDNS, Kademlia |
+//! | `net` | connections to peers, admission, NAT traversal, DNS, mDNS, Kademlia |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag check` |

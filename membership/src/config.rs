@@ -2,7 +2,8 @@
 
 use crate::view::pool::RecordPool;
 use chinwag_base::{
-    Address, Generation, Grant, Keypair, Name, OverlayId, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Tags,
+    Address, Generation, Grant, HostAddress, Keypair, Name, OverlayId, PROTOCOL_VERSION,
+    PROTOCOL_VERSION_MIN, Tags,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -111,6 +112,8 @@ pub struct Identity {
     pub generation: Generation,
     /// Known listen addresses. [`crate::Input::Addresses`] changes the list.
     pub addresses: Vec<Address>,
+    /// The DNS name at which peers also dial this node.
+    pub host: Option<HostAddress>,
     /// Tags, for people and tools.
     pub tags: Tags,
 }

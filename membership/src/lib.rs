@@ -56,6 +56,7 @@
 //!     name: "alpha".parse().unwrap(),
 //!     generation: Generation::new(1),
 //!     addresses: vec!["/ip4/10.0.0.1/tcp/7171".parse().unwrap()],
+//!     host: None,
 //!     tags: Default::default(),
 //! };
 //! let now = Moment::from_millis(1_000);

@@ -539,6 +539,11 @@ impl Membership {
         self.view.get(id).map(|entry| self.detector.status(&self.cx, &self.view, now).member(entry))
     }
 
+    /// The newest record of a member.
+    pub fn record_of(&self, id: &NodeId) -> Option<&Arc<Record>> {
+        self.view.get(id).map(|entry| entry.record())
+    }
+
     /// The newest records of all members.
     pub fn records(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.view.records()

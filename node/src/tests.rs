@@ -100,6 +100,7 @@ impl World {
             name: format!("n{n}").parse().unwrap(),
             generation: Generation::new(u64::from(n) + 1),
             addresses: vec![format!("/ip4/127.0.0.1/tcp/{}", 1_000 + u16::from(n)).parse().unwrap()],
+            host: None,
             tags: BTreeMap::new(),
         };
         let config = Config {

@@ -24,6 +24,7 @@ mod browser;
 mod clocks;
 mod configuration;
 mod dht;
+mod dns;
 mod doctor;
 mod eviction;
 mod examples;

@@ -6,7 +6,7 @@
 //!
 //! `cw2`, the overlay's name, and 32 characters or more in Crockford's base 32, which has no I, L, O or U. They hold a
 //! one-time secret of 80 bits, 16 bits of the overlay's id, the inviter's addresses, and a checksum of 20 bits. Case,
-//! spaces and the dashes between groups do not matter.
+//! spaces and the dashes between groups do not matter. If the inviter has a DNS name, it follows the addresses.
 //!
 //! The token has neither the inviter's key nor its own expiry. The inviter knows the expiry, and the secret authenticates the
 //! inviter: both sides of a join send a keyed hash over their two public keys ([`InviteKey`]), and the transport has
@@ -15,6 +15,7 @@
 
 use crate::address::{Address, Transport};
 use crate::codec;
+use crate::host::HostAddress;
 use crate::identity::{NodeId, OverlayId};
 use crate::limits::ADDRESSES_MAX;
 use crate::name::OverlayName;
@@ -127,6 +128,8 @@ pub struct Invite {
     pub secret: Secret,
     /// The inviter's addresses.
     pub addresses: Vec<Address>,
+    /// The inviter's DNS name, which the joiner resolves.
+    pub host: Option<HostAddress>,
 }
 
 impl Invite {
@@ -134,6 +137,12 @@ impl Invite {
     /// refuses the join.
     pub fn is_to(&self, overlay: OverlayId) -> bool {
         self.overlay == OverlayHint::of(overlay)
+    }
+
+    /// The addresses at which to dial the inviter once it has `answered` at one, which may be an address of its DNS name.
+    pub fn addresses_with(&self, answered: Address) -> Vec<Address> {
+        let new = Some(answered).filter(|address| !self.addresses.contains(address));
+        new.into_iter().chain(self.addresses.iter().copied()).collect()
     }
 }
 
@@ -226,7 +235,9 @@ impl fmt::Display for Invite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let payload =
             Payload { secret: self.secret, overlay: self.overlay, endpoints: Endpoints::of(&self.addresses) };
-        let bytes = codec::encode(&payload);
+        // An `Option` would make every token longer.
+        let mut bytes = codec::encode(&payload);
+        bytes.extend(self.host.iter().flat_map(codec::encode));
         let mut text = base32(&bytes);
         text.push_str(&checksum(self.overlay_name.as_str(), &text));
         write!(f, "{PREFIX}{}", self.overlay_name)?;
@@ -262,10 +273,14 @@ impl FromStr for Invite {
             return Err(InviteError::Mistyped);
         }
         let bytes = unbase32(text).ok_or(InviteError::Mistyped)?;
-        let Payload { secret, overlay, endpoints } =
-            codec::decode::<TOKEN_BYTES_MAX, _>(&bytes).map_err(|_| InviteError::Mistyped)?;
+        let with_host = || codec::decode::<TOKEN_BYTES_MAX, (Payload, HostAddress)>(&bytes);
+        let (Payload { secret, overlay, endpoints }, host) =
+            codec::decode::<TOKEN_BYTES_MAX, Payload>(&bytes)
+                .map(|payload| (payload, None))
+                .or_else(|_| with_host().map(|(payload, host)| (payload, Some(host))))
+                .map_err(|_| InviteError::Mistyped)?;
         let addresses = endpoints.addresses().ok_or(InviteError::Mistyped)?;
-        Ok(Invite { overlay_name, overlay, secret, addresses })
+        Ok(Invite { overlay_name, overlay, secret, addresses, host })
     }
 }
 
@@ -329,6 +344,7 @@ mod tests {
             overlay: OverlayHint::of(OverlayId::of_root(&id(9))),
             secret: Secret::from_bytes([5; 10]),
             addresses: parse_addresses(&["/ip4/192.168.1.20/tcp/7171", "/ip4/192.168.1.20/udp/7171/quic-v1"]),
+            host: None,
         }
     }
 
@@ -397,6 +413,16 @@ mod tests {
         };
         let full = Invite { addresses: (0..ADDRESSES_MAX as u8 / 2).flat_map(both).collect(), ..invite() };
         assert_eq!(full.to_string().parse(), Ok(full));
+    }
+
+    #[test]
+    fn a_token_carries_the_longest_dns_name_beside_the_most_addresses() {
+        let host = Some(HostAddress { name: ("a.".repeat(126) + "a").parse().unwrap(), port: 443 });
+        let ipv6 = |n| format!("/ip6/2001:db8::{n}/tcp/{}", 60_000 + n).parse().unwrap();
+        for addresses in [Vec::new(), invite().addresses, (0..ADDRESSES_MAX).map(ipv6).collect()] {
+            let invite = Invite { addresses, host: host.clone(), ..invite() };
+            assert_eq!(invite.to_string().parse(), Ok(invite));
+        }
     }
 
     #[test]

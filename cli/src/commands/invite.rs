@@ -79,7 +79,9 @@ impl InviteArgs {
         if self.qr {
             context.out.line(&render_qr_code(&reply.token, &context.out)?)?;
         }
-        if reply.addresses.iter().all(|a| a.is_loopback()) {
+        if let Some(host) = &reply.host {
+            context.out.note(&format!("Works wherever {} leads to this machine.", printable(host)))?;
+        } else if reply.addresses.iter().all(|a| a.is_loopback()) {
             context.out.note("This daemon listens on loopback only, so only this machine can join by it.")?;
         } else if !reply.addresses.iter().any(|a| a.is_public()) {
             let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);

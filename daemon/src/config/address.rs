@@ -1,7 +1,7 @@
 //! Settings that are network addresses.
 
-use chinwag_base::Address;
 use chinwag_base::address::Network;
+use chinwag_base::{Address, HostAddress};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::net::{IpAddr, SocketAddr};
@@ -32,23 +32,6 @@ impl Listen {
     pub fn parse_gateway(text: &str) -> Result<Self, String> {
         Listen::parse_with_ip(text, GATEWAY_PORT)
             .ok_or_else(|| "expected IP, IP:PORT or a multiaddr such as /ip4/127.0.0.1/tcp/7172".into())
-    }
-
-    /// Parses a value of `--announce`. A missing port is 0 until [`Listen::default_port_from`].
-    pub(super) fn parse_external(text: &str) -> Result<Self, String> {
-        Listen::parse_with_ip(text, 0)
-            .filter(|address| Network::of(address.socket().ip()) < Network::Loopback)
-            .ok_or_else(|| "expected an IP address that other machines can dial, such as 203.0.113.10".into())
-    }
-
-    /// Replaces port 0 with the first fixed port in `listen`, or else with [`PORT`].
-    pub(super) fn default_port_from(&mut self, listen: &[Listen]) {
-        let mut ports =
-            [*self].into_iter().chain(listen.iter().copied()).map(|address| address.socket().port());
-        let port = ports.find(|port| *port != 0).unwrap_or(PORT);
-        if let Listen::Socket(socket) | Listen::Multiaddr(Address { socket, .. }) = self {
-            socket.set_port(port);
-        }
     }
 
     fn parse_with_ip(text: &str, default_port: u16) -> Option<Self> {
@@ -99,11 +82,81 @@ pub(super) fn deserialize_gateway<'de, D: Deserializer<'de>>(d: D) -> Result<Vec
         .collect()
 }
 
-pub(super) fn deserialize_external<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Listen>, D::Error> {
-    Vec::<String>::deserialize(d)?
-        .iter()
-        .map(|text| Listen::parse_external(text).map_err(D::Error::custom))
-        .collect()
+/// A value of `--announce`. A missing port is 0 until [`Config::from_args`](super::Config::from_args) has chosen one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Announce {
+    /// An IP address.
+    Ip(Listen),
+    /// A DNS name.
+    Host(HostAddress),
+}
+
+impl Announce {
+    /// The DNS name, if this is one.
+    pub(super) fn host(&self) -> Option<&HostAddress> {
+        if let Announce::Host(host) = self { Some(host) } else { None }
+    }
+
+    /// Replaces port 0 with the first fixed port in `listen`, or else with [`PORT`].
+    pub(super) fn default_port_from(&mut self, listen: &[Listen]) {
+        let default =
+            listen.iter().map(|address| address.socket().port()).find(|port| *port != 0).unwrap_or(PORT);
+        match self {
+            Announce::Ip(Listen::Socket(socket) | Listen::Multiaddr(Address { socket, .. }))
+                if socket.port() == 0 =>
+            {
+                socket.set_port(default);
+            }
+            Announce::Host(host) if host.port == 0 => host.port = default,
+            _ => {}
+        }
+    }
+}
+
+impl FromStr for Announce {
+    type Err = String;
+    fn from_str(text: &str) -> Result<Self, String> {
+        let ip =
+            Listen::parse_with_ip(text, 0).filter(|at| Network::of(at.socket().ip()) < Network::Loopback);
+        let host = || {
+            let (name, port) = text.split_once(':').unwrap_or((text, "0"));
+            Some(Announce::Host(HostAddress { name: name.parse().ok()?, port: port.parse().ok()? }))
+        };
+        ip.map(Announce::Ip).or_else(host).ok_or_else(|| {
+            "expected an IP address or a DNS name that other machines can dial, such as 203.0.113.10 or home.example.org:7171"
+                .into()
+        })
+    }
+}
+
+impl TryFrom<String> for Announce {
+    type Error = String;
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Announce> for String {
+    fn from(announce: Announce) -> String {
+        match announce {
+            Announce::Ip(address) => address.into(),
+            Announce::Host(host) => host.to_string(),
+        }
+    }
+}
+
+/// Checks that at most one of the values is a DNS name, because a member record has room for one.
+pub(super) fn check_announce(values: &[Announce]) -> Result<(), &'static str> {
+    match values.iter().filter_map(Announce::host).count() {
+        0 | 1 => Ok(()),
+        _ => Err("expected at most one DNS name"),
+    }
+}
+
+pub(super) fn deserialize_announce<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<Announce>, D::Error> {
+    let values = Vec::deserialize(d)?;
+    check_announce(&values).map(|()| values).map_err(D::Error::custom)
 }
 
 /// The BitTorrent DHT in which members publish their addresses (`--rendezvous`).
@@ -178,17 +231,20 @@ mod tests {
 
     #[test]
     fn an_announced_address_defaults_to_the_listen_port() {
-        let port = |announce: &str, listen: &str| {
-            let mut address = Listen::parse_external(announce).unwrap();
+        let with_port = |announce: &str, listen: &str| {
+            let mut address: Announce = announce.parse().unwrap();
             address.default_port_from(&[listen.parse().unwrap()]);
-            address.socket().port()
+            String::from(address)
         };
-        assert_eq!(
-            [port("203.0.113.10", "443"), port("203.0.113.10:80", "443"), port("203.0.113.10", "0")],
-            [443, 80, PORT]
-        );
-        assert!(
-            ["example.org", "0.0.0.0", "127.0.0.1"].iter().all(|bad| Listen::parse_external(bad).is_err())
-        );
+        assert_eq!(with_port("203.0.113.10", "443"), "203.0.113.10:443");
+        assert_eq!(with_port("203.0.113.10:80", "443"), "203.0.113.10:80");
+        assert_eq!(with_port("203.0.113.10", "0"), "203.0.113.10:7171");
+        assert_eq!(with_port("Home.example.org", "443"), "home.example.org:443");
+        assert_eq!(with_port("home.example.org:80", "443"), "home.example.org:80");
+        for bad in
+            ["0.0.0.0", "127.0.0.1", "127.0.0.1:1", "::1", "7171", "example.org:", "http://example.org"]
+        {
+            assert!(bad.parse::<Announce>().is_err(), "{bad}");
+        }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) mod file;
 pub(crate) mod log_filter;
 mod origin;
 
-pub use address::{GATEWAY_PORT, Listen, PORT, RendezvousDht};
+pub use address::{Announce, GATEWAY_PORT, Listen, PORT, RendezvousDht};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
 pub use change::{Change, SettingFlags, setting_names};
 pub use edit::{Edit, edit};
@@ -24,7 +24,7 @@ use crate::store::data_dir;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind, SettingSource};
 use chinwag_base::tag::{self, TagError};
-use chinwag_base::{Name, OverlayName, Tag, Tags};
+use chinwag_base::{HostAddress, Name, OverlayName, Tag, Tags};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -51,11 +51,11 @@ pub struct Config {
     #[arg(long, value_name = "ADDR", value_parser = Listen::parse_gateway)]
     #[serde(deserialize_with = "address::deserialize_gateway")]
     pub open: Vec<Listen>,
-    /// Also announce an address that is forwarded to this machine: IP, IP:PORT or a multiaddr; may be repeated [default:
-    /// none; the port of --listen, or 7171]
-    #[arg(long, value_name = "ADDR", value_parser = Listen::parse_external)]
-    #[serde(deserialize_with = "address::deserialize_external")]
-    pub announce: Vec<Listen>,
+    /// Also announce an address that leads to this machine: an IP address or a DNS name, with or without :PORT, or a multiaddr;
+    /// may be repeated [default: none; the port of --listen, or 7171]
+    #[arg(long, value_name = "ADDR")]
+    #[serde(deserialize_with = "address::deserialize_announce")]
+    pub announce: Vec<Announce>,
     /// Find members on the local network by multicast DNS
     #[arg(long, default_value = "on")]
     pub mdns: bool,
@@ -201,10 +201,16 @@ impl Config {
         if config.join.is_some() && config.init.is_some() {
             return Err(Failure::new(Kind::BadRequest, "--join cannot be used with `init` in config.toml"));
         }
+        address::check_announce(&config.announce).map_err(|why| file::invalid_value("announce", why))?;
         config.announce.iter_mut().for_each(|address| address.default_port_from(&config.listen));
         config.on_member.take_if(|command| command.trim().is_empty());
         config.runtime_dir = args.runtime_dir.clone().or_else(|| Some(Runtime::of_user().path().to_owned()));
         Ok(config)
+    }
+
+    /// The DNS name in `announce`.
+    pub(crate) fn host(&self) -> Option<&HostAddress> {
+        self.announce.iter().find_map(Announce::host)
     }
 }
 

@@ -153,6 +153,7 @@ fn an_invalid_config_value_is_reported_with_its_line_and_column() {
         ("listen = ['nowhere']", "c.toml:1:10: invalid value for `listen`: expected PORT, IP"),
         ("open = ['7172']", "c.toml:1:8: invalid value for `open`: expected IP, IP:PORT"),
         ("history_max = true", "c.toml:1:15: invalid value for `history_max`: expected a number of bytes"),
+        ("announce = ['a', 'b']", "c.toml:1:12: invalid value for `announce`: expected at most one"),
         ("mdns = true\nlog = 'loud'", "c.toml:2:7: invalid value for `log`: not a log filter"),
         ("mdns = true\n[tags]\n'a b' = 'c'", "c.toml:2:1: invalid value for `tags`: a tag's name"),
     ] {

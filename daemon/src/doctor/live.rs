@@ -1,5 +1,6 @@
 //! The checks that need a running daemon.
 
+mod hosts;
 mod mdns;
 mod members;
 mod ports;
@@ -37,6 +38,29 @@ struct Peer {
 /// # Errors
 /// Only if the daemon is stopping or overloaded.
 pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
+    // Concurrently, because both may wait for the network.
+    let (findings, hosts) = tokio::join!(examine_node(state), examine_hosts(state));
+    Ok([findings?, hosts?].concat())
+}
+
+/// Checks this member's DNS name, then those of unconnected members, then the rest.
+async fn examine_hosts(state: &State) -> Result<Vec<Finding>, Failure> {
+    let engine = state.engine().await?;
+    if engine.check_responsive().is_err() {
+        return Ok(Vec::new());
+    }
+    let query = engine.query(|node, reporter, now| {
+        let me = node.membership().me();
+        let mut members: Vec<_> = node.membership().members(now).filter(|m| m.host.is_some()).collect();
+        members.sort_by_key(|m| (m.id != me, m.connected));
+        let named =
+            members.into_iter().filter_map(|m| Some(((m.id != me).then(|| reporter.name(&m.id)), m.host?)));
+        named.collect::<Vec<_>>()
+    });
+    Ok(hosts::findings(query.await?).await)
+}
+
+async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let engine = state.engine().await?;
     let mut findings = health::findings(state).await;
     if engine.check_responsive().is_err() {

@@ -20,11 +20,11 @@ pub(crate) use command::{Command, EngineError, ReplicaSummary, StopReason, stopp
 pub(crate) use state::{ExistingStore, State};
 pub(crate) use supervisor::Supervisor;
 
-use crate::config::Config;
+use crate::config::{Announce, Config};
 use crate::events::history::Recorder;
 use crate::events::{LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
-use crate::net::nat::{ExternalAddresses, Mapper};
+use crate::net::nat::{ExternalAddresses, Mapper, track_announced_host};
 use crate::net::transport::{Network, PeerClocks};
 use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
@@ -162,8 +162,15 @@ impl Engine {
         };
         reporter.start(clock::now(), node.membership());
         let gauges = Arc::new(Mutex::new(Gauges::default()));
-        let announced = config.announce.iter().flat_map(|at| listen::addresses_to_bind(*at)).collect();
-        let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced)));
+        let announced = config.announce.iter().flat_map(|at| match at {
+            Announce::Ip(at) => listen::addresses_to_bind(*at),
+            Announce::Host(_) => Vec::new(),
+        });
+        let external_addresses = Arc::new(Mutex::new(ExternalAddresses::new(announced.collect())));
+        if let Some(host) = config.host().filter(|_| network.is_some()) {
+            let task = track_announced_host(host.clone(), external_addresses.clone(), events.clone());
+            tasks.spawn("announced-host", task);
+        }
         let maps_ports = network.is_some() && config.port_mapping && !config.lab;
         let mapper = maps_ports.then(|| {
             let (mapper, task) = Mapper::new(external_addresses.clone(), events);

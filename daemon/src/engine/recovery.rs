@@ -80,6 +80,7 @@ pub(super) fn build_node(
         name: name.clone(),
         generation,
         addresses: Vec::new(),
+        host: config.host().cloned(),
         tags: config.tags.clone(),
     };
     Node::without_state(

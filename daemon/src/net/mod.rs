@@ -1,5 +1,6 @@
-//! The network layer: connections between members, Kademlia, NAT traversal and mDNS.
+//! The network layer: connections between members, Kademlia, NAT traversal, DNS and mDNS.
 
+pub(crate) mod dns;
 pub(crate) mod kad;
 pub(crate) mod mdns;
 pub(crate) mod nat;

@@ -43,6 +43,7 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
         expires_unix_ms: expires.unix_ms(),
         expires_in_s: ttl.as_secs(),
         addresses: invite.addresses,
+        host: invite.host.map(|host| host.to_string()),
         open_admins,
     })
 }
@@ -62,7 +63,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
         return Err(Failure::new(Kind::Busy, "this daemon does not listen on any address yet")
             .hint("try again in a moment"));
     }
-    addresses.extend(engine.external_addresses().forwarded_addresses());
+    addresses.extend(engine.external_addresses().invite_addresses());
     let secret = Secret::from_bytes(rand::random());
     let not_after = clock::wall().plus_ms(ttl.as_millis() as u64);
     match engine.add_invite(secret, offer, uses, not_after).await {
@@ -71,6 +72,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
             overlay: OverlayHint::of(credentials.overlay()),
             secret,
             addresses: addresses::select(&addresses),
+            host: state.config().host().cloned(),
         }),
         Ok(false) => {
             let message = format!("{INVITES_MAX} invites are still valid, which is the limit");

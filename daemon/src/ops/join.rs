@@ -75,20 +75,20 @@ impl Join<'_> {
         }
         let store = if set_keys_aside { ExistingStore::SetAside } else { ExistingStore::Keep };
         let credentials = Credentials { name: self.invite.overlay_name.clone(), grant };
-        self.state.restart(&credentials, Some((inviter, self.invite.addresses.clone())), store).await?;
-        self.finish(inviter, Some(address)).await
+        self.state.restart(&credentials, Some((inviter, self.invite.addresses_with(address))), store).await?;
+        self.finish(inviter, address).await
     }
 
     /// Dials the inviter. A member needs no new grant, but all addresses that it knows may be stale.
     async fn reconnect(&self) -> Result<JoinReply, Failure> {
         let engine = self.state.engine().await?;
-        let inviter = identify_inviter(engine.keypair(), &self.invite, self.timeout).await?;
+        let (inviter, address) = identify_inviter(engine.keypair(), &self.invite, self.timeout).await?;
         if inviter == engine.id() {
             return Err(Failure::new(Kind::HasOverlay, "this daemon made the invite itself")
                 .hint("run the same command on the machine that should join"));
         }
-        engine.seed(inviter, self.invite.addresses.clone());
-        self.finish(inviter, self.invite.addresses.first().copied()).await
+        engine.seed(inviter, self.invite.addresses_with(address));
+        self.finish(inviter, address).await
     }
 
     /// Joins again with a new key and an empty store. Writes that the overlay lacks are saved to a file.
@@ -104,9 +104,9 @@ impl Join<'_> {
         data_dir.change_key(&keypair)?;
         let credentials = Credentials { name: old.name.clone(), grant };
         state
-            .restart(&credentials, Some((inviter, self.invite.addresses.clone())), ExistingStore::Keep)
+            .restart(&credentials, Some((inviter, self.invite.addresses_with(address))), ExistingStore::Keep)
             .await?;
-        let reply = self.finish(inviter, Some(address)).await?;
+        let reply = self.finish(inviter, address).await?;
         let unsent = writes.retain_missing(&*state.engine().await?).await?;
         Ok(JoinReply { unsent, ..reply })
     }
@@ -119,7 +119,7 @@ impl Join<'_> {
     }
 
     /// Waits for the first sync with the inviter, and builds the reply. A slow sync doesn't fail the join.
-    async fn finish(&self, inviter: NodeId, address: Option<Address>) -> Result<JoinReply, Failure> {
+    async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
         let deadline = Instant::now() + SYNC_TIMEOUT;
         while Instant::now() < deadline && !self.is_in_sync_with(inviter).await? {
             sleep(SYNC_POLL_INTERVAL).await;
@@ -129,7 +129,7 @@ impl Join<'_> {
         let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
         Ok(JoinReply {
             overlay: overlay::describe(overlay::require_overlay(&engine)?),
-            inviter: Inviter { name, address },
+            inviter: Inviter { name, address: Some(address) },
             after_ms: self.started.elapsed().as_millis() as u64,
             members: stats.in_sync.of,
             keys: stats.keys,
@@ -171,10 +171,10 @@ pub(crate) async fn join_at_startup(
     if keys > 0 {
         return Err(has_keys_failure(data_dir, keys));
     }
-    let Redeemed { grant, inviter, .. } =
+    let Redeemed { grant, inviter, address } =
         redeem(&data_dir.keypair(clock::entropy)?, &invite, REDEEM_TIMEOUT).await?;
     data_dir.save_credentials(&Credentials { name: invite.overlay_name.clone(), grant })?;
-    Ok(Some((inviter, invite.addresses)))
+    Ok(Some((inviter, invite.addresses_with(address))))
 }
 
 async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {

@@ -150,6 +150,7 @@ pub(super) fn describe(
         via,
         relay,
         addresses: m.addresses,
+        host: m.host.map(|host| host.to_string()),
         tags: m.tags,
         rto_ms: observed.then_some(m.rto.as_secs_f64() * 1_000.0),
         stall_ms: Some(m.stall_mean.as_millis() as u64),

@@ -18,7 +18,7 @@ use crate::store::state::Offer;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
-use chinwag_base::{Invite, NodeId, OverlayName};
+use chinwag_base::{Address, Invite, NodeId, OverlayName};
 use chinwag_os::clock;
 use chinwag_os::fs::replace;
 use std::fs;
@@ -150,7 +150,7 @@ struct InviteFollower {
     text: String,
     /// The invite in `text`, if it is to our overlay.
     invite: Option<Invite>,
-    inviter: Option<NodeId>,
+    inviter: Option<(NodeId, Address)>,
     /// The time of the next attempt to identify the inviter.
     next_attempt: Instant,
     backoff: Duration,
@@ -185,13 +185,13 @@ impl InviteFollower {
         }
         let Some(invite) = &self.invite else { return };
         if self.inviter.is_none() && Instant::now() >= self.next_attempt {
-            self.inviter = identify(engine.keypair(), &invite.addresses, IDENTIFY_TIMEOUT).await.ok();
+            self.inviter = identify(engine.keypair(), invite, IDENTIFY_TIMEOUT).await.ok();
             (self.next_attempt, self.backoff) =
                 (Instant::now() + self.backoff, (2 * self.backoff).min(BACKOFF_MAX));
         }
-        if let Some(inviter) = self.inviter.filter(|inviter| *inviter != engine.id()) {
+        if let Some((inviter, address)) = self.inviter.filter(|(inviter, _)| *inviter != engine.id()) {
             // The membership protocol dials the inviter, unless the inviter is already connected.
-            engine.seed(inviter, invite.addresses.clone());
+            engine.seed(inviter, invite.addresses_with(address));
         }
     }
 

@@ -84,6 +84,7 @@ impl<'a> Status<'a> {
             heard,
             addresses: entry.addresses().to_vec(),
             rto: self.links.rto(cx, &id),
+            host: entry.record().statement().host.clone(),
             tags: entry.record().statement().tags.clone(),
             role: entry.role(),
             suspected_by,

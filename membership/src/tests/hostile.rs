@@ -224,6 +224,24 @@ fn a_record_with_an_invalid_tag_is_refused() {
 }
 
 #[test]
+fn a_dns_name_is_signed_encoded_and_weighed_with_its_record() {
+    use chinwag_base::{HostAddress, codec};
+    let plain = record(1, 1, 1);
+    let host = Some(HostAddress { name: ("a.".repeat(126) + "a").parse().unwrap(), port: u16::MAX });
+    let statement = Statement { host, ..plain.statement().clone() };
+    let named = Record::sign_statement(&keypair(1), plain.grant().clone(), statement);
+    let decode = |bytes: &[u8]| codec::decode::<4_096, Record>(bytes).unwrap();
+    let mut bytes = codec::encode(&named);
+    assert_eq!(named.weight() - plain.weight(), bytes.len() - codec::encode(&*plain).len());
+    assert_eq!(decode(&bytes), named);
+    assert_eq!(named.verify(overlay()), Ok(()));
+
+    let name = bytes.windows(6).position(|window| window == b"a.a.a.").unwrap();
+    bytes[name] = b'b';
+    assert_eq!(decode(&bytes).verify(overlay()), Err(RecordError::Forged));
+}
+
+#[test]
 fn two_typical_records_fit_into_a_probe_frame() {
     assert!(2 * record(1, 1 << 60, 5).weight() < 1_000, "{}", record(1, 1 << 60, 5).weight());
 }

@@ -48,6 +48,7 @@ pub(crate) fn identity(n: usize, generation: u64) -> Identity {
         name: format!("node-{n}").parse().unwrap(),
         generation: Generation::new(generation),
         addresses: vec![format!("/ip4/10.0.{high}.{low}/tcp/7171").parse().unwrap()],
+        host: None,
         tags: BTreeMap::new(),
         keypair,
     }

@@ -1,7 +1,7 @@
 //! Public description of a member.
 
 use crate::view::version::State;
-use chinwag_base::{Address, Generation, Incarnation, Name, NodeId, Role, Tags};
+use chinwag_base::{Address, Generation, HostAddress, Incarnation, Name, NodeId, Role, Tags};
 use std::time::Duration;
 
 /// The liveness fields of a [`Member`]: whether the member is alive, and how sure this node is.
@@ -56,6 +56,8 @@ pub struct Member {
     pub heard: Option<Duration>,
     /// The member's listen addresses.
     pub addresses: Vec<Address>,
+    /// The member's DNS name.
+    pub host: Option<HostAddress>,
     /// Timeout of a ping to the member.
     pub rto: Duration,
     /// The member's tags.

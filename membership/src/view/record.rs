@@ -4,13 +4,15 @@
 //! retire a member. Suspicion and death are claims of other members; only the subject can refute them, with a record of
 //! the next incarnation.
 
+mod encoding;
+
 use crate::config::{Config, Identity};
 use crate::view::version::{State, Version};
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::tag;
 use chinwag_base::{
-    Address, Generation, Grant, GrantError, Incarnation, Keypair, Name, NodeId, OverlayId, PROTOCOL_VERSION,
-    Signature, Tags,
+    Address, Generation, Grant, GrantError, HostAddress, Incarnation, Keypair, Name, NodeId, OverlayId,
+    PROTOCOL_VERSION, Signature, Tags,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -28,7 +30,7 @@ pub enum AnnouncedState {
 }
 
 /// The signed content of a record.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement {
     /// The overlay.
     pub overlay: OverlayId,
@@ -44,6 +46,8 @@ pub struct Statement {
     pub name: Name,
     /// The subject's listen addresses.
     pub addresses: Vec<Address>,
+    /// The subject's DNS name, which the driver resolves at each dial.
+    pub host: Option<HostAddress>,
     /// Tags, for people and tools.
     pub tags: Tags,
     /// Mean length of the subject's stalls in milliseconds; observers allow that much more time.
@@ -70,9 +74,13 @@ impl Statement {
             bytes.extend_from_slice(t.as_bytes());
         };
         text(self.name.as_str());
-        text(&self.addresses.len().to_string());
+        text(&(self.addresses.len() + self.host.iter().len()).to_string());
         for address in &self.addresses {
             text(&address.to_string());
+        }
+        // A name can't be mistaken for an address, which starts with a slash.
+        if let Some(host) = &self.host {
+            text(&host.to_string());
         }
         text(&self.tags.len().to_string());
         for (tag, value) in &self.tags {
@@ -147,6 +155,7 @@ impl Record {
                 state,
                 name: me.name.clone(),
                 addresses: me.addresses.clone(),
+                host: me.host.clone(),
                 tags: me.tags.clone(),
                 stall_mean_ms: u32::try_from(stall_mean.as_millis()).unwrap_or(u32::MAX),
                 protocols: config.protocols,
@@ -234,6 +243,7 @@ impl Record {
         STATEMENT_FIXED_BYTES
             + self.statement.name.as_str().len()
             + addresses.sum::<usize>()
+            + self.statement.host.as_ref().map_or(0, |host| host.name.as_str().len() + 7)
             + tags.sum::<usize>()
             + 64
             + self.grant.weight()

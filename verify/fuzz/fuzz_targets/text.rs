@@ -5,7 +5,7 @@
 
 use chinwag_api::{BlobHash, Bytes, Digest, Wait};
 use chinwag_base::key::{is_unprintable, printable};
-use chinwag_base::{Address, Key, Name, NodeId, OverlayName};
+use chinwag_base::{Address, HostName, Key, Name, NodeId, OverlayName};
 use chinwag_fuzz::{parse_and_check, text};
 use libfuzzer_sys::fuzz_target;
 
@@ -33,6 +33,7 @@ fuzz_target!(|bytes: &[u8]| {
         assert!(hex.to_string().eq_ignore_ascii_case(text));
     }
     parse_and_check::<Address>(text);
+    parse_and_check::<HostName>(text);
     parse_and_check::<Wait>(text);
     let quoted = Bytes::from(text).to_string();
     assert!(!quoted.contains(is_unprintable));

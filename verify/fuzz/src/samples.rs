@@ -69,6 +69,7 @@ pub fn record(n: u8, generation: u64, incarnation: u64, state: AnnouncedState) -
         state,
         name: format!("n{n}").parse().expect("a name"),
         addresses: vec![address(n)],
+        host: None,
         tags: BTreeMap::from([("os".to_owned(), "linux".to_owned())]),
         stall_mean_ms: 0,
         protocols: (1, 1),
@@ -158,5 +159,6 @@ pub fn invite() -> Invite {
             "/ip4/192.168.1.20/udp/7171/quic-v1".parse().expect("an address"),
             "/ip6/fd00::2/udp/7171/quic-v1".parse().expect("an address"),
         ],
+        host: None,
     }
 }

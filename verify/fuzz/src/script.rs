@@ -49,6 +49,7 @@ pub fn node(n: u8, now: Moment) -> Node {
         name: format!("n{n}").parse().expect("a name"),
         generation: samples::replica(n).generation,
         addresses: vec![samples::address(n)],
+        host: None,
         tags: BTreeMap::new(),
     };
     let mut node = Node::new(config, me, Recovered::default(), u64::from(n), now);

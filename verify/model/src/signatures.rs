@@ -63,6 +63,7 @@ impl SignatureOracle {
             },
             name: "subject".parse().expect("a name, because it is a short word"),
             addresses: Vec::new(),
+            host: None,
             tags: BTreeMap::new(),
             stall_mean_ms: 0,
             protocols: (PROTOCOL_VERSION, PROTOCOL_VERSION),

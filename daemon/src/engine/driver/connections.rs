@@ -3,11 +3,13 @@
 use super::budgets::Budgets;
 use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
+use crate::net::dns::{self, LOOKUP_TIMEOUT};
 use crate::net::nat::{ExternalAddresses, Mapper};
 use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_api::event::Level;
+use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId};
-use chinwag_membership::{DisconnectCause, Input as Membership, Route};
+use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
 use chinwag_node::Input;
 use chinwag_os::{clock, lock};
 use std::sync::{Arc, Mutex};
@@ -176,8 +178,18 @@ impl Connections {
     }
 
     /// Starts a dial. If the dial can't start, returns the input that reports the failure to the node.
-    pub(super) fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> Option<Input> {
-        let has_started = self.network().is_some_and(|network| network.dial(peer, addresses));
+    pub(super) fn dial(
+        &self,
+        peer: NodeId,
+        addresses: Vec<Address>,
+        membership: &chinwag_membership::Membership,
+    ) -> Option<Input> {
+        let has_started = self.network().is_some_and(|network| network.dial(peer, addresses.clone()));
+        if let Some((network, record)) = self.network().zip(membership.record_of(&peer))
+            && record.statement().host.is_some()
+        {
+            tokio::spawn(dial_host(network.clone(), record.clone(), addresses));
+        }
         let why = chinwag_membership::DialFailure::Other;
         (!has_started).then(|| Membership::DialFailed { peer, why }.into())
     }
@@ -190,6 +202,21 @@ impl Connections {
         if let Some(mapper) = self.mapper {
             mapper.stop().await;
         }
+    }
+}
+
+/// Resolves a member's DNS name while its IP addresses are `dialled`, so that a slow resolver delays nothing. If the name has new
+/// addresses, repeats the dial with all addresses: a refusal at the new ones alone would count as evidence of a crash.
+async fn dial_host(network: Network, record: Arc<Record>, dialled: Vec<Address>) {
+    let Some(host) = &record.statement().host else { return };
+    // The next dial retries a failed lookup, and `chinwag doctor` reports it.
+    let mut addresses = dns::resolve(host, LOOKUP_TIMEOUT).await.unwrap_or_default();
+    // The membership protocol has already decided which addresses of the record to dial.
+    addresses.retain(|at| !record.statement().addresses.contains(at) && !dialled.contains(at));
+    if !addresses.is_empty() {
+        addresses.extend(dialled);
+        addresses.truncate(ADDRESSES_MAX);
+        network.dial(record.id(), addresses);
     }
 }
 

@@ -414,7 +414,9 @@ impl Driver {
     fn perform(&mut self, output: Output) -> Option<Input> {
         match output {
             Output::Send { to, lane, slot, bytes } => return self.connections.send(to, lane, slot, bytes),
-            Output::Dial { peer, addresses } => return self.connections.dial(peer, addresses),
+            Output::Dial { peer, addresses } => {
+                return self.connections.dial(peer, addresses, self.node.membership());
+            }
             Output::DialThrough { peer, relays } => {
                 if let Some(network) = self.connections.network() {
                     network.dial_through(peer, relays);

@@ -56,6 +56,7 @@ impl World {
                 name: name.clone(),
                 generation: Generation::new(1),
                 addresses: vec![format!("/ip4/127.0.0.1/tcp/100{host}").parse().unwrap()],
+                host: None,
                 tags: Default::default(),
             };
             let config = chinwag_node::Config {

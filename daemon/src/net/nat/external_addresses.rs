@@ -39,6 +39,8 @@ pub(crate) struct ExternalAddresses {
     used: BTreeSet<IpAddr>,
     /// The addresses that the operator has set with `--announce`.
     announced: Vec<Address>,
+    /// The addresses of the DNS name in `--announce`.
+    resolved: Vec<Address>,
     mapping: Mapping,
     /// This node's address as each peer has observed it, with the time at which that observation expires.
     observations: BTreeMap<NodeId, (Address, Moment)>,
@@ -87,6 +89,18 @@ impl ExternalAddresses {
     /// Records that a peer has connected to this node from the internet.
     pub(crate) fn record_inbound_connection(&mut self) {
         self.was_reached |= self.open_address().is_some();
+    }
+
+    /// Sets the addresses of the announced DNS name. Loopback is dropped, as `--announce` refuses it: many systems resolve their
+    /// own name to it.
+    pub(super) fn set_resolved(&mut self, mut resolved: Vec<Address>) {
+        resolved.retain(|at| !at.is_loopback());
+        self.resolved = resolved;
+    }
+
+    /// The forwarded addresses for an invite, which has the DNS name instead of its addresses.
+    pub(crate) fn invite_addresses(&self) -> impl Iterator<Item = &Address> {
+        self.announced.iter().chain(self.mapped_addresses())
     }
 
     pub(super) fn set_mapping(&mut self, mapping: Mapping) {
@@ -163,7 +177,7 @@ impl ExternalAddresses {
 
     /// The addresses that forward to this machine without hole punching: those from `--announce` and the router's port mappings.
     pub(crate) fn forwarded_addresses(&self) -> impl Iterator<Item = &Address> {
-        self.announced.iter().chain(self.mapped_addresses())
+        self.announced.iter().chain(&self.resolved).chain(self.mapped_addresses())
     }
 
     /// A public IPv4 address that needs no hole punching.
@@ -314,5 +328,14 @@ mod tests {
             external.set_mapping(Mapping::Granted("PCP", vec![quic(mapped)]));
             assert_eq!(external.open_address().is_some(), is_open, "{mapped}");
         }
+    }
+
+    #[test]
+    fn the_addresses_of_the_announced_name_are_published_except_loopback() {
+        let mut external = ExternalAddresses::default();
+        external.set_resolved(vec![quic("203.0.113.1:443"), quic("127.0.1.1:443")]);
+        assert_eq!(external.addresses(), [quic("203.0.113.1:443")]);
+        assert_eq!(external.kind(), ReachKind::Public);
+        assert_eq!(external.invite_addresses().count(), 0);
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`.
 
+mod announced_host;
 mod external_addresses;
 #[cfg_attr(not(feature = "port-mapping"), path = "no_mapped_port.rs")]
 mod mapped_port;
@@ -15,6 +16,7 @@ mod mapper;
 pub(crate) mod rendezvous;
 mod report;
 
+pub(crate) use announced_host::track_announced_host;
 pub(crate) use external_addresses::ExternalAddresses;
 pub(crate) use mapper::Mapper;
 pub(crate) use report::Report;

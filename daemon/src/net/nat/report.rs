@@ -105,7 +105,7 @@ impl Report {
             ReachKind::Public => finding.hint(format!("allow UDP and TCP port {port} in this machine's firewall")),
             ReachKind::EasyNat | ReachKind::HardNat | ReachKind::Local => finding
                 .hint("for direct connections, switch on PCP or UPnP in the router")
-                .hint(format!("forward UDP and TCP port {port} to this machine, and start it with --announce ROUTER_IP:{port}")),
+                .hint(format!("forward UDP and TCP port {port} to this machine, then: chinwag config set announce ROUTER_IP_OR_NAME:{port}")),
         })
     }
 }

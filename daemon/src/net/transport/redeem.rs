@@ -9,18 +9,20 @@ use super::base::base_transport;
 use super::dialling::{dial_order, most_informative_failure};
 use super::exchange::{self, Hello};
 use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
+use crate::net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
-use chinwag_base::{Address, Grant, GrantError, Invite, Keypair, NodeId, OverlayId};
+use chinwag_base::{Address, Grant, GrantError, HostAddress, HostName, Invite, Keypair, NodeId, OverlayId};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, select};
 use futures::stream::{FuturesUnordered, StreamExt};
 use libp2p::core::Endpoint;
 use libp2p::core::muxing::{StreamMuxerBox, StreamMuxerExt};
 use libp2p::core::transport::{DialOpts, PortUse};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Delays before further attempts. An inviter resets connections while its admission queue is full.
 const RETRY_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
@@ -36,6 +38,14 @@ pub enum RedeemError {
     /// The inviter's answer contains no valid grant for this key, or its own grant is invalid.
     #[error("the inviter's answer is not valid: {0}")]
     Invalid(GrantError),
+    /// The invite's DNS name has no address, and its IP addresses have failed too.
+    #[error("{host} does not resolve: {why}")]
+    Unresolved {
+        /// The name.
+        host: HostName,
+        /// The resolver's error.
+        why: String,
+    },
     /// Setting up the transport failed.
     #[error(transparent)]
     Network(#[from] NetworkError),
@@ -57,14 +67,20 @@ pub struct Redeemed {
 /// # Errors
 /// See [`RedeemError`].
 pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Result<Redeemed, RedeemError> {
+    at_addresses_or_host(invite, limit, |addresses, limit| redeem_at(keypair, invite, addresses, limit)).await
+}
+
+async fn redeem_at(
+    keypair: &Keypair,
+    invite: &Invite,
+    addresses: Vec<Address>,
+    limit: Duration,
+) -> Result<Redeemed, RedeemError> {
     let request = |inviter, muxer| present_invite(keypair, invite, inviter, muxer).boxed();
     let attempts = async {
         let mut delays = RETRY_AFTER_MS.into_iter();
         loop {
-            match (
-                first_answer_from_addresses(keypair, &invite.addresses, limit, request).await,
-                delays.next(),
-            ) {
+            match (first_answer_from_addresses(keypair, &addresses, limit, request).await, delays.next()) {
                 (Err(RedeemError::Failed(DialFailure::Reset)), Some(ms)) => {
                     sleep(Duration::from_millis(ms)).await
                 }
@@ -74,6 +90,49 @@ pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Resu
     };
     let ((grant, inviter), address) = timeout(limit, attempts).await.map_err(|_| DialFailure::TimedOut)??;
     Ok(Redeemed { grant, inviter, address })
+}
+
+/// Runs `attempt` at the invite's IP addresses, and meanwhile at those of its DNS name, so that neither a slow resolver nor an old
+/// address delays the other. Returns the first answer of the inviter.
+async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
+    invite: &Invite,
+    limit: Duration,
+    attempt: impl Fn(Vec<Address>, Duration) -> F,
+) -> Result<T, RedeemError> {
+    let deadline = Instant::now() + limit.min(Duration::from_secs(u32::MAX.into()));
+    let at_addresses = attempt(invite.addresses.clone(), limit);
+    let Some(host) = &invite.host else { return at_addresses.await };
+    let at_host = async {
+        let addresses = resolve_with_retries(host, deadline).await?;
+        attempt(addresses, deadline.saturating_duration_since(Instant::now())).await
+    };
+    let is_final = |answer: &Result<T, RedeemError>| match answer {
+        Ok(_) => true,
+        Err(error) => matches!(error, RedeemError::Failed(failure) if is_from_inviter(failure)),
+    };
+    let (at_addresses, at_host) = (pin!(at_addresses), pin!(at_host));
+    let (at_addresses, at_host) = match select(at_addresses, at_host).await {
+        Either::Left((answer, _)) | Either::Right((answer, _)) if is_final(&answer) => return answer,
+        Either::Left((answer, at_host)) => (answer, at_host.await),
+        Either::Right((answer, at_addresses)) => (at_addresses.await, answer),
+    };
+    let is_denied = matches!(at_addresses, Err(RedeemError::Failed(DialFailure::Denied(_))));
+    let is_unresolved = matches!(at_host, Err(RedeemError::Unresolved { .. }));
+    if is_final(&at_addresses) || is_denied && is_unresolved { at_addresses } else { at_host }
+}
+
+async fn resolve_with_retries(host: &HostAddress, deadline: Instant) -> Result<Vec<Address>, RedeemError> {
+    let remaining = || deadline.saturating_duration_since(Instant::now());
+    let mut delays = RETRY_AFTER_MS.into_iter().map(Duration::from_millis);
+    loop {
+        match (dns::resolve(host, remaining().min(LOOKUP_TIMEOUT)).await, delays.next()) {
+            (Ok(addresses), _) => return Ok(addresses),
+            (Err(_), Some(delay)) if delay < remaining() => sleep(delay).await,
+            (Err(why), _) => {
+                return Err(RedeemError::Unresolved { host: host.name.clone(), why: why.to_string() });
+            }
+        }
+    }
 }
 
 async fn present_invite(
@@ -98,17 +157,21 @@ async fn present_invite(
     Ok((grant, inviter))
 }
 
-/// Returns the id of the node at these addresses. Only its key is verified, not its membership.
+/// Returns the id of the node at the invite's addresses, and the address at which it answered. Only its key is verified, not its
+/// membership.
 ///
 /// # Errors
-/// [`RedeemError::Failed`] and [`RedeemError::Network`].
+/// Any [`RedeemError`] but `Invalid`.
 pub async fn identify(
     keypair: &Keypair,
-    addresses: &[Address],
+    invite: &Invite,
     limit: Duration,
-) -> Result<NodeId, RedeemError> {
-    let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
-    first_answer_from_addresses(keypair, addresses, limit, request).await.map(|(node, _)| node)
+) -> Result<(NodeId, Address), RedeemError> {
+    at_addresses_or_host(invite, limit, |addresses, limit| async move {
+        let request = |node, muxer| close(muxer).map(move |()| Ok(node)).boxed();
+        first_answer_from_addresses(keypair, &addresses, limit, request).await
+    })
+    .await
 }
 
 async fn close(mut muxer: StreamMuxerBox) {

@@ -3,7 +3,7 @@
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{self, DialFailure, RedeemError, Redeemed};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Address, Invite, Keypair, NodeId};
+use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -13,20 +13,27 @@ pub(super) async fn redeem(
     invite: &Invite,
     timeout: Duration,
 ) -> Result<Redeemed, Failure> {
-    transport::redeem(keypair, invite, timeout).await.map_err(|e| redeem_failure(&e, &invite.addresses))
+    transport::redeem(keypair, invite, timeout)
+        .await
+        .map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))
 }
 
-/// Returns the id of the node at the invite's addresses, without using up the invite.
+/// Returns the id and the address of the node at the invite's addresses, without using up the invite.
 pub(super) async fn identify_inviter(
     keypair: &Keypair,
     invite: &Invite,
     timeout: Duration,
-) -> Result<NodeId, Failure> {
-    let identified = transport::identify(keypair, &invite.addresses, timeout).await;
-    identified.map_err(|e| redeem_failure(&e, &invite.addresses))
+) -> Result<(NodeId, Address), Failure> {
+    let identified = transport::identify(keypair, invite, timeout).await;
+    identified.map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))
 }
 
-fn redeem_failure(error: &RedeemError, tried: &[Address]) -> Failure {
+fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddress>) -> Failure {
+    let places = match host {
+        Some(host) if tried.is_empty() => host.to_string(),
+        Some(host) => format!("{host} or {}", format_sockets(tried)),
+        None => format_sockets(tried),
+    };
     let new_invite = "make a new invite on the machine that made this one: chinwag invite";
     match error {
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteExpired)) => {
@@ -35,38 +42,42 @@ fn redeem_failure(error: &RedeemError, tried: &[Address]) -> Failure {
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUsed)) => {
             Failure::new(Kind::InviteUsed, "the invite has been used already").hint(new_invite)
         }
-        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUnknown)) => Failure::new(
-            Kind::InviteUnknown,
-            format!("the daemon at {} does not know this invite", format_sockets(tried)),
-        )
-        .because("it was made by another daemon, has expired long ago, or was revoked by an eviction")
-        .hint(new_invite),
+        RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUnknown)) => {
+            Failure::new(Kind::InviteUnknown, format!("the daemon at {places} does not know this invite"))
+                .because("it was made by another daemon, has expired long ago, or was revoked by an eviction")
+                .hint(new_invite)
+        }
         RedeemError::Failed(DialFailure::Denied(reason)) => {
             Failure::new(Kind::InviteUnknown, "the inviter refused").because(reason.to_string())
         }
-        RedeemError::Failed(DialFailure::WrongPeer(_)) | RedeemError::Invalid(_) => Failure::new(
-            Kind::InviteForeign,
-            format!("a node other than the inviter answers at {}", format_sockets(tried)),
-        )
-        .because(error.to_string())
-        .hint(new_invite),
-        other => Failure::new(
-            Kind::InviterUnreachable,
-            format!("the inviter could not be reached at {}", format_sockets(tried)),
-        )
-        .because(other.to_string())
-        .hint(format!(
-            "check there that its daemon runs and that no firewall drops {} by TCP and UDP",
-            format_ports(tried)
-        ))
-        .hint("check that this machine is on a network that reaches it")
-        .hint("if its address has changed, make a new invite there: chinwag invite"),
+        RedeemError::Failed(DialFailure::WrongPeer(_)) | RedeemError::Invalid(_) => {
+            Failure::new(Kind::InviteForeign, format!("a node other than the inviter answers at {places}"))
+                .because(error.to_string())
+                .hint(new_invite)
+        }
+        RedeemError::Unresolved { .. } => {
+            Failure::new(Kind::InviterUnreachable, format!("the inviter could not be reached at {places}"))
+                .because(error.to_string())
+                .hint("check that this machine is online, then join again with the same invite")
+                .hint("check the name there: chinwag doctor")
+        }
+        other => {
+            Failure::new(Kind::InviterUnreachable, format!("the inviter could not be reached at {places}"))
+                .because(other.to_string())
+                .hint(format!(
+                    "check there that its daemon runs and that no firewall drops {} by TCP and UDP",
+                    format_ports(tried, host)
+                ))
+                .hint("check that this machine is on a network that reaches it")
+                .hint("if its address has changed, make a new invite there: chinwag invite")
+        }
     }
 }
 
 /// Formats the distinct ports of `addresses`, as in `port 7171`.
-fn format_ports(addresses: &[Address]) -> String {
-    let ports: BTreeSet<u16> = addresses.iter().map(|address| address.socket.port()).collect();
+fn format_ports(addresses: &[Address], host: Option<&HostAddress>) -> String {
+    let ports: BTreeSet<u16> =
+        addresses.iter().map(|address| address.socket.port()).chain(host.map(|host| host.port)).collect();
     let ports: Vec<String> = ports.iter().map(|port| format!("port {port}")).collect();
     if ports.is_empty() { "its port".into() } else { ports.join(" or ") }
 }
@@ -92,7 +103,7 @@ mod tests {
         let tried = at(&["/ip4/10.0.0.1/tcp/7171", "/ip4/10.0.0.1/udp/7171/quic-v1", "/ip6/fd00::2/tcp/9"]);
         assert_eq!(format_sockets(&tried), "10.0.0.1:7171 and [fd00::2]:9");
         assert_eq!(format_sockets(&[]), "no address");
-        let failure = redeem_failure(&DialFailure::TimedOut.into(), &tried);
+        let failure = redeem_failure(&DialFailure::TimedOut.into(), &tried, None);
         assert_eq!(failure.kind, Kind::InviterUnreachable);
         assert!(failure.message.ends_with("reached at 10.0.0.1:7171 and [fd00::2]:9"), "{failure}");
         assert!(failure.to_string().contains("no answer in time"), "{failure}");

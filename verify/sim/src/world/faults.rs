@@ -95,6 +95,7 @@ impl World {
             name: machine.name.clone(),
             generation,
             addresses: vec![machine.address],
+            host: None,
             tags: BTreeMap::new(),
         };
         let seed = self.rng.random();

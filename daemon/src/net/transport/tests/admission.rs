@@ -68,6 +68,7 @@ fn invite(inviter: &Node, seed: u8) -> Invite {
         overlay: OverlayHint::of(inviter.admission.grant.overlay()),
         secret: secret(seed),
         addresses: inviter.addresses.clone(),
+        host: None,
     }
 }
 
@@ -130,8 +131,8 @@ async fn redeem_skips_another_node_at_one_of_the_addresses() {
     inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
     let outsider = Node::start(3, &[TCP]).await;
     let addresses = [&outsider.addresses[..], &inviter.addresses[..]].concat();
-    assert_eq!(identify(&key(2), &addresses, TIMEOUT).await.unwrap(), outsider.id);
     let both = Invite { addresses, ..invite(&inviter, 5) };
+    assert_eq!(identify(&key(2), &both, TIMEOUT).await.unwrap().0, outsider.id);
     assert_eq!(redeem(&key(2), &both, TIMEOUT).await.unwrap().inviter, inviter.id);
     // Like `InviteUnknown`, the outsider's `Revoked` doesn't prove that it is the inviter, so the next address is tried.
     outsider.admission.evicted.lock().unwrap().push(key(4).id());

@@ -26,6 +26,7 @@ impl Identities {
                 name: format!("node-{n}").parse().expect("a name, because it is short and plain"),
                 generation: Generation::new(1),
                 addresses: vec![address.parse().expect("an address, because n is below 65,536")],
+                host: None,
                 tags: BTreeMap::new(),
                 keypair,
             }
