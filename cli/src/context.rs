@@ -13,8 +13,8 @@ use std::time::Instant;
 /// Flags of every command.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Global {
-    /// Ask the daemon of this name. `init` and `join` give it to a new daemon
-    // `up` has a flag of the same name, which then is the new daemon's name.
+    /// Ask the daemon of this name. `up`, `init` and `join` give it to a new daemon
+    // `daemon` has a flag of the same name, which then is the new daemon's name.
     #[arg(short, long, global = true, value_name = "NAME", env = NAME_ENV, add = complete::daemons())]
     pub(crate) name: Option<Name>,
     /// Ask the daemon that belongs to this overlay

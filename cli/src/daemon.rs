@@ -1,7 +1,7 @@
 //! The CLI's imports of the daemon's crate: to run a daemon, and to prepare or examine its data directory.
 
 use chinwag_api::{Failure, Finding, InitReply, Overlay};
-use chinwag_base::{Name, OverlayName, RootCode};
+use chinwag_base::{OverlayName, RootCode};
 use std::path::Path;
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
@@ -10,19 +10,13 @@ pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
 pub(crate) use chinwag_daemon::{
-    Background, DaemonArgs, command, failure_in_log, log_file, resolve_name, run,
+    Background, DaemonArgs, command, failure_in_log, log_file, run,
 };
 
-/// Creates an overlay in a data directory that no daemon uses. `name` is stored as the daemon's name for its next start.
-pub(crate) fn init_overlay(
-    data: Option<&Path>,
-    name: Option<Name>,
-    overlay: OverlayName,
-    keeps_root: bool,
-) -> Result<InitReply, Failure> {
-    let data = data.map_or_else(default_dir, |dir| Ok(dir.to_owned()))?;
+/// Creates an overlay in the data directory of `args`, which no daemon uses.
+pub(crate) fn init_overlay(args: &DaemonArgs, overlay: OverlayName, keeps_root: bool) -> Result<InitReply, Failure> {
+    let config::Config { data, name, .. } = config::Config::from_args(args)?;
     let (credentials, id, root) = chinwag_daemon::init_overlay(&data, overlay, keeps_root)?;
-    let name = resolve_name(&data, name)?;
     let overlay = Overlay { id: credentials.overlay(), name: credentials.name };
     Ok(InitReply { overlay, name: name.to_string(), id, root: root.to_string() })
 }

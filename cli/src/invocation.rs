@@ -66,6 +66,11 @@ impl Invocation {
         Invocation { program: program.into(), program_for_root: program_for_root.into(), ..self }
     }
 
+    /// Whether `-n` was typed.
+    pub(crate) fn has_name(&self) -> bool {
+        !self.name.is_empty()
+    }
+
     /// Whether `-o` or `--socket` was typed.
     pub(crate) fn selects_daemon(&self) -> bool {
         !self.selector_flags.is_empty()

@@ -52,7 +52,7 @@ pub use process::init_overlay;
 pub use config::DaemonArgs;
 pub use events::log;
 pub use ops::snapshots;
-pub use process::{Background, command, failure_in_log, log_file, main, program, resolve_name, run};
+pub use process::{Background, command, failure_in_log, log_file, main, program, run};
 pub use store::data_dir;
 
 // For the benchmark that plays a hostile member. Not a stable interface.

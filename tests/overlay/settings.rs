@@ -1,6 +1,6 @@
 //! `chinwag config`, and the settings that `up`, `init` and `join` save.
 
-use crate::support::{TestEnv, ensure, eventually};
+use crate::support::{KillOnDrop, TestEnv, ensure, eventually};
 use std::fs;
 
 /// The value and the source of a setting, by `chinwag config show`.
@@ -63,6 +63,32 @@ async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restar
     assert!(alpha.client.reload_config().await.is_err());
     env.run("config set relay off").await.exits(0);
     assert_eq!(alpha.client.config().await.unwrap().invalid, None);
+}
+
+#[tokio::test]
+async fn init_join_and_up_save_their_flags() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    let init = env.run("-n ada init home --data ada --listen 127.0.0.1:0 --tags a=1").await.exits(0);
+    init.assert_stderr("Saved name, listen and tags in ");
+    let token = env.run("invite --json").await.exits(0).json()["token"].as_str().unwrap().to_owned();
+    let join = env.run(&format!("-n bob join {token} --data bob --listen 127.0.0.1:0 --mdns off")).await.exits(0);
+    join.assert_stderr("Saved name, listen and mdns in ");
+    assert_eq!(shown(&env, "bob", "mdns").await, pair("off", "file"));
+
+    let up = env.run("up --data ada --tags b=2 --relay off").await.exits(0);
+    up.assert_stderr("Saved relay and tags in ").assert_stderr("Changing relay needs a restart");
+    assert_eq!(shown(&env, "ada", "tags").await, pair("a=1,b=2", "file"));
+    env.run("up --data ada --name cy --relay on").await.exits(4);
+    env.run("-n ada down").await.exits(0);
+
+    // A start that fails saves nothing, so the next one works.
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!("up --data ada --listen {}", taken.local_addr().unwrap());
+    env.run(&line).await.exits(4).assert_stderr("is taken");
+    assert!(env.run("up --data ada").await.exits(0).out.starts_with("✓ ada is running"));
+    assert_eq!(shown(&env, "ada", "relay").await, pair("off", "file"));
+    assert_eq!(shown(&env, "ada", "listen").await, pair("127.0.0.1:0", "file"));
 }
 
 #[cfg(target_os = "linux")]

@@ -133,12 +133,6 @@ async fn up_succeeds_if_the_daemon_already_runs() {
         tokio::join!(env.run("up --data solo --name solo"), env.run("up --data solo --name solo"));
     assert!(one.exits(0).out.starts_with("✓ solo is ") && two.exits(0).out.starts_with("✓ "));
 
-    // Flags that can't be applied are reported.
-    let output = env.run("up --data solo --tags role=db --log debug").await.exits(0);
-    assert!(output.out.contains(" is already running"), "{output:?}");
-    output.assert_stderr(
-        "It keeps its settings. To change --tags and --log: chinwag down, and then this command again.",
-    );
     let output = env.run("up --data solo --init home").await.exits(4);
     output.assert_stderr("it does not belong to home yet").assert_stderr("try: chinwag init home");
     env.run("init home").await.exits(0);

@@ -10,7 +10,7 @@ const SUBCOMMANDS: [(&[&str], &str); 19] = [
     (&["ps", "info", "whoami", "show"], "chinwag status"),
     (&["start", "run", "serve"], "chinwag up"),
     (&["events", "journal"], "chinwag logs -f"),
-    (&["config", "settings"], "chinwag up --help lists the settings of config.toml"),
+    (&["settings"], "chinwag config show"),
     (&["create", "new", "found"], "chinwag init NAME"),
     (&["connect", "pair", "link"], "chinwag join TOKEN"),
     (&["token", "share"], "chinwag invite"),

@@ -208,14 +208,6 @@ mod tests {
     }
 
     #[test]
-    fn up_parses_the_name_flag_as_the_new_daemons_name() {
-        let cli = parse("chinwag up --name ada --data /tmp/x").unwrap();
-        let Command::Up(up) = cli.command else { panic!("{:?}", cli.command) };
-        assert_eq!(up.daemon.settings.name().unwrap().as_str(), "ada");
-        assert!(parse("chinwag -n bob up --name ada").is_ok());
-    }
-
-    #[test]
     fn a_negative_number_parses_as_an_argument_and_not_as_a_flag() {
         let cli = parse("chinwag incr visits -3").unwrap();
         let Command::Incr(incr) = cli.command else { panic!("{:?}", cli.command) };

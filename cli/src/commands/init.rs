@@ -1,10 +1,11 @@
+use super::config;
 use crate::context::Context;
-use crate::daemon::{self, DaemonArgs};
+use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::{select, start};
 use chinwag_api::{Exit, InitRequest};
 use chinwag_base::key::printable;
-use chinwag_base::{Name, OverlayName};
+use chinwag_base::OverlayName;
 use std::path::PathBuf;
 
 /// Create an overlay, with this machine as its first member
@@ -26,6 +27,8 @@ pub(crate) struct InitArgs {
     /// Only prepare the data directory, for example for `chinwagd`
     #[arg(long)]
     no_start: bool,
+    #[command(flatten)]
+    settings: SettingFlags,
 }
 
 impl InitArgs {
@@ -36,13 +39,16 @@ impl InitArgs {
             &context.runtime,
         )?;
         let is_running = running.is_some();
-        let name: Option<Name> = context.global.name.clone();
+        let args = DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
+        let saved = config::save(&self.settings, &args, running.as_ref()).await?;
         let reply = match running {
-            Some(client) => {
-                client.init(&InitRequest { name: self.overlay, keep_root: self.keep_root }).await?
-            }
-            None => daemon::init_overlay(self.data.as_deref(), name, self.overlay, self.keep_root)?,
+            Some(client) => client.init(&InitRequest { name: self.overlay, keep_root: self.keep_root }).await,
+            None => daemon::init_overlay(&args, self.overlay, self.keep_root),
         };
+        if reply.is_err() {
+            saved.undo().await;
+        }
+        let reply = reply?;
         // The root code is printed before the start, which may fail.
         if !context.out.json(&reply)? {
             let (overlay, name) = (&reply.overlay.name, &reply.name);
@@ -52,11 +58,11 @@ impl InitArgs {
             )?;
             context.out.line(&format!("  {}", printable(&reply.root)))?;
         }
+        saved.report(&mut context.out)?;
         // If other daemons are running, the suggested command must select the new daemon with `-n`.
         let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
         let mut name = reply.name;
         if !is_running && !self.no_start {
-            let args = DaemonArgs { data: self.data, ..DaemonArgs::default() };
             let started = start::start(&args).map_err(|failure| {
                 failure.because("the overlay was created, but its daemon is not running").hint("chinwag up")
             })?;

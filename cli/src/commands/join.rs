@@ -1,7 +1,8 @@
 mod own_keys;
 
+use super::config;
 use crate::context::Context;
-use crate::daemon::{self, DaemonArgs};
+use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::text;
 use crate::{process, progress, select, start};
@@ -45,6 +46,8 @@ pub(crate) struct JoinArgs {
     /// The data directory of the daemon
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
+    #[command(flatten)]
+    settings: SettingFlags,
 }
 
 /// The result of a join, and whether the keys that the daemon stored before the join were merged.
@@ -72,18 +75,18 @@ impl JoinArgs {
             self.data.as_deref(),
             &context.runtime,
         )?;
-        let client = match &running {
-            Some(client) => client.clone(),
-            None => self.start_daemon(context)?,
+        let args = DaemonArgs::from_env(context.global.name.as_ref(), None)?;
+        let args = DaemonArgs { data: self.data.clone(), ..args };
+        let saved = config::save(&self.settings, &args, running.as_ref()).await?;
+        let joined = match &running {
+            Some(client) => self.join(context, client, token, overlay.as_str()).await,
+            None => self.start_and_join(context, &args, token, overlay.as_str()).await,
         };
-        let joined = self.join(context, &client, token, overlay.as_str()).await;
-        if joined.is_err() && running.is_none() {
-            // The daemon was started for this join only. A failure to stop it must not hide the join's error.
-            if let Ok(stopping) = client.stop(chinwag_api::StopRequest::default()).await {
-                let _ = process::wait_for_exit(&stopping).await;
-            }
+        if joined.is_err() {
+            saved.undo().await;
         }
         let joined = joined?;
+        saved.report(&mut context.out)?;
         if context.out.json(&joined)? {
             return Ok(Exit::Yes);
         }
@@ -102,11 +105,24 @@ impl JoinArgs {
         Ok(Exit::Yes)
     }
 
-    /// Starts a daemon in the background.
-    fn start_daemon(&self, context: &Context) -> Result<Client, Abort> {
-        let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
-        daemon::resolve_name(&data, context.global.name.clone())?;
-        Ok(start::start(&DaemonArgs { data: Some(data), ..DaemonArgs::default() })?.client())
+    /// Starts a daemon in the background, and joins with it.
+    async fn start_and_join(
+        &self,
+        context: &mut Context,
+        args: &DaemonArgs,
+        token: String,
+        overlay: &str,
+    ) -> Result<Joined, Abort> {
+        let started = start::start(args)?;
+        let client = started.client();
+        let joined = self.join(context, &client, token, overlay).await;
+        if joined.is_err() && !started.was_running {
+            // The daemon was started for this join only. A failure to stop it must not hide the join's error.
+            if let Ok(stopping) = client.stop(chinwag_api::StopRequest::default()).await {
+                let _ = process::wait_for_exit(&stopping).await;
+            }
+        }
+        joined
     }
 
     async fn join(

@@ -1,20 +1,34 @@
+use super::config;
 use crate::context::Context;
-use crate::daemon::{self, DaemonArgs};
+use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::start;
 use chinwag_api::{Exit, Failure, Kind, Schema};
 use chinwag_base::{Name, OverlayName};
 use serde::Serialize;
+use std::path::PathBuf;
 
 /// Start the daemon in the background
 ///
 /// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already running. The log goes
 /// to chinwagd.log in the data directory. To run a daemon in the foreground, use the program `chinwagd`.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  chinwag up\n  chinwag up --data work --name atwork  # a second daemon")]
+#[derive(Debug, Default, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon")]
 pub(crate) struct UpArgs {
+    /// Keep the daemon's data in this directory [default: chinwag in the user's data directory]
+    #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
+    data: Option<PathBuf>,
+    /// Read and save settings in this file [default: config.toml in the data directory]
+    #[arg(long, value_name = "FILE", env = "CHINWAG_CONFIG")]
+    config: Option<PathBuf>,
+    /// Create an overlay of this name first, unless the data directory already belongs to it
+    #[arg(long, value_name = "OVERLAY")]
+    init: Option<OverlayName>,
+    /// Join an overlay first: an invite, or @FILE to wait for a file that contains one
+    #[arg(long, value_name = "INVITE", env = "CHINWAG_JOIN", hide_env_values = true, conflicts_with = "init")]
+    join: Option<String>,
     #[command(flatten)]
-    pub(crate) daemon: DaemonArgs,
+    settings: SettingFlags,
 }
 
 /// The output of `--json`.
@@ -37,8 +51,19 @@ impl UpArgs {
         if context.global.invocation.selects_daemon() {
             return Err(self.selector_error(context.global.overlay.as_ref()).into());
         }
-        let started = start::start(&self.daemon)?;
-        if let Some(failure) = started.exclusion.clone().filter(|_| self.daemon.join.is_some()) {
+        // CHINWAG_NAME selects a daemon, and must not rename one.
+        let name = context.global.name.as_ref().filter(|_| context.global.invocation.has_name());
+        let environment = DaemonArgs::from_env(name, self.init.as_ref())?;
+        let args = DaemonArgs { data: self.data, config: self.config, join: self.join, ..environment };
+        let saved = config::save(&self.settings, &args, None).await?;
+        let started = start::start(&args);
+        match &started {
+            // After a timeout the daemon is still starting, with these settings.
+            Err(failure) if failure.kind != Kind::Timeout => saved.undo().await,
+            _ => saved.report(&mut context.out)?,
+        }
+        let started = started?;
+        if let Some(failure) = started.exclusion.clone().filter(|_| args.join.is_some()) {
             let why = format!("{}, but --join does not admit it again", started.summary());
             return Err(failure.because(why).into());
         }
@@ -65,26 +90,12 @@ impl UpArgs {
                 .out
                 .note("It has not synced with another member yet, so its values may be out of date.")?;
         }
-        let ignored = self.flags_that_need_a_start();
-        if was_running && !ignored.is_empty() {
-            context.out.note(&format!(
-                "It keeps its settings. To change {}: chinwag down, and then this command again.",
-                ignored.join(" and ")
-            ))?;
-        }
         Ok(Exit::Yes)
-    }
-
-    /// The typed flags that a running daemon ignores. The start has compared `--name` and `--init` with that daemon.
-    fn flags_that_need_a_start(&self) -> Vec<String> {
-        let flags = self.daemon.settings.to_flags().into_iter();
-        let names = flags.filter_map(|flag| flag.to_string_lossy().split('=').next().map(str::to_owned));
-        names.filter(|name| name != "--name" && name != "--init").collect()
     }
 
     /// Returns the error for `up` with `-o` or `--socket`, which only select running daemons. `wanted` is the value of `-o`.
     fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
-        let data = self.daemon.data.clone().or_else(|| daemon::default_dir().ok());
+        let data = self.data.clone().or_else(|| daemon::default_dir().ok());
         let failure = Failure::new(
             Kind::BadRequest,
             "`chinwag up` starts a daemon; -o and --socket choose a running one",
@@ -113,10 +124,10 @@ mod tests {
     fn up_for_a_second_overlay_suggests_another_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let data = Some(dir.path().to_owned());
-        let up = UpArgs { daemon: DaemonArgs { data, ..DaemonArgs::default() } };
+        let up = UpArgs { data: data.clone(), ..UpArgs::default() };
         let work: OverlayName = "work".parse().unwrap();
         assert!(up.selector_error(Some(&work)).tries[0].starts_with("chinwag up --init work,"));
-        daemon::init_overlay(Some(dir.path()), None, "home".parse().unwrap(), false).unwrap();
+        daemon::init_overlay(&DaemonArgs { data, ..DaemonArgs::default() }, "home".parse().unwrap(), false).unwrap();
         let failure = up.selector_error(Some(&work));
         assert!(failure.tries[0].starts_with("chinwag up --data DIR --init work,"), "{failure}");
         assert_eq!(up.selector_error(Some(&"home".parse().unwrap())).tries, ["chinwag up"]);

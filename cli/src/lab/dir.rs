@@ -54,7 +54,8 @@ impl LabDir {
         }
         let overlay = "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is no overlay's name"))?;
         self.write_default_config(name)?;
-        daemon::init_overlay(Some(&self.data(name)), None, overlay, true).map(|_| ())
+        let args = daemon::DaemonArgs { data: Some(self.data(name)), ..Default::default() };
+        daemon::init_overlay(&args, overlay, true).map(|_| ())
     }
 
     /// Writes a daemon's `config.toml` unless the file exists, so that `chinwagd --data DIR/NAME` runs the same daemon again.

@@ -2,14 +2,13 @@
 
 use super::Config;
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Invite, InviteError, Name};
+use chinwag_base::{Invite, InviteError, Name, OverlayName};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-/// The flags of `chinwagd` and of `chinwag up`.
+/// The flags of `chinwagd`. They last for one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct DaemonArgs {
     /// Keep the daemon's data in this directory [default: $XDG_DATA_HOME/chinwag or ~/.local/share/chinwag]
@@ -38,6 +37,23 @@ pub struct DaemonArgs {
     pub settings: Overrides,
 }
 
+impl DaemonArgs {
+    /// The arguments of a daemon that starts in this process's environment, with only the flags `--name` and `--init`, and
+    /// without an invite.
+    ///
+    /// # Errors
+    /// If a `CHINWAG_` variable has an invalid value.
+    pub fn from_env(name: Option<&Name>, init: Option<&OverlayName>) -> Result<Self, Failure> {
+        let words = [Some("chinwagd".to_owned()), name.map(|name| format!("--name={name}")), init.map(|init| format!("--init={init}"))];
+        let command = DaemonArgs::augment_args(Command::new("chinwagd")).mut_arg("join", |join| join.env(None));
+        let matches = command.try_get_matches_from(words.into_iter().flatten());
+        matches.and_then(|matches| DaemonArgs::from_arg_matches(&matches)).map_err(|error| {
+            Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")
+                .because(error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: "))
+        })
+    }
+}
+
 /// The settings of [`Config`] that flags or environment variables set. They override `config.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Overrides(Option<ArgMatches>);
@@ -59,20 +75,8 @@ impl Overrides {
         self.0.as_ref()?.get_one("name")
     }
 
-    /// The settings that were typed, each as `--flag=VALUE` or `--flag`.
-    pub fn to_flags(&self) -> Vec<OsString> {
-        let Some(matches) = &self.0 else { return Vec::new() };
-        let is_typed =
-            |flag: &Arg| matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);
-        let word = |flag: Arg| {
-            let mut word = OsString::from(format!("--{}", flag.get_long()?));
-            if flag.get_action().takes_values() {
-                word.push("=");
-                word.push(matches.get_raw(flag.get_id().as_str())?.collect::<Vec<_>>().join(OsStr::new(",")));
-            }
-            Some(word)
-        };
-        flags().into_iter().filter(is_typed).filter_map(word).collect()
+    pub(crate) fn init(&self) -> Option<&OverlayName> {
+        self.0.as_ref()?.get_one("init")
     }
 
     pub(crate) fn invite_to(&self) -> Option<&PathBuf> {

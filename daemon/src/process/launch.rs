@@ -38,12 +38,14 @@ impl Launch {
         Launch::new(flags, env::args_os().skip(1).collect())
     }
 
-    /// The command `chinwag daemon` with these flags. This process must be the program `chinwag`.
+    /// The command `chinwag daemon` with these flags, but without settings: a flag would override later changes of `config.toml`.
+    /// This process must be the program `chinwag`.
     ///
     /// # Errors
     /// As [`of_process`](Self::of_process).
     pub(super) fn in_background(flags: &DaemonArgs) -> Result<Self, Failure> {
-        Launch::new(flags, ["daemon".into()].into_iter().chain(flags.settings.to_flags()).collect())
+        let init = flags.settings.init().map(|overlay| format!("--init={overlay}").into());
+        Launch::new(flags, ["daemon".into()].into_iter().chain(init).collect())
     }
 
     fn new(flags: &DaemonArgs, args: Vec<OsString>) -> Result<Self, Failure> {

@@ -8,11 +8,11 @@ mod service;
 pub use background::{Background, failure_in_log, log_file};
 pub use launch::program;
 
-use crate::config::{self, Config, DaemonArgs};
+use crate::config::{Config, DaemonArgs};
 use crate::engine::StopMode;
 use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Name, NodeId, OverlayName, RootCode};
+use chinwag_base::{NodeId, OverlayName, RootCode};
 use chinwag_os::{clock, process, reaper};
 use clap::{CommandFactory, Parser};
 use launch::Launch;
@@ -109,16 +109,4 @@ pub fn init_overlay(
     let data_dir = DataDir::open(data)?;
     let (credentials, root) = data_dir.init_overlay(name, keeps_root, clock::entropy)?;
     Ok((credentials, data_dir.keypair(clock::entropy)?.id(), root))
-}
-
-/// The name of a daemon that starts on the data directory `data`. Saves `given`, if there is one, in its `config.toml`.
-///
-/// # Errors
-/// If `config.toml` is invalid or can't be written.
-pub fn resolve_name(data: &Path, given: Option<Name>) -> Result<Name, Failure> {
-    if let Some(name) = &given {
-        config::edit(&config::file_path(data, None), &[config::Change::set("name", name.as_str())?])?;
-    }
-    let config = Config::from_args(&DaemonArgs { data: Some(data.to_owned()), ..DaemonArgs::default() })?;
-    Ok(given.unwrap_or(config.name))
 }

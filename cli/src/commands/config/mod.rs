@@ -1,17 +1,17 @@
 //! The daemon's settings. This process edits the file, because a daemon may be stopped, or unable to write to it.
 
 pub(crate) mod root_code;
-#[expect(dead_code, reason = "up, init and join do not save their flags yet")]
 mod save;
 mod set;
 mod show;
+
+pub(crate) use save::save;
 
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, config};
 use crate::exit::Abort;
 use crate::select;
 use chinwag_api::{Client, Exit, Failure, Kind, Settings};
-use clap::{Args as _, FromArgMatches as _};
 use std::path::{Path, PathBuf};
 
 /// Show and change the daemon's settings
@@ -79,13 +79,13 @@ impl ConfigArgs {
 
 /// The daemon whose settings a command reads or changes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Target<'a> {
+struct Target<'a> {
     /// Its data directory.
-    pub(crate) data: &'a Path,
+    data: &'a Path,
     /// The value of `--config`.
-    pub(crate) file: Option<&'a Path>,
+    file: Option<&'a Path>,
     /// Its client, if it is running.
-    pub(crate) daemon: Option<&'a Client>,
+    daemon: Option<&'a Client>,
 }
 
 impl Target<'_> {
@@ -116,16 +116,7 @@ impl Target<'_> {
 
     /// Combines the file with this process's environment.
     fn read_file(self) -> Result<config::Config, Failure> {
-        let command = config::Overrides::augment_args(clap::Command::new("chinwagd"));
-        let settings = command
-            .try_get_matches_from(["chinwagd"])
-            .and_then(|matches| config::Overrides::from_arg_matches(&matches))
-            .map_err(|error| {
-                let why = error.to_string();
-                Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")
-                    .because(why.lines().next().unwrap_or_default().trim_start_matches("error: "))
-            })?;
         let (data, config) = (Some(self.data.to_owned()), self.file.map(Path::to_owned));
-        config::Config::from_args(&DaemonArgs { data, config, settings, ..DaemonArgs::default() })
+        config::Config::from_args(&DaemonArgs { data, config, ..DaemonArgs::from_env(None, None)? })
     }
 }

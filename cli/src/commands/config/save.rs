@@ -1,24 +1,37 @@
 //! Saves settings, makes a running daemon reload them, and reports which of them are in effect.
 
 use super::Target;
-use crate::daemon::SettingFlags;
 use crate::daemon::config::{self, Change, Edit};
+use crate::daemon::{Background, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::output::Output;
 use crate::render::text;
 use chinwag_api::{Client, Failure, Setting, SettingSource, Settings};
-use chinwag_base::Name;
 use chinwag_base::key::printable;
+use std::path::PathBuf;
 
-/// Saves the settings that `up`, `init` or `join` was given. `name` is the member's new name.
+/// Saves the settings that `up`, `init` or `join` was given, before the command starts the daemon of `args`. `selected` is the
+/// running daemon that the command has selected instead. The name in `args` is saved only for a daemon that is not running.
 ///
 /// # Errors
-/// If the file is invalid or can't be written, or a running daemon doesn't reload it. The file is unchanged then.
+/// If a daemon of another name runs on the data directory, the file is invalid or can't be written, or a running daemon doesn't
+/// reload it. The file is unchanged then.
 pub(crate) async fn save(
     flags: &SettingFlags,
-    name: Option<&Name>,
-    target: Target<'_>,
+    args: &DaemonArgs,
+    selected: Option<&Client>,
 ) -> Result<SavedFlags, Failure> {
+    let (data, running) = match selected {
+        // Only the daemon knows its file.
+        Some(client) => (PathBuf::new(), Some(client.clone())),
+        None => {
+            let background = Background::new(args.clone())?;
+            let running = background.find_running()?.map(|entry| Client::new(entry.socket));
+            (background.config().data.clone(), running)
+        }
+    };
+    let target = Target { data: &data, file: args.config.as_deref(), daemon: running.as_ref() };
+    let name = args.settings.name().filter(|_| running.is_none());
     let name = name.map(|name| Change::set("name", name.as_str())).transpose()?;
     let changes: Vec<Change> = name.into_iter().chain(flags.changes()?).collect();
     if changes.is_empty() {
