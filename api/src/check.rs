@@ -1,11 +1,11 @@
-//! The report of `chinwag check`.
+//! The report of `chinwag doctor --store`.
 
 use crate::Finding;
 use chinwag_base::Digest;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// The reply to `GET /v1/check`, and the output of `chinwag check --json`.
+/// The reply to `GET /v1/check`, and the output of `chinwag doctor --store --json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     /// The name of the daemon whose store was checked; null if no daemon runs on the data directory.

@@ -46,12 +46,14 @@ pub enum DhtOp {
         value: Bytes,
     },
     /// Adds an element to a set.
+    #[serde(rename = "sadd")]
     Add {
         /// The element.
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
     /// Removes an element from a set.
+    #[serde(rename = "srem")]
     Rm {
         /// The element.
         #[serde(flatten, with = "bytes::field")]

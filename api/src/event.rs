@@ -140,12 +140,14 @@ pub enum AppliedOp {
         count: Count,
     },
     /// An element was added to a set.
+    #[serde(rename = "sadd")]
     Add {
         /// The element.
         #[serde(flatten, with = "crate::bytes::field")]
         value: Bytes,
     },
     /// An element was removed from a set.
+    #[serde(rename = "srem")]
     Rm {
         /// The element.
         #[serde(flatten, with = "crate::bytes::field")]
@@ -187,8 +189,8 @@ impl AppliedOp {
             AppliedOp::Merge { .. } => "merge",
             AppliedOp::Del {} => "del",
             AppliedOp::Incr { .. } => "incr",
-            AppliedOp::Add { .. } => "add",
-            AppliedOp::Rm { .. } => "rm",
+            AppliedOp::Add { .. } => "sadd",
+            AppliedOp::Rm { .. } => "srem",
             AppliedOp::Enable {} => "enable",
             AppliedOp::Disable {} => "disable",
         }

@@ -1,4 +1,4 @@
-//! The file format of `chinwag export`, of snapshots and of backups of replaced values: one [`Cell`] per line, as JSON.
+//! The file format of `chinwag data export`, of snapshots and of backups of replaced values: one [`Cell`] per line, as JSON.
 //!
 //! ```text
 //! {"schema":"chinwag.cell/1","key":"a","kind":"flag","on":true,"checksum":"5d0c2a71"}

@@ -35,7 +35,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.cell/1","key":"k","kind":"counter","count":"-9223372036854775809"}
 {"schema":"chinwag.cells/1","cells":[{"key":"k","kind":"counter","count":1}],"next":"k"}
 {"schema":"chinwag.keys/1","keys":[{"key":"k","kind":"set"}],"next":null}
-{"schema":"chinwag.write/1","token":"t","holders":2,"of":3,"met":false,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1"},{"op":"del","key":"a"},{"op":"incr","key":"n","by":2,"count":9},{"op":"add","key":"s","added":1,"size":4},{"op":"rm","key":"s","removed":0,"size":4},{"op":"enable","key":"f"},{"op":"disable","key":"f"}]}
+{"schema":"chinwag.write/1","token":"t","holders":2,"of":3,"met":false,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1"},{"op":"del","key":"a"},{"op":"incr","key":"n","by":2,"count":9},{"op":"sadd","key":"s","added":1,"size":4},{"op":"srem","key":"s","removed":0,"size":4},{"op":"enable","key":"f"},{"op":"disable","key":"f"}]}
 {"schema":"chinwag.ready/1","name":"alpha","position":"00000000000000a7.9"}
 {"schema":"chinwag.ready/1","name":"alpha"}
 {"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"merge","value":"hi","origin":"gamma","age_ms":63,"was":["hello"],"concurrent":true}
@@ -43,8 +43,8 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"incr","by":2,"count":3,"origin":"gamma","age_ms":63,"was":[],"concurrent":false}
 {"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"del","origin":"gamma","age_ms":63,"was":[],"concurrent":false,"position":"00000000000000a7.9"}
 {"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"set","value":"x","origin":"gamma","age_ms":63,"was":[],"concurrent":false}
-{"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"add","value_base64":"/w==","origin":"gamma","age_ms":63,"was":[],"concurrent":false}
-{"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"rm","value":"x","origin":"gamma","age_ms":63,"was":[],"concurrent":false}
+{"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"sadd","value_base64":"/w==","origin":"gamma","age_ms":63,"was":[],"concurrent":false}
+{"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"srem","value":"x","origin":"gamma","age_ms":63,"was":[],"concurrent":false}
 {"schema":"chinwag.reset/1","message":"too slow"}
 {"schema":"chinwag.event/1","at_unix_ms":9,"level":"info","event":"member.suspect","fields":{"phi":1.5}}
 {"schema":"chinwag.init/1","overlay":{"name":"home","id":"0123456789abcdef0123456789abcdef"},"name":"ada","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","root":"cwroot-7QX4"}
@@ -103,7 +103,7 @@ fn variants_of_a_later_version_parse_as_unknown() {
 
 #[test]
 fn requests_round_trip_and_reject_unknown_fields() {
-    let text = r#"{"ops":[{"op":"set","key":"a","value":"1"},{"op":"set","key":"a","value_base64":"/w=="},{"op":"del","key":"a"},{"op":"del","key":"a","kind":"counter"},{"op":"incr","key":"n","by":-2},{"op":"add","key":"s","elements":["x"]},{"op":"rm","key":"s","elements":[{"base64":"/w=="}]},{"op":"enable","key":"f"},{"op":"disable","key":"f"}],"wait":2,"timeout_ms":500}"#;
+    let text = r#"{"ops":[{"op":"set","key":"a","value":"1"},{"op":"set","key":"a","value_base64":"/w=="},{"op":"del","key":"a"},{"op":"del","key":"a","kind":"counter"},{"op":"incr","key":"n","by":-2},{"op":"sadd","key":"s","elements":["x"]},{"op":"srem","key":"s","elements":[{"base64":"/w=="}]},{"op":"enable","key":"f"},{"op":"disable","key":"f"}],"wait":2,"timeout_ms":500}"#;
     assert_eq!(serde_json::to_string(&WriteRequest::from_json(text.as_bytes()).unwrap()).unwrap(), text);
 
     let refused = |text: &str| serde_json::from_str::<WriteRequest>(text).unwrap_err().to_string();
@@ -129,8 +129,8 @@ fn requests_round_trip_and_reject_unknown_fields() {
 fn dht_writes_round_trip() {
     for op in [
         r#""op":"set","value":"v""#,
-        r#""op":"add","value_base64":"/w==""#,
-        r#""op":"rm","value":"v""#,
+        r#""op":"sadd","value_base64":"/w==""#,
+        r#""op":"srem","value":"v""#,
         r#""op":"del""#,
     ] {
         let text = format!(r#"{{"key":"k",{op},"expires_ms":5,"quorum":2,"trace":true}}"#);

@@ -124,7 +124,7 @@ pub struct JoinReply {
 pub struct Unsent {
     /// The number of keys.
     pub keys: u64,
-    /// The path of the file in which these keys were saved, for `chinwag import`.
+    /// The path of the file in which these keys were saved, for `chinwag data import`.
     pub file: String,
 }
 

@@ -69,6 +69,7 @@ pub enum WriteOp {
         by: i64,
     },
     /// Adds elements to a set.
+    #[serde(rename = "sadd")]
     Add {
         /// The key.
         key: String,
@@ -76,6 +77,7 @@ pub enum WriteOp {
         elements: Vec<Bytes>,
     },
     /// Removes elements from a set.
+    #[serde(rename = "srem")]
     Rm {
         /// The key.
         key: String,
@@ -101,7 +103,7 @@ impl WriteOp {
             "set" => Some(&["key", "value", "value_base64"]),
             "del" => Some(&["key", "kind"]),
             "incr" => Some(&["key", "by"]),
-            "add" | "rm" => Some(&["key", "elements"]),
+            "sadd" | "srem" => Some(&["key", "elements"]),
             "enable" | "disable" => Some(&["key"]),
             _ => None,
         }
@@ -130,10 +132,10 @@ pub struct Operation {
     /// The path of the field to write; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// For `set`, `add` and `enable`: the ttl of the value.
+    /// For `set`, `sadd` and `enable`: the ttl of the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
-    /// For `set`, `add` and `enable`: the value expires when the daemon that accepted the write stops.
+    /// For `set`, `sadd` and `enable`: the value expires when the daemon that accepted the write stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
     /// The precondition, if any.
@@ -373,6 +375,7 @@ pub enum Outcome {
         count: Count,
     },
     /// Elements were added to a set.
+    #[serde(rename = "sadd")]
     Add {
         /// The key.
         key: String,
@@ -382,6 +385,7 @@ pub enum Outcome {
         size: u64,
     },
     /// Elements were removed from a set.
+    #[serde(rename = "srem")]
     Rm {
         /// The key.
         key: String,
@@ -415,7 +419,7 @@ mod tests {
         let error = |ops: &str| parse(ops).unwrap_err().because.join(" ");
         assert!(error(r#"{"op":"del","key":"k","knid":"set"}"#).contains("`del` has no field `knid`"));
         assert!(
-            error(r#"{"op":"add","key":"k","elements":["a"],"value":"b"}"#)
+            error(r#"{"op":"sadd","key":"k","elements":["a"],"value":"b"}"#)
                 .contains("it has key, elements, field, if, ttl_ms, ephemeral")
         );
         assert!(error(r#"{"op":"steal","key":"k"}"#).contains("there is no value `steal`"));

@@ -156,13 +156,13 @@ pub const DNS_LOOKUPS_MAX: usize = 32;
 pub const EVIDENCE_MEMBERS_MAX: usize = 256;
 /// Pieces of evidence kept per member: the probe rounds before it was declared down, and the events after that.
 pub const EVIDENCE_PER_MEMBER_MAX: usize = 48;
-/// Connectivity tests (`chinwag reach`) that a member processes at a time: it pings all its peers for each.
+/// Connectivity tests (`chinwag doctor --reach`) that a member processes at a time: it pings all its peers for each.
 pub const REACH_QUERIES_MAX: usize = 16;
 /// Reach queries of one peer that a member processes at a time.
 pub const REACH_QUERIES_PER_PEER_MAX: usize = 2;
 /// Reach queries remembered for some seconds, to recognise duplicates.
 pub const REACH_QUERIES_SEEN_MAX: usize = 256;
-/// Unresponsive members listed in one report of `chinwag reach`. Further ones are only counted.
+/// Unresponsive members listed in one report of `chinwag doctor --reach`. Further ones are only counted.
 pub const REACH_SILENT_MAX: usize = 64;
 /// Events waiting for the `on-member` command. Excess events are dropped.
 pub const HOOK_QUEUE_MAX: usize = 256;

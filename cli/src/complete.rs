@@ -113,7 +113,7 @@ fn selector(line: &[String]) -> Selector {
     let or_env = |value: Option<String>, variable: &str| value.or_else(|| std::env::var(variable).ok());
     Selector {
         name: or_env(value(&["-n", "--name"]), NAME_ENV).and_then(|name| name.parse().ok()),
-        overlay: or_env(value(&["-o", "--overlay"]), OVERLAY_ENV).and_then(|name| name.parse().ok()),
+        overlay: or_env(value(&["--overlay"]), OVERLAY_ENV).and_then(|name| name.parse().ok()),
         socket: value(&["--socket"]).map(Into::into),
     }
 }
@@ -202,7 +202,7 @@ mod tests {
         assert_eq!(name("chinwag -n"), None);
         assert_eq!(name("chinwag -n bad/name get"), None);
         let overlay = |text: &str| selector(&line(text)).overlay.map(|overlay| overlay.to_string());
-        assert_eq!(overlay("chinwag -o home get").as_deref(), Some("home"));
+        assert_eq!(overlay("chinwag --overlay home get").as_deref(), Some("home"));
         assert_eq!(overlay("chinwag get --overlay=home").as_deref(), Some("home"));
         let socket = |text: &str| selector(&line(text)).socket;
         assert_eq!(socket("chinwag --socket /x get"), Some("/x".into()));

@@ -21,7 +21,6 @@ pub(crate) struct Global {
     // Not `overlay`, which is the name that `init` gives.
     #[arg(
         id = "in_overlay",
-        short = 'o',
         long = "overlay",
         global = true,
         value_name = "OVERLAY",

@@ -22,7 +22,7 @@ pub(crate) struct Invocation {
     /// The program's name or path under `sudo`.
     program_for_root: String,
     name: String,
-    /// The flags `-o` and `--socket` as they were typed.
+    /// The flags `--overlay` and `--socket` as they were typed.
     selector_flags: String,
     data: String,
 }
@@ -55,7 +55,7 @@ impl Invocation {
             program: if in_path { PROGRAM.into() } else { quoted(argv0.as_os_str()) },
             program_for_root: if for_root { PROGRAM.into() } else { quoted(program.as_os_str()) },
             name: flag("name", "-n"),
-            selector_flags: flag("in_overlay", "-o") + &flag("socket", "--socket"),
+            selector_flags: flag("in_overlay", "--overlay") + &flag("socket", "--socket"),
             data: flag("data", "--data"),
         }
     }
@@ -71,7 +71,7 @@ impl Invocation {
         !self.name.is_empty()
     }
 
-    /// Whether `-o` or `--socket` was typed.
+    /// Whether `--overlay` or `--socket` was typed.
     pub(crate) fn selects_daemon(&self) -> bool {
         !self.selector_flags.is_empty()
     }
@@ -117,9 +117,9 @@ impl Invocation {
     fn flags(&self, command: &str) -> (String, &str) {
         let Invocation { name, selector_flags, data, .. } = self;
         match command {
-            "lab" | "version" | "completions" => (String::new(), ""),
+            "lab" | "completions" => (String::new(), ""),
             "up" => (name.clone(), data),
-            "config" | "init" | "join" | "doctor" | "check" => (format!("{name}{selector_flags}"), data),
+            "config" | "init" | "join" | "doctor" => (format!("{name}{selector_flags}"), data),
             _ => (format!("{name}{selector_flags}"), ""),
         }
     }

@@ -1,6 +1,6 @@
 //! Selects one of the running daemons.
 //!
-//! `--socket`, `-n` and `-o` select a daemon. Without these flags the only running daemon is used, or among several the daemon of
+//! `--socket`, `-n` and `--overlay` select a daemon. Without these flags the only running daemon is used, or among several the daemon of
 //! the default data directory, which `chinwag up` starts. So starting a second overlay or a lab doesn't change the selection. The
 //! current user's daemons take precedence over other users' daemons, which only root can query.
 
@@ -18,10 +18,10 @@ const DAEMONS_NAMED_MAX: usize = 8;
 
 /// The environment variable for `-n`.
 pub(crate) const NAME_ENV: &str = "CHINWAG_NAME";
-/// The environment variable for `-o`.
+/// The environment variable for `--overlay`.
 pub(crate) const OVERLAY_ENV: &str = "CHINWAG_OVERLAY";
 
-/// The values of `-n`, `-o` and `--socket`.
+/// The values of `-n`, `--overlay` and `--socket`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Selector {
     pub(crate) name: Option<Name>,
@@ -126,10 +126,10 @@ fn ambiguous_selection_failure(matching: &[Entry], selector: &Selector) -> Failu
     let message =
         format!("{} daemons{of} are running ({}); pick one with -n", matching.len(), names(matching));
     let failure = Failure::new(Kind::Ambiguous, message).hint(format!("chinwag -n {} …", first.name));
-    // Suggest `-o` only if exactly one running daemon belongs to that overlay.
+    // Suggest `--overlay` only if exactly one running daemon belongs to that overlay.
     let of_overlay = |entry: &Entry| matching.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
     match &first.overlay_name {
-        Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag -o {overlay} …")),
+        Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag --overlay {overlay} …")),
         _ => failure.hint(format!("export {NAME_ENV}={}", first.name)),
     }
 }

@@ -15,7 +15,7 @@
 //! | `net` | connections to peers, admission, NAT traversal, DNS, mDNS, Kademlia |
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
-//! | `doctor` | the checks of `chinwag doctor` and `chinwag check` |
+//! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
 //! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics |
 //! | `handle` | the library's interface to `ops`: [`Daemon`] and [`Handle`] |

@@ -284,12 +284,12 @@ async fn join_with_local_keys_requires_merge_or_leave_keys() {
     let output = join("--merge").await.exits(0);
     let output = output
         .assert_stderr("Left behind, because home has other values: lunch")
-        .assert_stderr("import --existing overwrite");
+        .assert_stderr("data import --existing overwrite");
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(alpha.get("lunch").await, Ok(register("pizza")));
     assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
-    let (_, command) = output.err.split_once("chinwag import").unwrap();
-    env.run(&format!("-n beta import {command}")).await.exits(0);
+    let (_, command) = output.err.split_once("chinwag data import").unwrap();
+    env.run(&format!("-n beta data import {command}")).await.exits(0);
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(alpha.get("lunch").await, Ok(register("salad")));
 
@@ -351,8 +351,8 @@ async fn data_dir_of_an_older_format_is_refused_and_unchanged() {
     let output = env.run_daemon("alpha", &[]).await.exits(4);
     output
         .assert_stderr("overlay.toml was written by an older chinwagd")
-        .assert_stderr("chinwag export")
-        .assert_stderr("chinwag import");
+        .assert_stderr("chinwag data export")
+        .assert_stderr("chinwag data import");
     for (file, text) in OLD_DATA_DIR {
         assert_eq!(std::fs::read_to_string(data.join(file)).unwrap(), text);
     }

@@ -42,9 +42,9 @@ async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
 
 /// Exports the keys of `from` and imports them into `to`.
 async fn export_and_import(env: &TestEnv, from: &str, to: &str, flags: &str) -> crate::support::CmdOutput {
-    let exported = env.run(&format!("-n {from} export")).await.exits(0);
+    let exported = env.run(&format!("-n {from} data export")).await.exits(0);
     std::fs::write(env.path().join("keys"), exported.out).unwrap();
-    env.run(&format!("-n {to} import keys {flags}")).await
+    env.run(&format!("-n {to} data import keys {flags}")).await
 }
 
 /// Writes random operations of every type to a few keys and fields, so that the operations overwrite each other.
@@ -92,7 +92,7 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
 
         alpha.client.snapshot().await.unwrap();
         write_at_random(&alpha, &mut rng).await;
-        env.run("-n alpha restore latest *").await.exits(0);
+        env.run("-n alpha data restore latest *").await.exits(0);
         assert_eq!(only_saved_keys(comparable_cells(&alpha).await), saved, "restored in round {round}");
     }
 }
@@ -124,12 +124,12 @@ async fn largest_set_and_map_survive_import_and_restore() {
     alpha.client.snapshot().await.unwrap();
     alpha.write(vec![del("user")]).await.unwrap();
     alpha.write(vec![del("hosts")]).await.unwrap();
-    env.run("-n alpha restore latest *").await.exits(0);
+    env.run("-n alpha data restore latest *").await.exits(0);
     assert!(comparable_cells(&alpha).await == saved);
 
     // A full set accepts an element only after another is removed.
     alpha.write(vec![rm("hosts", &["7"]), add("hosts", &["new"])]).await.unwrap();
-    env.run("-n alpha restore latest hosts").await.exits(0);
+    env.run("-n alpha data restore latest hosts").await.exits(0);
     assert!(comparable_cells(&alpha).await == saved);
 }
 
@@ -158,15 +158,15 @@ async fn damaged_or_truncated_snapshot_is_refused_and_reported_by_check() {
     alpha.write(vec![set("a", "1"), set("gateway", "10.0.0.1")]).await.unwrap();
     let name = alpha.client.snapshot().await.unwrap().name;
     alpha.write(vec![del("a")]).await.unwrap();
-    env.run("check").await.exits(0);
+    env.run("doctor --store").await.exits(0);
     let path = alpha.data.join(format!("snapshots/{name}.jsonl"));
     let whole = std::fs::read_to_string(&path).unwrap();
     let first_line = whole.split_inclusive('\n').next().unwrap().to_owned();
     for (text, why) in [(whole.replace("10.0.0.1", "10.0.0.3"), "damaged"), (first_line, "incomplete")] {
         std::fs::write(&path, text).unwrap();
-        env.run("restore latest *").await.exits(1).assert_stderr(&format!("the file is {why}"));
+        env.run("data restore latest *").await.exits(1).assert_stderr(&format!("the file is {why}"));
         assert_eq!(alpha.get("gateway").await, Ok(register("10.0.0.1")));
         assert!(alpha.get("a").await.is_err(), "lines before the damage aren't written either");
-        assert!(env.run("check").await.exits(1).out.contains(&name));
+        assert!(env.run("doctor --store").await.exits(1).out.contains(&name));
     }
 }

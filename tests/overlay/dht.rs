@@ -224,7 +224,7 @@ async fn file_is_readable_after_an_owner_is_killed() {
     beta.kill_9();
     let out = env.path().join("out");
     let started = Instant::now();
-    let line = format!("-n epsilon dht cat {} -O {} --timeout 30s", added.hash, out.display());
+    let line = format!("-n epsilon dht cat {} -o {} --timeout 30s", added.hash, out.display());
     env.run(&line).await.exits(0);
     eprintln!("out after {:?}, an owner killed in between", started.elapsed());
     assert!(std::fs::read(&out).unwrap() == bytes, "the same bytes");

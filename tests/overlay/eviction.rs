@@ -246,11 +246,17 @@ async fn evicted_daemon_refuses_overlay_queries() {
         ensure(read.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{read:?}"))
     })
     .await;
-    for command in ["get greeting", "keys", "members", "diff alpha", "trace greeting", "dht get x", "invite"]
+    for command in
+        ["get greeting", "keys", "members", "explain alpha", "trace greeting", "dht get x", "invite"]
     {
         env.run(&format!("-n beta {command}")).await.exits(4).assert_stderr("was evicted from home");
     }
-    assert!(env.run("-n beta export").await.exits(0).out.contains("hello"));
+    let roles = env.run("-n beta members --all").await.exits(0).out;
+    assert!(
+        roles.lines().any(|row| row.starts_with("beta ") && row.contains("evicted") && row.contains("alpha")),
+        "{roles}"
+    );
+    assert!(env.run("-n beta data export").await.exits(0).out.contains("hello"));
 }
 
 #[tokio::test]
@@ -272,7 +278,7 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
     assert_eq!(beta.get("kept").await, Ok(register("good")));
     assert_eq!(alpha.get("unsent").await.unwrap_err().kind, Kind::NoSuchKey);
     assert_eq!(unsent["keys"], 1);
-    env.cli(["-n", "alpha", "import", unsent["file"].as_str().unwrap()]).await.exits(0);
+    env.cli(["-n", "alpha", "data", "import", unsent["file"].as_str().unwrap()]).await.exits(0);
     assert_eq!(alpha.get("unsent").await, Ok(register("2")));
 }
 

@@ -14,18 +14,18 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         r#"
         $ chinwag set greeting hello
         greeting = "hello" · on 1 of 1 member after [..]
-        $ chinwag check
+        $ chinwag doctor --store
         ✓ rows [..] readable, with the right checksums
         ✓ log no rows are missing: 1 up to position 1
         ✓ cells 1 cell with 1 key and 0 notes match the clock, the log and the digests
         ✓ live the daemon has the same state: digest [..]
         ✓ records 0 records of the DHT, including 0 blobs
         ! No problems found.
-        $ chinwag --json check
+        $ chinwag --json doctor --store
         {"schema":"chinwag.check/1","name":"alpha","data":"[..]/alpha","healthy":true,"store":{"log_rows":1,"cell_rows":0,"checkpoint_rows":0,"invite_rows":0,"quarantined_rows":0,"damaged_rows":0,"cells":1,"keys":1,"notes":0,"unrepaired":0,"position":1,"digest":"[..]","clock_digest":"[..]"},"records":{"rows":0,"blobs":0,"blobs_read":false,"quarantined_rows":0,"damaged":0},"findings":[{"check":"rows","status":"good","message":"[..]","tries":[]},[..]]}
-        $ chinwag compact
+        $ chinwag data compact
         the store [..]; [..]
-        $ chinwag --json compact
+        $ chinwag --json data compact
         {"schema":"chinwag.compacted/1","before_bytes":[..],"after_bytes":[..],"log_entries":[..],"log_for":[]}
         $ chinwag trace greeting
         MEMBER AFTER HOW
@@ -46,11 +46,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
         ! Written [..] by alpha. Each time is by that member's own clock.
         $ chinwag --json trace ada
         {"schema":"chinwag.trace/1","key":"ada[city]",[..]}
-        $ chinwag diff alpha
-        ! error: alpha is this daemon itself
-        !   try: chinwag diff NAME    compares it with another member
-        ? 2
-        $ chinwag diff nobody
+        $ chinwag explain nobody
         ! error: no member has the name or id nobody
         !   try: chinwag members
         ? 1
@@ -66,22 +62,22 @@ async fn restore_reverts_keys_to_a_snapshot() {
     assert_transcript(
         &env,
         r#"
-        $ chinwag snapshots
+        $ chinwag data snapshots
         ! error: there are no snapshots yet
         !   a daemon takes its first one ten minutes after it has started
-        !   try: chinwag snapshots --take
+        !   try: chinwag data snapshots --take
         ? 2
         $ chinwag set cfg/mail smtp.example.org
         cfg/mail = "smtp.example.org" · on 1 of 1 member after [..]
         $ chinwag set cfg/theme light
         cfg/theme = "light" · on 1 of 1 member after [..]
-        $ chinwag add cfg/hosts ada bob
+        $ chinwag sadd cfg/hosts ada bob
         cfg/hosts + "ada" "bob" · 2 added, 2 elements · on 1 of 1 member after [..]
         $ chinwag set other 1
         other = "1" · on 1 of 1 member after [..]
-        $ chinwag snapshots --take
+        $ chinwag data snapshots --take
         ✓ snapshot [..] taken: 4 keys
-        $ chinwag snapshots --take
+        $ chinwag data snapshots --take
         ✓ snapshot [..] has the present state: 4 keys
         $ chinwag del cfg/mail
         cfg/mail deleted · on 1 of 1 member after [..]
@@ -91,13 +87,13 @@ async fn restore_reverts_keys_to_a_snapshot() {
         cfg/new = "1" · on 1 of 1 member after [..]
         $ chinwag del other
         other deleted · on 1 of 1 member after [..]
-        $ chinwag restore latest 'cfg/*' --dry-run
+        $ chinwag data restore latest 'cfg/*' --dry-run
         cfg/mail: deleted → "smtp.example.org"
         cfg/theme: "dark" → "light"
         2 keys would be restored from [..] · 1 unchanged
-        $ chinwag restore latest 'cfg/*'
+        $ chinwag data restore latest 'cfg/*'
         2 keys restored from [..] · 1 unchanged
-        the overwritten values: chinwag import [..]/alpha/replaced-by-restore-[..].jsonl --existing overwrite
+        the overwritten values: chinwag data import [..]/alpha/replaced-by-restore-[..].jsonl --existing overwrite
         $ chinwag keys
         cfg/hosts
         cfg/mail
@@ -105,30 +101,30 @@ async fn restore_reverts_keys_to_a_snapshot() {
         cfg/theme
         $ chinwag get cfg/theme
         light
-        $ chinwag restore latest 'cfg/*'
+        $ chinwag data restore latest 'cfg/*'
         0 keys restored from [..] · 3 unchanged
-        $ chinwag rm cfg/hosts bob
+        $ chinwag srem cfg/hosts bob
         cfg/hosts - "bob" · 1 removed, 1 element · on 1 of 1 member after [..]
-        $ chinwag restore latest cfg/hosts
+        $ chinwag data restore latest cfg/hosts
         1 key restored from [..]
         the overwritten values: [..]
         $ chinwag get cfg/hosts
         ada
         bob
-        $ chinwag restore latest 'cgf/*'
+        $ chinwag data restore latest 'cgf/*'
         ! error: no key in the snapshot [..] matches cgf/*
-        !   try: chinwag snapshots
+        !   try: chinwag data snapshots
         ? 1
-        $ chinwag restore 1999 '*'
+        $ chinwag data restore 1999 '*'
         ! error: there is no snapshot 1999
-        !   try: chinwag snapshots
+        !   try: chinwag data snapshots
         ? 2
         "#,
     )
     .await;
 }
 
-/// `check` goes through the daemon if one runs, and reads the store directly otherwise.
+/// `doctor --store` goes through the daemon if one runs, and reads the store directly otherwise.
 #[tokio::test]
 async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     let env = TestEnv::new();
@@ -138,14 +134,14 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     }
     assert!(alpha.client.check(&Default::default()).await.unwrap().healthy);
     let data = alpha.data.display().to_string();
-    let by_data = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
+    let by_data = env.cli(["doctor", "--store", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!(by_data["name"], "alpha", "--data selects the running daemon");
     alpha.kill_9();
 
-    let sound = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
+    let sound = env.cli(["doctor", "--store", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!((&sound["name"], &sound["store"]["keys"]), (&serde_json::Value::Null, &50.into()));
     assert_eq!(sound["store"]["log_rows"], 50);
-    let again = env.cli(["check", "--data", &data, "--json"]).await.exits(0).json();
+    let again = env.cli(["doctor", "--store", "--data", &data, "--json"]).await.exits(0).json();
     assert_eq!(again, sound, "check changes nothing");
 
     // Flips one bit of a value that is only in the journal.
@@ -156,7 +152,7 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     assert!(!places.is_empty());
     places.iter().for_each(|at| bytes[at + 14] ^= 1);
     std::fs::write(&store, bytes).unwrap();
-    let output = env.cli(["check", "--data", &data]).await.exits(1);
+    let output = env.cli(["doctor", "--store", "--data", &data]).await.exits(1);
     assert!(
         output.out.contains("✗ rows") && output.out.contains("position 18 of the log: the checksum is wrong")
     );
@@ -168,11 +164,11 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     let counts = after.store.unwrap();
     assert_eq!((counts.keys, counts.quarantined_rows, counts.damaged_rows), (49, 1, 0));
 
-    let none = env.cli(["check", "--data", "/nowhere/at/all"]).await.exits(2);
+    let none = env.cli(["doctor", "--store", "--data", "/nowhere/at/all"]).await.exits(2);
     assert!(none.err.contains("there is no data directory /nowhere/at/all"), "{none:?}");
 }
 
-/// `check` must compare disk and memory at the same commit, or they would differ under load.
+/// `doctor --store` must compare disk and memory at the same commit, or they would differ under load.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn the_check_command_sees_one_consistent_commit_during_writes() {
@@ -225,7 +221,7 @@ async fn compact_frees_the_space_of_deleted_keys() {
 
     beta.kill_9();
     alpha.write(vec![set("more", "v")]).await.unwrap();
-    let output = env.cli(["-n", "alpha", "compact"]).await.exits(0);
+    let output = env.cli(["-n", "alpha", "data", "compact"]).await.exits(0);
     assert!(output.out.contains("1 write of its log are kept for beta"), "{output:?}");
 }
 
@@ -261,7 +257,8 @@ async fn trace_follows_a_write_and_diff_lists_missing_keys() {
         ensure(diff.in_sync && diff.they_lack == 0, || format!("{diff:?}"))
     })
     .await;
-    env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(0);
+    let output = env.cli(["-n", "alpha", "explain", "gamma"]).await.exits(0);
+    assert!(output.out.contains("gamma is in sync with this daemon"), "{output:?}");
     // A paused member stays connected for some seconds.
     gamma.pause();
     alpha.write(vec![set("a", "1"), set("b", "1")]).await.unwrap();
@@ -269,8 +266,8 @@ async fn trace_follows_a_write_and_diff_lists_missing_keys() {
     let diff = alpha.client.diff("gamma").await.unwrap();
     let keys: Vec<(&str, u64)> = diff.keys.iter().map(|key| (key.key.as_str(), key.writes)).collect();
     assert_eq!((diff.they_lack, keys, diff.beyond_log), (3, vec![("a", 2), ("b", 1)], 0));
-    let output = env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(1);
-    assert!(output.out.contains("gamma may lack 3 writes"), "{output:?}");
+    let output = env.cli(["-n", "alpha", "explain", "gamma"]).await.exits(0);
+    assert!(output.out.contains("gamma may be missing 3 writes"), "{output:?}");
     let output = env.cli(["-n", "alpha", "trace", "a"]).await.exits(1);
     assert!(output.out.contains("gamma") && output.out.contains("does not answer"), "{output:?}");
     gamma.resume();
@@ -285,8 +282,9 @@ async fn down_member_is_evicted_by_name() {
     gamma.kill_9();
     alpha.wait_for_state("gamma", MemberState::Down).await;
     beta.wait_for_state("gamma", MemberState::Down).await;
-    let diff = env.cli(["-n", "alpha", "diff", "gamma"]).await.exits(4);
-    assert!(diff.err.contains("gamma is down and not connected"), "{diff:?}");
+    let refused = alpha.client.diff("gamma").await.unwrap_err();
+    assert!(refused.message.contains("gamma is down and not connected"), "{refused:?}");
+    assert!(env.run("-n alpha explain gamma --json").await.exits(0).json()["sync"].is_null());
     alpha.write(vec![set("while", "it is away")]).await.unwrap();
     env.run("-n alpha evict gamma --yes").await.exits(0);
     for daemon in [&alpha, &beta] {

@@ -111,7 +111,7 @@ async fn paths_that_are_not_utf8_are_refused_and_never_panic() {
     fs::create_dir(&latin1).unwrap();
     symlink(&latin1, env.data_dir("link")).unwrap();
     env.run("up --data link").await.exits(2).assert_stderr("UTF-8");
-    for line in ["doctor --json --data", "check --json --data"] {
+    for line in ["doctor --json --data", "doctor --store --json --data"] {
         env.cli(with(line)).await.exits(2).assert_stderr("UTF-8");
     }
     let mut up = env.chinwag();

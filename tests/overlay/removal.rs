@@ -34,7 +34,7 @@ async fn leave_hands_over_records_and_erases_the_key() {
     assert_eq!(old.wait_exit().await.code(), Some(0));
     wait_for_removal("old", RemovalReason::Left, &new).await;
     assert_eq!(new.get("k").await, Ok(register("v")));
-    env.run(&format!("-n new dht cat {} -O copy", hash.trim())).await.exits(0);
+    env.run(&format!("-n new dht cat {} -o copy", hash.trim())).await.exits(0);
     assert!(std::fs::read(env.path().join("copy")).unwrap() == photos);
     env.run("-n new set k w --wait all").await.exits(0);
     assert!(env.run("-n new members --all").await.exits(0).out.contains("left"));

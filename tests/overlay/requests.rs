@@ -76,14 +76,14 @@ async fn invalid_writes_are_refused_with_a_reason() {
     output.assert_stderr("a key has at most 512 bytes, this one has 513");
     let output = env.cli(["set", "k", &"v".repeat(65_537)]).await.exits(4);
     output.assert_stderr("a value has at most 65536 bytes, this one has 65537");
-    env.cli(["add", "s", &"e".repeat(4_097)]).await.exits(4).assert_stderr("4096");
+    env.cli(["sadd", "s", &"e".repeat(4_097)]).await.exits(4).assert_stderr("4096");
     env.cli(["set", "", "v"]).await.exits(2).assert_stderr("a key needs at least one character");
     env.run("incr name").await.exits(4).assert_stderr("name").assert_stderr("register");
     env.run("set n 7").await.exits(4).assert_stderr("counter");
-    env.run("add n x").await.exits(4).assert_stderr("counter");
+    env.run("sadd n x").await.exits(4).assert_stderr("counter");
     env.run("incr n 9223372036854775808").await.exits(2);
     env.run("incr n x").await.exits(2);
-    env.run("rm nowhere x").await.exits(1).assert_stderr("no such key: nowhere");
+    env.run("srem nowhere x").await.exits(1).assert_stderr("no such key: nowhere");
     env.run("del nmae")
         .await
         .exits(1)

@@ -21,8 +21,8 @@ async fn batch_is_atomic() {
     alpha.write(vec![set("title", "draft"), incr("n", 1)]).await.unwrap();
     let good = r#"
         {"op":"set","key":"title","value":"final"}
-        {"op":"add","key":"tags","elements":["red","green"]}
-        {"op":"rm","key":"tags","elements":["red"]}
+        {"op":"sadd","key":"tags","elements":["red","green"]}
+        {"op":"srem","key":"tags","elements":["red"]}
         {"op":"incr","key":"n","by":4}
     "#;
     write_file(&env, "good", good);
@@ -41,13 +41,13 @@ async fn batch_is_atomic() {
     assert_transcript(
         &env,
         r#"
-        $ chinwag batch bad
+        $ chinwag data batch bad
         ! error: line 8: `title` is a register, not a counter
         !   `chinwag set` makes a register, `chinwag incr` a counter
         !   nothing of the batch is written
         !   try: use another key for the counter
         ? 4
-        $ chinwag batch gone
+        $ chinwag data batch gone
         ! error: line 2: no such key: tilte
         !   nothing of the batch is written
         !   try: chinwag get title
@@ -55,7 +55,7 @@ async fn batch_is_atomic() {
         $ chinwag keys
         n
         title
-        $ chinwag batch good
+        $ chinwag data batch good
         title = "final"
         tags + "red" "green" · 2 added, 2 elements
         tags - "red" · 1 removed, 1 element
@@ -90,7 +90,7 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         !   its version is [..]
         !   try: chinwag get lock --siblings
         ? 6
-        $ chinwag batch both
+        $ chinwag data batch both
         ! error: line 2: the condition on lock does not hold
         !   it is "ada"
         !   its version is [..]
@@ -120,8 +120,8 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         ? 6
         $ chinwag set lock bob --if value=ada
         lock = "bob" · on 1 of 1 member after [..]
-        $ chinwag batch none
-        ! error: line 1: `add` and `rm` need at least one element
+        $ chinwag data batch none
+        ! error: line 1: `sadd` and `srem` need at least one element
         !   nothing of the batch is written
         ? 2
         "#,
@@ -218,36 +218,36 @@ async fn export_and_import_preserve_all_values() {
         let ops = (0..30).map(|m| set(format!("many/{n:02}/{m:02}"), &"v".repeat(300))).collect();
         alpha.write(ops).await.unwrap();
     }
-    let all = exported_lines(&env, "export").await;
+    let all = exported_lines(&env, "data export").await;
     let keys = alpha.client.keys(&KeysQuery::default()).await.unwrap();
     assert_eq!(all.len(), keys.keys.len(), "each key once: {}", all.len());
     assert!(keys.keys.iter().zip(&all).all(|(row, line)| row.key == line["key"]), "sorted");
-    assert_eq!(exported_lines(&env, "export many/19/").await.len(), 30);
-    assert_eq!(exported_lines(&env, "export many/19/*").await.len(), 30);
-    env.run("export none").await.exits(1).assert_stderr("0 keys exported");
+    assert_eq!(exported_lines(&env, "data export many/19/").await.len(), 30);
+    assert_eq!(exported_lines(&env, "data export many/19/*").await.len(), 30);
+    env.run("data export none").await.exits(1).assert_stderr("0 keys exported");
 
     let file = env.path().join("all");
-    std::fs::write(&file, env.run("export").await.out).unwrap();
+    std::fs::write(&file, env.run("data export").await.out).unwrap();
     let fresh = TestEnv::new();
     let beta = fresh.start("beta").await;
     let file = file.to_str().unwrap();
-    let output = fresh.cli(["import", file, "--wait", "1"]).await.exits(0);
+    let output = fresh.cli(["data", "import", file, "--wait", "1"]).await.exits(0);
     assert!(
         output.out.starts_with(&format!("{} keys imported · on 1 of 1 member", all.len())),
         "{}",
         output.out
     );
-    assert_eq!(exported_lines(&fresh, "export").await, all);
+    assert_eq!(exported_lines(&fresh, "data export").await, all);
     assert_eq!(beta.get("below").await, alpha.get("below").await);
     assert_eq!(beta.get("large/set").await, alpha.get("large/set").await);
 
     // A second import fails, because the keys exist.
-    let again = fresh.cli(["import", file]).await.exits(6);
+    let again = fresh.cli(["data", "import", file]).await.exits(6);
     again
         .assert_stderr("line 1: ")
         .assert_stderr("exists already")
         .assert_stderr("nothing of lines 1 to ")
-        .assert_stderr("try: chinwag import --existing skip");
+        .assert_stderr("try: chinwag data import --existing skip");
     beta.write(vec![
         set("text", "other"),
         WriteOp::Del { key: "zero".into(), kind: None },
@@ -255,17 +255,18 @@ async fn export_and_import_preserve_all_values() {
     ])
     .await
     .unwrap();
-    let skip = fresh.cli(["import", file, "--existing", "skip", "--json"]).await.exits(0).json();
+    let skip = fresh.cli(["data", "import", file, "--existing", "skip", "--json"]).await.exits(0).json();
     assert_eq!((&skip["imported"], &skip["kept"]), (&1.into(), &(all.len() - 1).into()), "{skip}");
-    let changed = exported_lines(&fresh, "export").await;
+    let changed = exported_lines(&fresh, "data export").await;
     assert_eq!(changed.iter().filter(|line| !all.contains(line)).count(), 2);
     beta.write(vec![WriteOp::Del { key: "zero".into(), kind: None }, add("zero", &["a set now"])])
         .await
         .unwrap();
     beta.write(vec![incr("below", 3), add("large/set", &["more"])]).await.unwrap();
-    let overwrite = fresh.cli(["import", file, "--existing", "overwrite", "--json"]).await.exits(0).json();
+    let overwrite =
+        fresh.cli(["data", "import", file, "--existing", "overwrite", "--json"]).await.exits(0).json();
     assert_eq!((&overwrite["imported"], &overwrite["overwritten"]), (&all.len().into(), &all.len().into()));
-    let now = exported_lines(&fresh, "export").await;
+    let now = exported_lines(&fresh, "data export").await;
     assert_eq!(now.iter().filter(|line| !all.contains(line)).count(), 1, "what is not in the file stays");
     assert_eq!(now.len(), all.len() + 1);
 }
@@ -296,18 +297,18 @@ async fn importing_a_field_keeps_the_other_fields() {
     assert_transcript(
         &env,
         r#"
-        $ chinwag import map
+        $ chinwag data import map
         1 key imported · on 1 of 1 member after [..]
-        $ chinwag import value
+        $ chinwag data import value
         ! error: line 1: m[a] exists already
         !   it is "1"
-        !   try: chinwag import --existing skip    or: chinwag import --existing overwrite
+        !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
         ? 6
-        $ chinwag import value --existing overwrite
+        $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
-        $ chinwag import map --existing skip
+        $ chinwag data import map --existing skip
         0 keys imported · 1 kept
-        $ chinwag import other --existing overwrite
+        $ chinwag data import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag get m
         FIELD  TYPE      VALUE
@@ -315,7 +316,7 @@ async fn importing_a_field_keeps_the_other_fields() {
         b      counter   2
         n / y  counter   3
         raw    register  "x"
-        $ chinwag import within --existing overwrite
+        $ chinwag data import within --existing overwrite
         ! error: line 1: `r` is a register, not a map
         !   `chinwag set` makes a register, `--field` a map
         !   try: use another key for the map
@@ -324,13 +325,13 @@ async fn importing_a_field_keeps_the_other_fields() {
         ! error: m[b] is a counter, which has no raw bytes
         !   try: chinwag get m --field b
         ? 4
-        $ chinwag import large0
+        $ chinwag data import large0
         1 key imported · on 1 of 1 member after [..]
-        $ chinwag import large1
+        $ chinwag data import large1
         1 key imported · on 1 of 1 member after [..]
-        $ chinwag import large2
+        $ chinwag data import large2
         1 key imported · on 1 of 1 member after [..]
-        $ chinwag import small --existing overwrite
+        $ chinwag data import small --existing overwrite
         3 keys imported (3 overwritten) · on 1 of 1 member after [..]
         $ chinwag get large2
         on
@@ -369,56 +370,56 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
     assert_transcript(
         &env,
         r#"
-        $ chinwag import torn
+        $ chinwag data import torn
         ! error: line 3: this is not a line of an export
         !   [..]
         ? 2
-        $ chinwag import foreign
+        $ chinwag data import foreign
         ! error: line 3: this is not a line of an export
         !   it is chinwag.keys/1, and chinwag.cell/1 was expected
         ? 2
-        $ chinwag import kind
+        $ chinwag data import kind
         ! error: line 3: this is not a line of an export
         !   unknown variant [..]
         ? 2
-        $ chinwag import base64
+        $ chinwag data import base64
         ! error: line 3: this is not a line of an export
         !   [..]
         ? 2
-        $ chinwag import key
+        $ chinwag data import key
         ! error: line 3: a key needs at least one character
         !   nothing of lines 1 to 3 is written
         ? 2
-        $ chinwag import long
+        $ chinwag data import long
         ! error: line 2: a value has at most 65536 bytes, this one has 65537
         !   nothing of lines 1 to 2 is written
         !   try: chinwag dht add FILE
         ? 4
-        $ chinwag import element
+        $ chinwag data import element
         ! error: line 2: an element of a set has at most 4096 bytes, this one for `b` has 4097
         !   nothing of lines 1 to 2 is written
         ? 4
-        $ chinwag import nowhere
+        $ chinwag data import nowhere
         ! error: cannot read nowhere
         !   [..]
         ? 2
         $ chinwag keys
-        $ chinwag import empty
+        $ chinwag data import empty
         0 keys imported
-        $ chinwag import twice
+        $ chinwag data import twice
         ! error: line 3: a exists already
         !   it is "1"
         !   1 key before this line is written
-        !   try: chinwag import --existing skip    or: chinwag import --existing overwrite
+        !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
         ? 6
-        $ chinwag import set
+        $ chinwag data import set
         ! error: line 1: a exists already
         !   it is "1"
-        !   try: chinwag import --existing skip    or: chinwag import --existing overwrite
+        !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
         ? 6
-        $ chinwag import set --existing overwrite
+        $ chinwag data import set --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
-        $ chinwag export
+        $ chinwag data export
         {"schema":"chinwag.cell/1","key":"a","kind":"set","elements":["x"],"version":"[..]","lines":1,"checksum":"[..]"}
         ! 1 key exported
         "#,
@@ -448,7 +449,7 @@ async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
     let token = daemons[0].write(vec![set("session/last", "x")]).await.unwrap().token.0;
     let output = env.run(&format!("-n gamma keys session/l* --after {token} --after {}", tokens[7])).await;
     assert_eq!(output.exits(0).out, "session/last\n");
-    let output = env.run(&format!("-n gamma export session/last --after {token}")).await.exits(0);
+    let output = env.run(&format!("-n gamma data export session/last --after {token}")).await.exits(0);
     assert!(output.out.contains(r#""value":"x""#), "{output:?}");
 }
 
@@ -459,8 +460,8 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     let token = alpha.write_everywhere(vec![set("a", "1")]).await.token.0;
     for bad in ["hello", "", "00ff", &token[..token.len() - 2], &format!("{token}00"), &format!("{token},x")]
     {
-        for line in [["get", "a"], ["keys", "a"], ["export", "a"]] {
-            let output = env.cli(["-n", "alpha", line[0], line[1], "--after", bad]).await.exits(2);
+        for line in [["get", "a"].as_slice(), &["keys", "a"], &["data", "export", "a"]] {
+            let output = env.cli([&["-n", "alpha"], line, &["--after", bad]].concat()).await.exits(2);
             output.assert_stderr("invalid write token");
         }
     }
@@ -644,7 +645,7 @@ async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
     let files: Vec<_> = std::fs::read_dir(&beta.data).unwrap().flatten().filter(is_ours).collect();
     assert_eq!(files.len(), 1);
     let path = files[0].path();
-    let output = env.run(&format!("-n alpha import {}", path.display())).await;
+    let output = env.run(&format!("-n alpha data import {}", path.display())).await;
     assert!(output.exits(0).out.starts_with("20 keys imported"));
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.client.cell("k07", &CellQuery::default()).await.unwrap().content, register("7"));

@@ -10,9 +10,8 @@ async fn standalone_text_output_matches_its_transcript() {
     assert_transcript(
         &env,
         r#"
-        $ chinwag version
-        chinwag  0.1.0, protocol 4
-        chinwagd 0.1.0, protocol 4
+        $ chinwag -V
+        chinwag 0.1.0
         $ chinwag keys
 
         $ chinwag set greeting hello
@@ -37,13 +36,13 @@ async fn standalone_text_output_matches_its_transcript() {
         $ chinwag get visits
         40
 
-        $ chinwag add hosts a b c
+        $ chinwag sadd hosts a b c
         hosts + "a" "b" "c" · 3 added, 3 elements · on 1 of 1 member after [..]
-        $ chinwag add hosts c d
+        $ chinwag sadd hosts c d
         hosts + "c" "d" · 1 added, 4 elements · on 1 of 1 member after [..]
-        $ chinwag rm hosts a
+        $ chinwag srem hosts a
         hosts - "a" · 1 removed, 3 elements · on 1 of 1 member after [..]
-        $ chinwag rm hosts zz
+        $ chinwag srem hosts zz
         ! error: `hosts` has no element "zz"
         ? 1
         $ chinwag get hosts
@@ -81,8 +80,8 @@ async fn standalone_text_output_matches_its_transcript() {
         ? 1
 
         $ chinwag members
-        NAME     STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS
-        alpha *  alive  –    1    –      –       0  [..]      –
+        NAME     STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT
+        alpha *  alive          –       0  –        –    –
         $ chinwag status
         alpha    healthy · up [..] · no overlay · chinwagd 0.1.0, protocol 4
         members  1 alive · 0 suspect · 0 down
@@ -102,9 +101,6 @@ async fn standalone_json_output_matches_its_transcript() {
     assert_transcript(
         &env,
         r#"
-        $ chinwag --json version
-        {"schema":"chinwag.versions/1","version":"0.1.0","protocol":4,"protocol_min":4,"daemon":{"version":"0.1.0","protocol":4,"protocol_min":4}}
-
         $ chinwag --json set greeting hello
         {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"set","key":"greeting","value":"hello"}]}
         $ chinwag --json get greeting
@@ -119,10 +115,10 @@ async fn standalone_json_output_matches_its_transcript() {
         {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"incr","key":"visits","by":5,"count":5}]}
         $ chinwag --json get visits
         {"schema":"chinwag.cell/1","key":"visits","kind":"counter","count":5,"version":"[..]"}
-        $ chinwag --json add hosts a b
-        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"add","key":"hosts","added":2,"size":2}]}
-        $ chinwag --json rm hosts a
-        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"rm","key":"hosts","removed":1,"size":1}]}
+        $ chinwag --json sadd hosts a b
+        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"sadd","key":"hosts","added":2,"size":2}]}
+        $ chinwag --json srem hosts a
+        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"srem","key":"hosts","removed":1,"size":1}]}
         $ chinwag --json get hosts
         {"schema":"chinwag.cell/1","key":"hosts","kind":"set","elements":["b"],"version":"[..]"}
         $ chinwag --json keys
@@ -134,11 +130,11 @@ async fn standalone_json_output_matches_its_transcript() {
         ! {"schema":"chinwag.error/1","kind":"no_such_key","message":"no such key: greeting","because":[],"try":["chinwag keys"],"exit":1}
         ? 1
         $ chinwag --json incr hosts
-        ! {"schema":"chinwag.error/1","kind":"wrong_kind","message":"`hosts` is a set, not a counter","because":["`chinwag add` makes a set, `chinwag incr` a counter"],"try":["use another key for the counter"],"exit":4}
+        ! {"schema":"chinwag.error/1","kind":"wrong_kind","message":"`hosts` is a set, not a counter","because":["`chinwag sadd` makes a set, `chinwag incr` a counter"],"try":["use another key for the counter"],"exit":4}
         ? 4
 
         $ chinwag --json members
-        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
+        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..],"grants":[{"name":"alpha",[..],"role":"admin",[..]}]}
         $ chinwag --json status
         {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite
@@ -184,12 +180,12 @@ async fn three_member_output_matches_its_transcript() {
         gossip   [..]queue 0/8192
         address  /ip4/127.0.0.1/tcp/[..]  /ip4/127.0.0.1/udp/[..]/quic-v1
         $ chinwag -n beta members
-        NAME    STATE    φ  INC    RTT   HEARD  BEHIND  DIGEST    ADDRESS
-        beta *  alive    –  [..]     –      –        0  [..]      127.0.0.1:[..]
-        alpha   alive [..] 127.0.0.1:[..]
-        gamma   alive [..] 127.0.0.1:[..]
+        NAME    STATE  LAST SEEN  BEHIND  ADDRESS [..] φ [..] RTT  ROLE
+        beta *  alive          –       0  127.0.0.1:[..] member
+        alpha   alive [..] 127.0.0.1:[..] admin
+        gamma   alive [..] 127.0.0.1:[..] member
         $ chinwag -n beta --json members
-        {"schema":"chinwag.members/1","members":[{"name":"beta",[..]},{"name":"alpha",[..],"self":false,"state":"alive","phi":[..],"incarnation":[..],"generation":"[..]","rtt_ms":[..],"heard_ms":[..],"behind":[..],"digest":"[..]","via":"direct","addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"],"rto_ms":[..],"stall_ms":[..],"suspected_by":[],"down_in_ms":null},{"name":"gamma",[..]}],"probe_loss":[..]}
+        {"schema":"chinwag.members/1","members":[{"name":"beta",[..]},{"name":"alpha",[..],"self":false,"state":"alive","phi":[..],"incarnation":[..],"generation":"[..]","rtt_ms":[..],"heard_ms":[..],"behind":[..],"digest":"[..]","via":"direct","addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"],"rto_ms":[..],"stall_ms":[..],"suspected_by":[],"down_in_ms":null},{"name":"gamma",[..]}],"probe_loss":[..],"grants":[{"name":"alpha",[..],"role":"admin",[..]}]}
         $ chinwag -n alpha invite
         chinwag join cw2home-[..]
         ! Good for one use within 10m00s, as member. Type this on the other machine:
@@ -197,7 +193,7 @@ async fn three_member_output_matches_its_transcript() {
         $ chinwag -n gamma invite
         ! error: this node's role in home is member
         !   only an admin can invite
-        !   try: run `chinwag invite` on an admin's machine: chinwag grants
+        !   try: run `chinwag invite` on an admin's machine: chinwag members
         ? 4
         $ chinwag -n gamma leave
         ✓ gamma has left and ended after [..]

@@ -165,6 +165,6 @@ pub(super) fn parse<T: Schema + DeserializeOwned>(body: &[u8]) -> Result<T, Fail
     from_json(body).map_err(|why| {
         Failure::new(Kind::Incompatible, "the reply has another type than expected")
             .because(why)
-            .hint("chinwag version    compares this program with the daemon")
+            .hint("chinwag restart    if the daemon is older than this program")
     })
 }

@@ -1,40 +1,74 @@
-//! Hints for commands and flags that have another name in other tools.
+//! Hints for commands and flags that have another name in other tools. They are not aliases: each command has one name.
 
-use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Subcommand names of other tools, each with the chinwag command to suggest. A name that also takes the same arguments is an
-/// alias in [`Command`](crate::args::Command) instead.
-const SUBCOMMANDS: [(&[&str], &str); 19] = [
-    (&["remove", "unset", "erase", "drop"], "chinwag del KEY, or chinwag rm KEY ELEMENT for a set"),
-    (&["ps", "info", "whoami", "show"], "chinwag status"),
+/// Words that people guess, each with what to try instead.
+type Guesses = [(&'static [&'static str], &'static str)];
+
+const COMMANDS: &Guesses = &[
     (&["start", "run", "serve"], "chinwag up"),
-    (&["events", "journal"], "chinwag logs -f"),
-    (&["settings"], "chinwag config show"),
-    (&["create", "new", "found"], "chinwag init NAME"),
-    (&["connect", "pair", "link"], "chinwag join TOKEN"),
+    (&["stop", "shutdown", "quit", "kill"], "chinwag down"),
+    (&["settings", "configure"], "chinwag config show"),
+    (&["root"], "chinwag config root-code"),
+    (&["create", "new"], "chinwag init NAME"),
     (&["token", "share"], "chinwag invite"),
-    (&["kick", "ban", "revoke", "block"], "chinwag evict MEMBER"),
+    (&["connect", "pair", "link", "login"], "chinwag join TOKEN"),
+    (&["disconnect", "logout"], "chinwag leave"),
     (&["promote", "admin"], "chinwag grant MEMBER --role admin"),
-    (&["subscribe", "follow", "tail"], "chinwag watch"),
-    (&["dump", "backup", "save"], "chinwag export > FILE"),
-    (&["load"], "chinwag import FILE"),
-    (&["push", "append", "insert"], "chinwag add KEY ELEMENT"),
+    (&["kick", "ban", "revoke", "block"], "chinwag evict MEMBER"),
+    (&["ps", "info", "whoami", "show", "health"], "chinwag status"),
+    (&["peers", "nodes", "member", "roles", "grants"], "chinwag members"),
+    (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
+    (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
+    (&["diff", "why"], "chinwag explain MEMBER"),
+    (&["check", "verify", "fsck"], "chinwag doctor    or: chinwag doctor --store"),
+    (&["ping", "reach", "netcheck", "test"], "chinwag doctor --reach"),
+    (&["read", "smembers", "hget"], "chinwag get KEY"),
+    (&["put", "write", "hset"], "chinwag set KEY VALUE"),
+    (&["enable"], "chinwag set KEY on --flag"),
+    (&["disable"], "chinwag set KEY off --flag"),
+    (
+        &["rm", "remove", "delete", "unset", "erase", "drop"],
+        "chinwag del KEY    or: chinwag srem KEY ELEMENT",
+    ),
     (&["inc", "increment", "count", "counter"], "chinwag incr KEY"),
     (&["decr", "dec", "decrement"], "chinwag incr KEY -1"),
+    (&["add", "push", "append", "insert"], "chinwag sadd KEY ELEMENT"),
+    (&["ls", "list", "scan"], "chinwag keys    or: chinwag members"),
+    (&["subscribe", "follow", "tail"], "chinwag watch"),
     (&["upload", "send"], "chinwag dht add FILE"),
     (&["download", "cat", "fetch"], "chinwag dht cat HASH"),
-    (&["test", "ping"], "chinwag reach, or chinwag doctor"),
+    (&["export", "dump", "backup", "save"], "chinwag data export > FILE"),
+    (&["import", "load"], "chinwag data import FILE"),
+    (&["batch", "txn"], "chinwag data batch FILE"),
+    (&["snapshot", "snapshots"], "chinwag data snapshots"),
+    (&["restore", "undo", "rollback"], "chinwag data restore SNAPSHOT PATTERN --dry-run"),
+    (&["compact", "gc", "vacuum", "defrag"], "chinwag data compact"),
+    (&["completion"], "chinwag completions SHELL"),
+    (&["version"], "chinwag -V    or: chinwag status"),
 ];
 
-/// Adds a hint to a usage error, if one is known.
+const DHT_COMMANDS: &Guesses = &[
+    (&["set", "write"], "chinwag dht put KEY VALUE"),
+    (&["rm", "remove", "delete"], "chinwag dht del KEY"),
+    (&["keys", "list"], "chinwag dht ls"),
+];
+
+const DATA_COMMANDS: &Guesses = &[
+    (&["dump", "backup", "save"], "chinwag data export > FILE"),
+    (&["load"], "chinwag data import FILE"),
+    (&["check", "verify"], "chinwag doctor --store"),
+];
+
+/// The guesses for each parent command, which is recognized by this text in its usage line. The first match applies.
+const GUESSES: [(&str, &Guesses); 3] = [(" dht ", DHT_COMMANDS), (" data ", DATA_COMMANDS), ("", COMMANDS)];
+
+/// Replaces a usage error by one with a hint, if a hint is known.
 pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
-    if let Some(hint) = hint_for_usage_error(&error) {
-        // clap's own suggestion of a similar name would distract from the hint.
-        error.remove(ContextKind::SuggestedSubcommand);
-        let hint = ContextValue::StyledStrs(vec![StyledStr::from(hint)]);
-        error.insert(ContextKind::Suggested, hint);
-    } else if let Some(nearest) = nearest_suggested_commands(&error) {
+    if let Some((message, hint)) = hint_for_usage_error(&error) {
+        return clap::Error::raw(error.kind(), format!("{message}\n  try: {hint}\n"));
+    }
+    if let Some(nearest) = nearest_suggested_commands(&error) {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(nearest));
     }
     error
@@ -52,22 +86,27 @@ fn nearest_suggested_commands(error: &clap::Error) -> Option<Vec<String>> {
     Some(similar.iter().filter(|name| errors(name) == fewest).cloned().collect())
 }
 
-fn hint_for_usage_error(error: &clap::Error) -> Option<&'static str> {
+/// Returns the error's message, and what to try.
+fn hint_for_usage_error(error: &clap::Error) -> Option<(String, &'static str)> {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.clone()),
         Some(ContextValue::StyledStr(text)) => Some(text.to_string()),
         _ => None,
     };
+    let usage = text(ContextKind::Usage)?;
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let typed = text(ContextKind::InvalidSubcommand)?;
-            SUBCOMMANDS.iter().find(|(names, _)| names.contains(&typed.as_str())).map(|(_, hint)| *hint)
+            let (_, guesses) = GUESSES.iter().find(|(parent, _)| usage.contains(parent))?;
+            let (_, hint) = guesses.iter().find(|(names, _)| names.contains(&typed.as_str()))?;
+            Some((format!("unknown command `{typed}`"), hint))
         }
-        ErrorKind::MissingRequiredArgument if text(ContextKind::Usage)?.contains("chinwag rm ") => {
-            Some("rm removes elements of a set; a whole key: chinwag del KEY")
-        }
+        ErrorKind::MissingRequiredArgument if usage.contains(" srem ") => Some((
+            "`srem` needs a key and the elements to remove from its set".into(),
+            "chinwag srem KEY ELEMENT    or: chinwag del KEY",
+        )),
         ErrorKind::UnknownArgument if text(ContextKind::InvalidArg)? == "--watch" => {
-            Some("watch -n 1 chinwag members; changes of keys: chinwag watch")
+            Some(("unknown option `--watch`".into(), "chinwag top    or: chinwag watch"))
         }
         _ => None,
     }
@@ -79,56 +118,34 @@ mod tests {
     use crate::args::Cli;
 
     fn error_text(line: &str) -> String {
-        let error = Cli::command_with_grouped_help().try_get_matches_from(line.split(' ')).unwrap_err();
+        let error =
+            Cli::command_with_grouped_help().try_get_matches_from(line.split_whitespace()).unwrap_err();
+        let error = with_hint(error);
         assert_eq!(error.exit_code(), 2, "{line}");
-        with_hint(error).to_string()
+        error.to_string()
     }
 
     #[test]
-    fn an_unknown_subcommand_suggests_the_equivalent_chinwag_command() {
+    fn every_guess_fails_with_its_hint() {
+        for (parent, guesses) in GUESSES {
+            for (names, hint) in guesses {
+                for name in *names {
+                    let error = error_text(&format!("chinwag {parent} {name} greeting"));
+                    assert_eq!(error, format!("error: unknown command `{name}`\n  try: {hint}\n"));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn other_usage_errors_have_a_hint_or_the_nearest_name() {
         for (line, hint) in [
-            ("chinwag events", "tip: chinwag logs -f"),
-            ("chinwag ps", "tip: chinwag status"),
-            ("chinwag remove greeting", "tip: chinwag del KEY"),
-            ("chinwag rm greeting", "a whole key: chinwag del KEY"),
-            ("chinwag members --watch", "tip: watch -n 1 chinwag members"),
+            ("chinwag srem greeting", "or: chinwag del KEY"),
+            ("chinwag members --watch", "try: chinwag top"),
+            ("chinwag stauts", "'status'"),
+            ("chinwag data exprot", "'export'"),
         ] {
             assert!(error_text(line).contains(hint), "{}", error_text(line));
         }
-        assert!(error_text("chinwag stauts").contains("'status'"), "clap's own suggestion stays");
-        let list = error_text("chinwag lst");
-        assert!(list.contains("'ls'") && list.contains("'list'") && !list.contains("'stop'"), "{list}");
-    }
-
-    #[test]
-    fn subcommand_hints_cover_only_unknown_names_and_suggest_existing_commands() {
-        let command = Cli::command_with_grouped_help();
-        for (names, hint) in SUBCOMMANDS {
-            for name in names {
-                assert!(command.find_subcommand(name).is_none(), "{name} has become a command");
-            }
-            if let Some(suggested) = hint.strip_prefix("chinwag ") {
-                let name = suggested.split([' ', ',']).next().unwrap();
-                assert!(command.find_subcommand(name).is_some(), "{hint}");
-            }
-        }
-    }
-
-    #[test]
-    fn subcommand_aliases_from_other_tools_parse() {
-        for line in [
-            "chinwag ls",
-            "chinwag list app/*",
-            "chinwag put k v",
-            "chinwag write k v",
-            "chinwag read k",
-            "chinwag delete k",
-            "chinwag peers",
-        ] {
-            assert!(Cli::command_with_grouped_help().try_get_matches_from(line.split(' ')).is_ok(), "{line}");
-        }
-        let help =
-            Cli::command_with_grouped_help().try_get_matches_from(["chinwag", "help", "get"]).unwrap_err();
-        assert_eq!((help.exit_code(), help.kind()), (0, ErrorKind::DisplayHelp));
     }
 }

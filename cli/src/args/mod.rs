@@ -9,7 +9,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 /// Ask a chinwag daemon, or run one.
 ///
-/// Commands ask the daemon of this machine; -n and -o choose among several. Exit codes: 0 yes, 1 no or --wait not met,
+/// Commands ask the daemon of this machine; -n and --overlay choose among several. Exit codes: 0 yes, 1 no or --wait not met,
 /// 2 usage, 3 no daemon reachable, 4 refused, 5 timeout, 6 a condition that does not hold, 7 not found
 /// while members are offline, 70 a bug, 130 interrupted.
 #[derive(Debug, Parser)]
@@ -33,44 +33,27 @@ pub(crate) enum Command {
     Invite(commands::invite::InviteArgs),
     Join(commands::join::JoinArgs),
     Leave(commands::leave::LeaveArgs),
-    Evict(commands::evict::EvictArgs),
     Grant(commands::grant::GrantArgs),
-    Grants(commands::grants::GrantsArgs),
-    Top(commands::top::TopArgs),
+    Evict(commands::evict::EvictArgs),
     Status(commands::status::StatusArgs),
-    #[command(alias = "peers", alias = "nodes")]
     Members(commands::members::MembersArgs),
-    #[command(alias = "log")]
     Logs(commands::logs::LogsArgs),
+    Top(commands::top::TopArgs),
+    Web(commands::web::WebArgs),
     Wait(commands::wait::WaitArgs),
     Explain(commands::explain::ExplainArgs),
-    Reach(commands::reach::ReachArgs),
-    Web(commands::web::WebArgs),
+    Trace(commands::trace::TraceArgs),
     Doctor(commands::doctor::DoctorArgs),
-    Diff(commands::diff::DiffArgs),
-    Check(commands::check::CheckArgs),
-    Compact(commands::compact::CompactArgs),
-    #[command(alias = "put", alias = "write")]
-    Set(commands::set::SetArgs),
-    #[command(alias = "read")]
     Get(commands::get::GetArgs),
-    #[command(alias = "delete")]
+    Set(commands::set::SetArgs),
     Del(commands::del::DelArgs),
     Incr(commands::incr::IncrArgs),
-    Add(commands::add::AddArgs),
-    Rm(commands::rm::RmArgs),
-    Enable(commands::enable::EnableArgs),
-    Disable(commands::disable::DisableArgs),
-    Batch(commands::batch::BatchArgs),
-    #[command(alias = "ls", alias = "list")]
+    Sadd(commands::sadd::SaddArgs),
+    Srem(commands::srem::SremArgs),
     Keys(commands::keys::KeysArgs),
-    Export(commands::export::ExportArgs),
-    Import(commands::import::ImportArgs),
-    Snapshots(commands::snapshots::SnapshotsArgs),
-    Restore(commands::restore::RestoreArgs),
     Watch(commands::watch::WatchArgs),
-    Trace(commands::trace::TraceArgs),
     Dht(commands::dht::DhtArgs),
+    Data(commands::data::DataArgs),
     Completions(commands::completions::CompletionsArgs),
     /// Run a daemon in the foreground, like `chinwagd`
     // `up`, `lab` and autostart entries run it, so that a machine needs only this program.
@@ -78,40 +61,15 @@ pub(crate) enum Command {
     Daemon(Box<crate::daemon::DaemonArgs>),
     #[command(hide = true)]
     Man(commands::man::ManArgs),
-    Version(commands::version::VersionArgs),
 }
 
 /// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
-const GROUPS: [(&str, &[&str]); 6] = [
-    ("Run", &["up", "down", "restart", "config", "lab", "init", "invite", "join", "leave"]),
-    ("Members", &["evict", "grant", "grants"]),
-    (
-        "Inspect",
-        &["status", "members", "logs", "wait", "top", "explain", "reach", "diff", "web", "doctor", "check"],
-    ),
-    (
-        "State",
-        &[
-            "set",
-            "get",
-            "del",
-            "incr",
-            "add",
-            "rm",
-            "enable",
-            "disable",
-            "batch",
-            "keys",
-            "export",
-            "import",
-            "snapshots",
-            "restore",
-            "watch",
-            "trace",
-        ],
-    ),
-    ("DHT", &["dht"]),
-    ("Tools", &["compact", "completions", "version"]),
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Daemon", &["up", "down", "restart", "config", "lab"]),
+    ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
+    ("Observe", &["status", "members", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
+    ("Keys", &["get", "set", "del", "incr", "sadd", "srem", "keys", "watch"]),
+    ("More", &["dht", "data", "completions"]),
 ];
 
 impl Cli {
@@ -169,7 +127,7 @@ mod tests {
             assert!(sub.get_about().is_some(), "{}", sub.get_name());
         }
         let help = Cli::command_with_grouped_help().render_help().to_string();
-        assert!(help.contains("\nInspect:\n  status   "), "{help}");
+        assert!(help.contains("\nObserve:\n  status   "), "{help}");
         assert!(help.contains("--json"), "{help}");
     }
 
@@ -184,7 +142,7 @@ mod tests {
         assert_eq!(parse("chinwag lab 65").unwrap_err().exit_code(), 2);
         assert_eq!(parse("chinwag lab 0").unwrap_err().exit_code(), 2);
         assert_eq!(parse("chinwag set k v --wait some").unwrap_err().exit_code(), 2);
-        assert_eq!(parse("chinwag add k").unwrap_err().exit_code(), 2);
+        assert_eq!(parse("chinwag sadd k").unwrap_err().exit_code(), 2);
         for condition in ["hello", "version=9c1f", "="] {
             let error = parse(&format!("chinwag set k v --if {condition}")).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{condition}");
@@ -201,10 +159,10 @@ mod tests {
     #[test]
     fn the_overlay_flag_is_distinct_from_the_argument_of_init() {
         let overlay = |line: &str| parse(line).unwrap().global.overlay.map(|overlay| overlay.to_string());
-        assert_eq!(overlay("chinwag -o home status").as_deref(), Some("home"));
+        assert_eq!(overlay("chinwag --overlay home status").as_deref(), Some("home"));
         assert_eq!(overlay("chinwag status --overlay=home").as_deref(), Some("home"));
         assert_eq!(overlay("chinwag init home"), None);
-        assert_eq!(overlay("chinwag -o work init home").as_deref(), Some("work"));
+        assert_eq!(overlay("chinwag --overlay work init home").as_deref(), Some("work"));
     }
 
     #[test]

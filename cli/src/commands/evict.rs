@@ -14,7 +14,7 @@ use clap::builder::NonEmptyStringValueParser;
 /// For a machine that was stolen, or whose owner may no longer take part. All members close their connections to it, also those
 /// that learn of it later. It keeps the keys that it has, and its writes stay. All open invites end.
 ///
-/// An admin evicts all members but the admins that have its own rank or a higher one: see `chinwag grants`. The grants
+/// An admin evicts all members but the admins that have its own rank or a higher one: see `chinwag members -l`. The grants
 /// and evictions that an evicted admin has signed become invalid. Its invitees get new grants from this daemon, as
 /// members at most. An eviction can't be undone; the machine can only join anew.
 #[derive(Debug, clap::Args)]

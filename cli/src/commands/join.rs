@@ -27,7 +27,7 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Starts the daemon in the background, unless it is already running. On a member of the same overlay, an invite reconnects it to
 /// the others when all addresses have changed.
 ///
-/// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag import`.
+/// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag data import`.
 ///
 /// Keys that this daemon holds already are saved to a file first. `--merge` or `--leave-keys` decides about them; without
 /// either, `join` asks on a terminal and refuses elsewhere.
@@ -93,7 +93,7 @@ impl JoinArgs {
         context.out.done(&summary(&joined.reply, joined.was_member))?;
         if let Some(Unsent { keys, file }) = &joined.reply.unsent {
             let (keys, file) = (text::count(*keys, "key"), printable(file));
-            let import = context.out.localize_hint(&format!("chinwag import {file}"));
+            let import = context.out.localize_hint(&format!("chinwag data import {file}"));
             context.out.note(&format!(
                 "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \
                  review the file, and to write them again: {import}"

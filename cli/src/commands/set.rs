@@ -2,7 +2,7 @@ use super::write::{self, ExpiryArgs, IfArgs, TargetArgs, WaitArgs};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::input;
-use chinwag_api::{Exit, WriteOp};
+use chinwag_api::{Exit, Failure, Kind, Operation, WriteOp};
 
 /// Set a key to a value
 #[derive(Debug, clap::Args)]
@@ -12,6 +12,9 @@ pub(crate) struct SetArgs {
     /// The value; - reads it from standard input, byte for byte
     #[arg(allow_negative_numbers = true)]
     value: String,
+    /// Write a flag instead: VALUE is on or off. Off deletes the key, and on wins over a concurrent off
+    #[arg(long)]
+    flag: bool,
     #[command(flatten)]
     expiry: ExpiryArgs,
     #[command(flatten)]
@@ -22,8 +25,23 @@ pub(crate) struct SetArgs {
 
 impl SetArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let value = input::value(&self.value, &mut context.out)?;
-        let operation = self.expiry.apply(self.target.write(|key| WriteOp::Set { key, value }));
+        let operation = if self.flag {
+            flag_operation(self.target, &self.value, self.expiry)?
+        } else {
+            let value = input::value(&self.value, &mut context.out)?;
+            self.expiry.apply(self.target.write(|key| WriteOp::Set { key, value }))
+        };
         write::run_one(context, self.condition.apply(operation), &self.wait).await
+    }
+}
+
+fn flag_operation(target: TargetArgs, value: &str, expiry: ExpiryArgs) -> Result<Operation, Failure> {
+    match value {
+        "on" => Ok(expiry.apply(target.write(|key| WriteOp::Enable { key }))),
+        "off" if expiry.is_set() => Err(Failure::new(Kind::BadRequest, "a flag that is off cannot expire")
+            .because("off deletes the key, so --ttl and --ephemeral apply only to on")),
+        "off" => Ok(target.write(|key| WriteOp::Disable { key })),
+        _ => Err(Failure::new(Kind::BadRequest, "the value of a flag is on or off")
+            .hint("omit --flag to store any other value")),
     }
 }

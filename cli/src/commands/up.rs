@@ -93,12 +93,12 @@ impl UpArgs {
         Ok(Exit::Yes)
     }
 
-    /// Returns the error for `up` with `-o` or `--socket`, which only select running daemons. `wanted` is the value of `-o`.
+    /// Returns the error for `up` with `--overlay` or `--socket`, which only select running daemons. `wanted` is the value of `--overlay`.
     fn selector_error(&self, wanted: Option<&OverlayName>) -> Failure {
         let data = self.data.clone().or_else(|| daemon::default_dir().ok());
         let failure = Failure::new(
             Kind::BadRequest,
-            "`chinwag up` starts a daemon; -o and --socket choose a running one",
+            "`chinwag up` starts a daemon; --overlay and --socket choose a running one",
         );
         let name = wanted.map_or("OVERLAY", |name| name.as_str());
         match data.as_deref().and_then(daemon::overlay_of) {

@@ -87,6 +87,11 @@ pub(crate) struct ExpiryArgs {
 }
 
 impl ExpiryArgs {
+    /// Whether `--ttl` or `--ephemeral` was given.
+    pub(crate) fn is_set(&self) -> bool {
+        self.ttl.is_some() || self.ephemeral
+    }
+
     /// Adds the expiry of `--ttl` or `--ephemeral` to `operation`.
     pub(crate) fn apply(self, operation: Operation) -> Operation {
         Operation { ttl_ms: self.ttl.map(to_ms), ephemeral: self.ephemeral, ..operation }

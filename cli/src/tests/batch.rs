@@ -1,4 +1,4 @@
-//! Tests of `chinwag batch`.
+//! Tests of `chinwag data batch`.
 
 use super::*;
 
@@ -25,15 +25,15 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
     });
     let file = write_batch_file(&env, OPS);
     let out = "greeting = \"hello\"\nvisits = 9\n2 operations · on 2 of 3 members after 94 ms\n";
-    assert_eq!(env.chinwag(&["batch", &file, "--wait", "majority"]).await, output(0, out, ""));
+    assert_eq!(env.chinwag(&["data", "batch", &file, "--wait", "majority"]).await, output(0, out, ""));
     assert_eq!(
         env.fakes[0].requests()[0].body,
         r#"{"ops":[{"op":"set","key":"greeting","value":"hello"},{"op":"incr","key":"visits","by":2}],"wait":"majority"}"#
     );
-    let unmet = env.chinwag(&["batch", &file, "--wait", "all", "--timeout", "1"]).await;
+    let unmet = env.chinwag(&["data", "batch", &file, "--wait", "all", "--timeout", "1"]).await;
     assert_eq!((unmet.exit.as_str(), unmet.out.as_str()), ("1", out));
     assert!(unmet.err.starts_with("error: saved here, but on 2 of 3 members (cy down)"), "{}", unmet.err);
-    let json = env.chinwag(&["batch", &file, "--json"]).await;
+    let json = env.chinwag(&["data", "batch", &file, "--json"]).await;
     assert!(json.out.starts_with(r#"{"schema":"chinwag.write/1","token":"t""#), "{}", json.out);
     assert_eq!(json.out.lines().count(), 1);
 }
@@ -44,10 +44,10 @@ async fn a_failed_batch_names_the_failing_line() {
         FakeResponse::error(&Failure::new(Kind::WrongKind, "`visits` is a set, not a counter").at(1))
     });
     let refused = "error: line 3: `visits` is a set, not a counter\n  nothing of the batch is written\n";
-    assert_eq!(env.chinwag(&["batch", &write_batch_file(&env, OPS)]).await, output(4, "", refused));
+    assert_eq!(env.chinwag(&["data", "batch", &write_batch_file(&env, OPS)]).await, output(4, "", refused));
     assert_eq!(env.fakes[0].requests().len(), 1);
 
-    let result = async |text: &str| env.chinwag(&["batch", &write_batch_file(&env, text)]).await;
+    let result = async |text: &str| env.chinwag(&["data", "batch", &write_batch_file(&env, text)]).await;
     let bad = result(&format!("{OPS}{{\"op\":\"set\",\"key\":\"k\",\"valeu\":\"v\"}}\n")).await;
     let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing of the batch is written\n";
     assert_eq!(bad, output(2, "", why));
@@ -66,7 +66,7 @@ async fn a_failed_batch_names_the_failing_line() {
     let many = r#"{"op":"incr","key":"k","by":1}"#.to_owned() + "\n";
     let result = result(&many.repeat(1_025)).await;
     assert!(result.exit == "4" && result.err.contains("line 1025: the batch is too large"), "{result:?}");
-    let result = env.chinwag(&["batch", "/nowhere/ops"]).await;
+    let result = env.chinwag(&["data", "batch", "/nowhere/ops"]).await;
     assert!(result.exit == "2" && result.err.contains("cannot read /nowhere/ops"), "{result:?}");
     assert_eq!(env.fakes[0].requests().len(), 1, "what is known to be wrong is not asked for");
 }
@@ -84,7 +84,7 @@ async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let version = "9c1fa07e000000000000000000000000";
     env.chinwag(&["set", "lock", "ada", "--if", &format!("version={version}")]).await;
     let line = r#"{"op":"del","key":"lock","if":{"value":"ada"}}"#;
-    env.chinwag(&["batch", &write_batch_file(&env, line)]).await;
+    env.chinwag(&["data", "batch", &write_batch_file(&env, line)]).await;
     let asked: Vec<String> = env.fakes[0].requests().into_iter().map(|request| request.body).collect();
     let set = r#""op":"set","key":"lock","value":"ada","if""#;
     assert_eq!(asked[0], format!(r#"{{"ops":[{{{set}:"absent"}}]}}"#));

@@ -23,9 +23,9 @@ async fn a_put_prints_the_number_of_owners_that_stored_it() {
         bodies,
         [
             r#"{"key":"k","op":"set","value":"v","quorum":2}"#,
-            r#"{"key":"k","op":"add","value":"v","expires_ms":7200000}"#,
+            r#"{"key":"k","op":"sadd","value":"v","expires_ms":7200000}"#,
             r#"{"key":"k","op":"del"}"#,
-            r#"{"key":"k","op":"rm","value":"v"}"#,
+            r#"{"key":"k","op":"srem","value":"v"}"#,
         ]
     );
 }
@@ -124,7 +124,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
         "{}",
         added.err
     );
-    let fetch = format!("To fetch it on another member: chinwag dht cat {hash} -O in\n");
+    let fetch = format!("To fetch it on another member: chinwag dht cat {hash} -o in\n");
     assert!(added.err.ends_with(&fetch), "{}", added.err);
     let json = env.chinwag(&["dht", "add", &path("in"), "--json"]).await;
     assert!(

@@ -18,8 +18,8 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     }
     let beta = invocation("chinwag -n beta status");
     assert_eq!(
-        beta.localize_hint("chinwag export > FILE && chinwag up"),
-        "chinwag -n beta export > FILE && chinwag -n beta up"
+        beta.localize_hint("chinwag data export > FILE && chinwag up"),
+        "chinwag -n beta data export > FILE && chinwag -n beta up"
     );
     assert_eq!(
         beta.localize_hint("see who is up: chinwag members"),
@@ -34,8 +34,8 @@ fn a_suggestion_repeats_the_flags_that_chose_the_daemon() {
     );
     assert_eq!(beta.localize_hint("sudo chinwag …"), "sudo /opt/chinwag …");
 
-    let home = invocation("chinwag -o home get x");
-    assert_eq!(home.localize_hint("chinwag members"), "chinwag -o home members");
+    let home = invocation("chinwag --overlay home get x");
+    assert_eq!(home.localize_hint("chinwag members"), "chinwag --overlay home members");
     let data = invocation("chinwag init home --data a/b");
     assert_eq!(data.localize_hint("chinwag up && chinwag invite"), "chinwag up --data a/b && chinwag invite");
     assert_eq!(data.localize_hint("chinwag up --data DIR"), "chinwag up --data DIR");

@@ -35,12 +35,12 @@ async fn export_prints_one_line_per_key_across_pages() {
     let out = format!(
         "{head}\"a/1\",\"kind\":\"register\",\"value\":\"\\u009bx\\u202e\",{version},\"checksum\":\"02069f28\"}}\n{head}\"a/2\",\"kind\":\"register\",\"value\":\"x\",\"siblings\":{siblings},{version},\"lines\":2,\"checksum\":\"41b15b0e\"}}\n"
     );
-    assert_eq!(env.chinwag(&["export", "a"]).await, output(0, &out, "2 keys exported\n"));
-    assert_eq!(env.chinwag(&["export", "a", "--json"]).await, output(0, &out, ""));
+    assert_eq!(env.chinwag(&["data", "export", "a"]).await, output(0, &out, "2 keys exported\n"));
+    assert_eq!(env.chinwag(&["data", "export", "a", "--json"]).await, output(0, &out, ""));
 
     // An empty page ends the export, even if it has a `next` cursor.
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&Cells { cells: vec![], next: Some("z".into()) }));
-    assert_eq!(env.chinwag(&["export"]).await, output(0, "", "0 keys exported\n"));
+    assert_eq!(env.chinwag(&["data", "export"]).await, output(0, "", "0 keys exported\n"));
 }
 
 /// A key and its content.
@@ -85,7 +85,8 @@ fn received_write_bodies(env: &TestEnv) -> Vec<String> {
 /// Imports lines into a daemon that holds `stored`. Returns the output and the write requests.
 async fn import(stored: &'static [StoredKey], lines: &[Cell], existing: &str) -> (CmdOutput, Vec<String>) {
     let env = daemon_with_keys(stored);
-    let result = env.chinwag(&["import", &write_export_file(&env, lines), "--existing", existing]).await;
+    let result =
+        env.chinwag(&["data", "import", &write_export_file(&env, lines), "--existing", existing]).await;
     (result, received_write_bodies(&env))
 }
 
@@ -99,14 +100,15 @@ fn lines() -> Vec<Cell> {
     ]
 }
 
-const NEW_KEYS_REQUEST: &str = r#"{"ops":[{"op":"set","key":"a","value":"1","if":"absent"},{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807,"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807},{"op":"incr","key":"d","by":1}]}"#;
+const NEW_KEYS_REQUEST: &str = r#"{"ops":[{"op":"set","key":"a","value":"1","if":"absent"},{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"sadd","key":"c","elements":["x"],"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807,"if":"absent"},{"op":"incr","key":"d","by":9223372036854775807},{"op":"incr","key":"d","by":1}]}"#;
 
 #[tokio::test]
 async fn new_keys_are_imported_in_one_batch() {
     for existing in ["fail", "skip", "overwrite"] {
         let env = daemon_with_keys(&[]);
-        let result =
-            env.chinwag(&["import", &write_export_file(&env, &lines()), "--existing", existing]).await;
+        let result = env
+            .chinwag(&["data", "import", &write_export_file(&env, &lines()), "--existing", existing])
+            .await;
         assert_eq!(result, output(0, "4 keys imported · on 2 of 3 members after 94 ms\n", ""));
         assert_eq!(received_write_bodies(&env), [NEW_KEYS_REQUEST], "{existing}");
         assert_eq!(env.fakes[0].requests().len(), 1, "no key is read first");
@@ -120,12 +122,12 @@ async fn the_existing_flag_makes_import_fail_skip_or_overwrite_an_existing_key()
         ("c", || Content::Conflict { contents: vec![value("1"), Content::Counter { count: Count(1) }] }),
     ];
     let (result, asked) = import(stored, &lines(), "fail").await;
-    let error = "error: line 2: b exists already\n  it is there\n  nothing of lines 1 to 4 is written\n  try: chinwag import --existing skip    or: chinwag import --existing overwrite\n";
+    let error = "error: line 2: b exists already\n  it is there\n  nothing of lines 1 to 4 is written\n  try: chinwag data import --existing skip    or: chinwag data import --existing overwrite\n";
     assert_eq!((result, asked.len()), (output(6, "", error), 1));
 
     let (result, asked) = import(stored, &lines(), "skip").await;
     assert_eq!(result, output(0, "2 keys imported · 2 kept · on 2 of 3 members after 94 ms\n", ""));
-    let rest = NEW_KEYS_REQUEST.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"add","key":"c","elements":["x"],"if":"absent"},"#, "");
+    let rest = NEW_KEYS_REQUEST.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"sadd","key":"c","elements":["x"],"if":"absent"},"#, "");
     assert_eq!(asked, [NEW_KEYS_REQUEST, &rest]);
 
     let (result, asked) = import(stored, &lines(), "overwrite").await;
@@ -134,11 +136,11 @@ async fn the_existing_flag_makes_import_fail_skip_or_overwrite_an_existing_key()
     let b =
         format!(r#"{{"op":"del","key":"b","kind":"register",{version}}},{{"op":"incr","key":"b","by":2}}"#);
     let c = format!(
-        r#"{{"op":"del","key":"c","kind":"register",{version}}},{{"op":"del","key":"c","kind":"counter"}},{{"op":"add","key":"c","elements":["x"]}}"#
+        r#"{{"op":"del","key":"c","kind":"register",{version}}},{{"op":"del","key":"c","kind":"counter"}},{{"op":"sadd","key":"c","elements":["x"]}}"#
     );
     let over = NEW_KEYS_REQUEST
         .replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"}"#, &b)
-        .replace(r#"{"op":"add","key":"c","elements":["x"],"if":"absent"}"#, &c);
+        .replace(r#"{"op":"sadd","key":"c","elements":["x"],"if":"absent"}"#, &c);
     assert_eq!(asked, [NEW_KEYS_REQUEST, &over]);
 }
 
@@ -147,8 +149,9 @@ async fn import_skips_all_batches_of_a_large_set_whose_key_exists() {
     let env = daemon_with_keys(&[("s", || Content::Set { elements: vec!["x".into()] })]);
     let elements = (0..600).map(|n| Bytes::from(format!("{n}").as_str())).collect();
     let lines = [cell("a", value("1")), cell("s", Content::Set { elements }), cell("t", value("2"))];
-    let result =
-        env.chinwag(&["import", &write_export_file(&env, &lines), "--existing", "skip", "--json"]).await;
+    let result = env
+        .chinwag(&["data", "import", &write_export_file(&env, &lines), "--existing", "skip", "--json"])
+        .await;
     let done =
         r#"{"schema":"chinwag.import/1","imported":2,"overwritten":0,"kept":1,"expired":0,"skipped":{}}"#;
     assert_eq!(result, output(0, &format!("{done}\n"), ""));
@@ -163,7 +166,7 @@ async fn an_import_whose_wait_times_out_reports_the_keys_already_written() {
         FakeResponse::ok(&write_reply(met, Outcome::Del { key: String::new() }))
     });
     let lines: Vec<Cell> = (0..300).map(|n| cell(&format!("k{n}"), value("v"))).collect();
-    let result = env.chinwag(&["import", &write_export_file(&env, &lines), "--wait", "all"]).await;
+    let result = env.chinwag(&["data", "import", &write_export_file(&env, &lines), "--wait", "all"]).await;
     assert!(result.exit == "1" && result.err.contains("saved here, but on 2 of 3 members"), "{result:?}");
     assert!(result.err.contains("300 keys before this line are written"), "{result:?}");
 }
@@ -208,7 +211,7 @@ async fn expired_values_are_not_imported() {
     let year_10000 = 253_402_300_800_000;
     let lines =
         [expiring("gone", Some(1_000)), here, expiring("stays", None), expiring("lent", Some(year_10000))];
-    let result = env.chinwag(&["import", &write_export_file(&env, &lines)]).await;
+    let result = env.chinwag(&["data", "import", &write_export_file(&env, &lines)]).await;
     let summary = "2 keys imported · 1 value expired · 1 key incomplete · on 2 of 3 members after 94 ms\n";
     assert_eq!(result, output(1, summary, "skipped values that were bound to a running daemon: here\n"));
     let request = WriteRequest::from_json(received_write_bodies(&env)[0].as_bytes()).unwrap();
@@ -221,18 +224,21 @@ async fn a_truncated_or_empty_export_is_refused_before_any_write() {
     let env = daemon_with_keys(&[]);
     let cells: Vec<Cell> = (0..600).map(|n| cell(&format!("k{n}"), value("v"))).collect();
     let path = write_export_file(&env, &[]);
-    assert_eq!(env.chinwag(&["import", &path]).await, output(1, "", "error: the input has no keys\n"));
+    assert_eq!(
+        env.chinwag(&["data", "import", &path]).await,
+        output(1, "", "error: the input has no keys\n")
+    );
 
     std::fs::write(&path, export::encode(&cells).split_inclusive('\n').take(599).collect::<String>())
         .unwrap();
-    let result = env.chinwag(&["import", &path]).await;
+    let result = env.chinwag(&["data", "import", &path]).await;
     assert!(result.exit == "1" && result.err.starts_with("error: the file is incomplete\n"), "{result:?}");
     assert_eq!(received_write_bodies(&env), [""; 0]);
-    let result = env.chinwag(&["import", &path, "--partial"]).await;
+    let result = env.chinwag(&["data", "import", &path, "--partial"]).await;
     assert!(result.exit == "0" && result.out.starts_with("599 keys imported"), "{result:?}");
 
     std::fs::write(&path, export::encode(&cells).replace("k7\"", "k8\"")).unwrap();
-    let result = env.chinwag(&["import", &path, "--partial"]).await;
+    let result = env.chinwag(&["data", "import", &path, "--partial"]).await;
     assert!(
         result.exit == "1" && result.err.starts_with("error: line 8: the file is damaged\n"),
         "{result:?}"
@@ -248,7 +254,7 @@ async fn a_consul_export_is_imported_and_its_skipped_parts_are_named() {
     };
     let import = async |pairs: &[String]| {
         std::fs::write(&path, format!("[\n{}\n]\n", pairs.join(",\n"))).unwrap();
-        env.chinwag(&["import", &path]).await
+        env.chinwag(&["data", "import", &path]).await
     };
     let result =
         import(&[pair("app/", 0, ""), pair("app/colour", 0, "Ymx1ZQ=="), pair("bin", 0, "/wA=")]).await;

@@ -1,6 +1,7 @@
-//! Tests of `chinwag members`, `explain` and `reach`.
+//! Tests of `chinwag members`, `explain` and `doctor --reach`.
 
 use super::*;
+use chinwag_base::Role;
 
 fn member(name: &str, state: MemberState) -> Member {
     let member = serde_json::json!({
@@ -8,6 +9,54 @@ fn member(name: &str, state: MemberState) -> Member {
         "digest": "9c1fa07e000000000000000000000000", "addresses": ["/ip4/127.0.0.1/tcp/7171"],
     });
     serde_json::from_value(member).unwrap()
+}
+
+/// A daemon that lists `members`. Without `grants` it belongs to no overlay.
+fn daemon_with(members: Members, grants: Vec<GrantRow>) -> TestEnv {
+    TestEnv::with_daemon(move |request| match request.path.as_str() {
+        "/v1/grants" if grants.is_empty() => {
+            FakeResponse::error(&Failure::new(Kind::NoOverlay, "no overlay"))
+        }
+        "/v1/grants" => FakeResponse::ok(&Grants { grants: grants.clone() }),
+        _ => FakeResponse::ok(&members),
+    })
+}
+
+#[tokio::test]
+async fn members_show_roles_and_who_evicted_a_former_member() {
+    let id = |n: u8| NodeId::from_bytes([n; 32]);
+    let grant = |name: &str, n, role, by: &str| GrantRow {
+        name: name.into(),
+        id: id(n),
+        role,
+        rank: (role == Some(Role::Admin)).then_some(1),
+        by: by.into(),
+        ends_unix_ms: None,
+        evicted_unix_ms: None,
+    };
+    let alive = |name, n| Member { id: id(n), ..member(name, MemberState::Alive) };
+    let eve = FormerMember { name: "eve".into(), id: id(3), removal: RemovalReason::Evicted, at_unix_ms: 0 };
+    let members = vec![alive("alpha", 1), alive("beta", 2)];
+    let env = daemon_with(
+        Members { former: vec![eve], members, problems: vec![], probe_loss: None },
+        vec![
+            grant("alpha", 1, Some(Role::Admin), "root"),
+            grant("beta", 2, Some(Role::Member), "alpha"),
+            grant("eve", 3, None, "alpha"),
+        ],
+    );
+    let all = env.chinwag(&["members", "--all"]).await;
+    let table = "\
+NAME    STATE  LAST SEEN  BEHIND  ADDRESS         φ  RTT  ROLE
+beta *  alive          –       –  127.0.0.1:7171  –    –  member
+alpha   alive          –       –  127.0.0.1:7171  –    –  admin
+";
+    assert!(
+        all.out.starts_with(table) && all.out.contains("\neve            evicted  alpha  "),
+        "{}",
+        all.out
+    );
+    assert!(all.err.starts_with("alpha is the only admin."), "{}", all.err);
 }
 
 #[tokio::test]
@@ -32,12 +81,12 @@ async fn members_are_sorted_and_their_names_escaped() {
         problems: vec![],
         probe_loss: None,
     };
-    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&members));
+    let env = daemon_with(members, Vec::new());
     let out = "\
-NAME           STATE      φ  INC     RTT  HEARD  BEHIND  DIGEST    ADDRESS
-beta *         alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
-gamma          suspect  5.1    3  0.5 ms  2.9 s      12  9c1fa07e  127.0.0.1:7171
-zoe\\u{1b}[31m  alive      –    1       –      –       –  9c1fa07e  127.0.0.1:7171
+NAME           STATE    LAST SEEN  BEHIND  ADDRESS           φ     RTT
+beta *         alive            –       –  127.0.0.1:7171    –       –
+gamma          suspect      2.9 s      12  127.0.0.1:7171  5.1  0.5 ms
+zoe\\u{1b}[31m  alive            –       –  127.0.0.1:7171    –       –
 ";
     let err = "gamma is suspected by beta and al\\u{1b}[2Jpha; down in 1.8 s unless it answers.\n";
     assert_eq!(env.chinwag(&["members"]).await, output(0, out, err));
@@ -63,11 +112,11 @@ async fn members_show_the_connected_address_and_remote_problems() {
         problems: vec![Problem { kind: "offline".into(), message: offline.into() }],
         probe_loss: None,
     };
-    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&members));
+    let env = daemon_with(members, Vec::new());
     let out = "\
-NAME    STATE  HEALTH     φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS
-beta *  alive             –    1    –      –       –  9c1fa07e  127.0.0.1:7171
-cy      alive  disk full  –    1    –      –       –  9c1fa07e  192.168.1.5:7171
+NAME    STATE  LAST SEEN  BEHIND  ADDRESS           φ  RTT  HEALTH
+beta *  alive          –       –  127.0.0.1:7171    –    –
+cy      alive          –       –  192.168.1.5:7171  –    –  disk full
 ";
     assert_eq!(env.chinwag(&["members"]).await, output(0, out, &format!("! {offline}\n")));
 }
@@ -90,10 +139,10 @@ async fn members_are_filtered_by_state_and_tag() {
         problems: vec![],
         probe_loss: Some(0.02),
     };
-    let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&members));
+    let env = daemon_with(members, Vec::new());
     let out = "\
-NAME   STATE  φ  INC  RTT  HEARD  BEHIND  DIGEST    ADDRESS         TAGS
-gamma  down   –    1    –      –       –  9c1fa07e  127.0.0.1:7171  role=db x=\\u{1b}[2J
+NAME   STATE  LAST SEEN  BEHIND  ADDRESS         φ  RTT  TAGS
+gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1b}[2J
 ";
     assert_eq!(env.chinwag(&["members", "--tag", "role=db", "--state", "down"]).await, output(0, out, ""));
     let both = env.chinwag(&["members", "--tag", "role=db", "--tag", "zone=a", "--json"]).await;
@@ -105,8 +154,8 @@ gamma  down   –    1    –      –       –  9c1fa07e  127.0.0.1:7171  role
         (none.exit.as_str(), none.out.as_str()),
         ("1", "{\"schema\":\"chinwag.members/1\",\"members\":[],\"probe_loss\":0.02}\n")
     );
-    let more = env.chinwag(&["members", "--verbose", "--state", "down"]).await;
-    assert!(more.out.lines().nth(1).unwrap().contains("21 ms  300 ms  12D3"), "{}", more.out);
+    let more = env.chinwag(&["members", "-l", "--state", "down"]).await;
+    assert!(more.out.lines().nth(1).unwrap().contains("1  9c1fa07e  21 ms  300 ms"), "{}", more.out);
     assert_eq!(more.err, "2.0 % of this daemon's pings to live members fail.\n");
 }
 
@@ -222,7 +271,7 @@ async fn an_explanation_begins_with_its_conclusion() {
         let result = env.chinwag(&["explain", "cy"]).await;
         assert_eq!(result.out.lines().next(), Some(conclusion));
         assert_eq!(result.out.lines().count(), 4, "{}", result.out);
-        assert_eq!(result.err, "--all shows also the evidence of earlier incidents.\n");
+        assert_eq!(result.err, "--all includes earlier incidents.\n");
         assert_eq!(env.chinwag(&["explain", "cy", "--all"]).await.out.lines().count(), 6);
     }
 }
@@ -277,9 +326,9 @@ async fn reach_lists_the_pairs_that_cannot_connect() {
         FakeResponse::ok(&replies.lock().unwrap().pop().unwrap())
     });
     let out = "2 of 2 members answered within 12 ms, and all reach each other.\n";
-    assert_eq!(env.chinwag(&["reach"]).await, output(0, out, ""));
+    assert_eq!(env.chinwag(&["doctor", "--reach"]).await, output(0, out, ""));
     assert_eq!(
-        env.chinwag(&["reach"]).await,
+        env.chinwag(&["doctor", "--reach"]).await,
         output(0, "There is no other member to ask. eta is offline and was not asked.\n", "")
     );
     let out = "\
@@ -292,8 +341,8 @@ gamma  be\\u{1b}ta  be\\u{1b}ta has declared gamma down
 alpha  gamma       connected, but gamma receives nothing
 gamma  beta        no connection can be opened
 ";
-    assert_eq!(env.chinwag(&["reach"]).await, output(1, out, ""));
-    let json = env.chinwag(&["reach", "--json"]).await;
+    assert_eq!(env.chinwag(&["doctor", "--reach"]).await, output(1, out, ""));
+    let json = env.chinwag(&["doctor", "--reach", "--json"]).await;
     assert_eq!(json.exit, "1");
     assert!(json.out.starts_with("{\"schema\":\"chinwag.reach/1\",\"after_ms\":4000"), "{}", json.out);
 }

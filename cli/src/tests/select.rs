@@ -22,7 +22,6 @@ async fn a_command_without_a_daemon_exits_with_3_and_a_hint() {
 #[tokio::test]
 async fn a_selector_flag_is_required_only_if_several_daemons_run() {
     let mut env = TestEnv::new();
-    let version = || Version { version: "0.1.0".into(), protocol: 1, protocol_min: 1 };
     env.daemon("alpha", move |_| FakeResponse::ok(&keys(&["a"])));
     assert_eq!(env.chinwag(&["keys"]).await, output(0, "a\n", ""));
     env.daemon("beta", move |_| FakeResponse::ok(&keys(&["b"])));
@@ -33,12 +32,6 @@ async fn a_selector_flag_is_required_only_if_several_daemons_run() {
     assert_eq!(env.chinwag(&["-n", "bta", "keys"]).await, output(3, "", none));
     let socket = env.fakes[0].socket().display().to_string();
     assert_eq!(env.chinwag(&["--socket", &socket, "keys"]).await, output(0, "a\n", ""));
-    let result = env.chinwag(&["version"]).await;
-    assert_eq!(
-        (result.exit.as_str(), result.out.contains(&version().version)),
-        ("0", true),
-        "never a failure"
-    );
 }
 
 #[tokio::test]
@@ -47,12 +40,12 @@ async fn the_overlay_flag_selects_a_daemon() {
     for (name, overlay) in [("ada", "home"), ("bob", "work"), ("eve", "work")] {
         env.daemon_in(name, Some(overlay), move |_| FakeResponse::ok(&keys(&[name])));
     }
-    assert_eq!(env.chinwag(&["-o", "home", "keys"]).await, output(0, "ada\n", ""));
-    assert_eq!(env.chinwag(&["-o", "work", "-n", "eve", "keys"]).await, output(0, "eve\n", ""));
-    let several = "error: 3 daemons are running (ada in home, bob in work, eve in work); pick one with -n\n  try: chinwag -n ada …    or: chinwag -o home …\n";
+    assert_eq!(env.chinwag(&["--overlay", "home", "keys"]).await, output(0, "ada\n", ""));
+    assert_eq!(env.chinwag(&["--overlay", "work", "-n", "eve", "keys"]).await, output(0, "eve\n", ""));
+    let several = "error: 3 daemons are running (ada in home, bob in work, eve in work); pick one with -n\n  try: chinwag -n ada …    or: chinwag --overlay home …\n";
     assert_eq!(env.chinwag(&["keys"]).await, output(2, "", several));
     let several = "error: 2 daemons of overlay work are running (bob, eve); pick one with -n\n  try: chinwag -n bob …    or: export CHINWAG_NAME=bob\n";
-    assert_eq!(env.chinwag(&["-o", "work", "keys"]).await, output(2, "", several));
+    assert_eq!(env.chinwag(&["--overlay", "work", "keys"]).await, output(2, "", several));
     let none = "error: no daemon named ada of overlay work is running\n  running: ada in home, bob in work, eve in work\n  try: chinwag -n ada …\n";
-    assert_eq!(env.chinwag(&["-o", "work", "-n", "ada", "keys"]).await, output(3, "", none));
+    assert_eq!(env.chinwag(&["--overlay", "work", "-n", "ada", "keys"]).await, output(3, "", none));
 }

@@ -27,8 +27,8 @@ async fn set_and_counter_writes_print_their_outcome() {
             true,
             match request.body.as_str() {
                 body if body.contains("incr") => Outcome::Incr { key: key(), by: -3, count: Count(4) },
-                body if body.contains(r#""add""#) => Outcome::Add { key: key(), added: 1, size: 2 },
-                body if body.contains(r#""rm""#) => Outcome::Rm { key: key(), removed: 1, size: 1 },
+                body if body.contains(r#""sadd""#) => Outcome::Add { key: key(), added: 1, size: 2 },
+                body if body.contains(r#""srem""#) => Outcome::Rm { key: key(), removed: 1, size: 1 },
                 _ => Outcome::Del { key: key() },
             },
         ))
@@ -36,8 +36,8 @@ async fn set_and_counter_writes_print_their_outcome() {
     let held = "on 2 of 3 members after 94 ms\n";
     let out = |line: &str| output(0, &format!("{line} · {held}"), "");
     assert_eq!(env.chinwag(&["incr", "k", "-3"]).await, out("k = 4"));
-    assert_eq!(env.chinwag(&["add", "k", "a", "b"]).await, out("k + \"a\" \"b\" · 1 added, 2 elements"));
-    assert_eq!(env.chinwag(&["rm", "k", "a"]).await, out("k - \"a\" · 1 removed, 1 element"));
+    assert_eq!(env.chinwag(&["sadd", "k", "a", "b"]).await, out("k + \"a\" \"b\" · 1 added, 2 elements"));
+    assert_eq!(env.chinwag(&["srem", "k", "a"]).await, out("k - \"a\" · 1 removed, 1 element"));
     assert_eq!(env.chinwag(&["del", "k", "--kind", "counter"]).await, out("k deleted"));
     let last = env.fakes[0].requests().pop().unwrap().body;
     assert_eq!(last, r#"{"ops":[{"op":"del","key":"k","kind":"counter"}]}"#);

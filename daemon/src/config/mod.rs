@@ -88,7 +88,7 @@ pub struct Config {
     /// On TERM or Ctrl-C, leave the overlay permanently, like `chinwag leave`: for a container without a volume
     #[arg(long, default_value = "off", help_heading = UNATTENDED)]
     pub leave_on_terminate: bool,
-    /// Take a snapshot of all keys once a day, for `chinwag restore`
+    /// Take a snapshot of all keys once a day, for `chinwag data restore`
     #[arg(long, default_value = "on", help_heading = TUNING)]
     pub snapshots: bool,
     /// Keep this much history for offline members; one that lacks more gets a state transfer. K, M and G are powers of 1000;

@@ -1,4 +1,4 @@
-//! `chinwag check`: verifies the store of the replicated state, and the records of the DHT.
+//! `chinwag doctor --store`: verifies the store of the replicated state, and the records of the DHT.
 
 use crate::engine::{Command, ReplicaSummary, State};
 use crate::ops::snapshots;
@@ -140,7 +140,11 @@ fn damaged_snapshots(dir: &Path) -> Option<Finding> {
             plural(damaged.len() as u64, "snapshot"),
             list_first(&damaged, 0)
         );
-        Finding::bad("snapshots", message, "chinwag snapshots --take, and move the damaged files elsewhere")
+        Finding::bad(
+            "snapshots",
+            message,
+            "chinwag data snapshots --take, and move the damaged files elsewhere",
+        )
     })
 }
 
@@ -227,7 +231,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
     if !examined.bad.is_empty() {
         let message = "the daemon still has in memory what is damaged on the disk, until it stops";
         return Finding::new("live", CheckStatus::Warning, message).hint(
-            "save it first: chinwag export > FILE, or check that others have it: chinwag members (BEHIND 0)",
+            "save it first: chinwag data export > FILE, or check that others have it: chinwag members (BEHIND 0)",
         );
     }
     let message = format!(
@@ -236,7 +240,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
         plural(live_keys, "key"),
         plural(keys, "key"),
     );
-    Finding::bad("live", message, "save the data: chinwag export > FILE, and then chinwag restart")
+    Finding::bad("live", message, "save the data: chinwag data export > FILE, and then chinwag restart")
         .hint(REPORT_HINT)
 }
 

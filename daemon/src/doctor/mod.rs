@@ -1,4 +1,4 @@
-//! The checks of `chinwag doctor` and `chinwag check`.
+//! The checks of `chinwag doctor` and `chinwag doctor --store`.
 //!
 //! A check that can't measure reports [`CheckStatus::Unknown`] instead of guessing. Each problem has a hint, and no hint deletes
 //! data. The public functions need no running daemon.

@@ -88,8 +88,8 @@ fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTi
         }
         Err(Exclusion::Removed(_)) => refused(format!("this node was evicted from {overlay}"))
             .because("it receives no writes any more, and no member accepts its own")
-            .hint("chinwag grants    shows who did it, and when")
-            .hint("chinwag export    prints the keys that are stored here")
+            .hint("chinwag members --all    shows who did it, and when")
+            .hint("chinwag data export    prints the keys that are stored here")
             .hint(JOIN_AGAIN),
     })
 }

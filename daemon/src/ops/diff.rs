@@ -15,8 +15,7 @@ pub(crate) async fn diff(state: &State, name: String) -> Result<Diff, Failure> {
     let compare = move |node: &Node, reporter: &Reporter, now: Moment| {
         let member = resolve(node, reporter, now, &name)?;
         if member.id == node.membership().me() {
-            return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name))
-                .hint("chinwag diff NAME    compares it with another member"));
+            return Err(Failure::new(Kind::BadRequest, format!("{} is this daemon itself", member.name)));
         }
         let Some(diff) = node.gossip().diff(member.id) else { return Err(not_connected_failure(&member)) };
         let more_keys = diff.keys.len().saturating_sub(KEYS_MAX) as u64;
@@ -53,5 +52,4 @@ fn not_connected_failure(member: &ReachMember) -> Failure {
     )
     .because("a daemon can compare itself with connected members only")
     .hint(format!("chinwag explain {}", member.name))
-    .hint(format!("chinwag -n NAME diff {}    on a daemon that is connected to it", member.name))
 }

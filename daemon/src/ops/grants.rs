@@ -166,6 +166,6 @@ pub(super) fn not_admin_failure(engine: &Engine, overlay: &Credentials, why: Gra
     let failure = Failure::new(Kind::NotAdmin, format!("this node's role in {} is {role}", overlay.name));
     match why {
         GrantError::TooDeep => failure.because(why.to_string()),
-        _ => failure.because("only an admin can do that").hint("chinwag grants    lists the admins"),
+        _ => failure.because("only an admin can do that").hint("chinwag members    lists the admins"),
     }
 }

@@ -102,7 +102,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
             format!("this node's role in {} is {role}", credentials.name),
         )
         .because("only an admin can invite")
-        .hint("run `chinwag invite` on an admin's machine: chinwag grants"));
+        .hint("run `chinwag invite` on an admin's machine: chinwag members"));
     }
     // Without the complete member list, this node and its invitee would assume that they are the only members.
     if !engine.query(|node, _, _| node.membership().knows_all_members()).await? {
@@ -113,7 +113,9 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
     if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
             .because("its access list has no capacity to record the removal of more members")
-            .hint("found a new overlay, and move the keys with chinwag export and chinwag import"));
+            .hint(
+                "found a new overlay, and move the keys with chinwag data export and chinwag data import",
+            ));
     }
     Ok(())
 }

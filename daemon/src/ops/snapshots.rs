@@ -1,6 +1,6 @@
-//! Snapshots: files with all keys, from which `chinwag restore` can undo a mistake.
+//! Snapshots: files with all keys, from which `chinwag data restore` can undo a mistake.
 //!
-//! `snapshots/2026-12-23-023713.jsonl` in the data directory (the time is UTC) has a line for each key, as `chinwag export`
+//! `snapshots/2026-12-23-023713.jsonl` in the data directory (the time is UTC) has a line for each key, as `chinwag data export`
 //! prints it. Keys are read page by page while the daemon runs, so a snapshot is not atomic. A snapshot that equals
 //! the previous one is discarded.
 //!

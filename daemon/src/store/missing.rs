@@ -45,7 +45,7 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
 
 /// The first file that a running daemon needs for its next start and that has been deleted or emptied: a message, and a hint.
 pub(crate) fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Option<(String, &'static str)> {
-    const EXPORT: &str = "chinwag export > FILE    saves the keys";
+    const EXPORT: &str = "chinwag data export > FILE    saves the keys";
     const RESTORE: &str = "restore the file from a backup";
     let problem =
         |what: &str, lost: &str, hint| Some((format!("{what}: {lost} when this daemon ends"), hint));

@@ -101,7 +101,7 @@ fn a_cell_repair_waits_for_a_peer_whose_summary_matches_the_local_clock() {
     assert_repair_completes_after_resume(&mut world);
 }
 
-/// `chinwag check` compares a replay of the store with the running replica, so the two must be equal after a repair.
+/// `chinwag doctor --store` compares a replay of the store with the running replica, so the two must be equal after a repair.
 #[test]
 fn the_repair_of_a_lost_log_row_survives_a_restart() {
     let mut world = World::new(2, 1);

@@ -40,8 +40,8 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     (r"\b[0-9a-f]{32,}\b", "<hex>"),
     // A row of `members` after the name. A value that isn't measured yet is a dash.
     (
-        r"\b(alive|suspect|down|stopped)( \?)? (–|\d+\.\d) \d+ (–|<time>) (–|<time>) (–|\d+) (–|<digest>) (–|<address>)$",
-        "$1$2 <measured>",
+        r"\b(alive|suspect|down|stopped)( \?)? (–|<time>) (–|\d+) (–|<address>) (–|\d+\.\d) (–|<time>)( |$)",
+        "$1$2 <measured>$8",
     ),
     (r"φ \d+(\.\d)?", "φ <number>"),
     (r" highest φ <number> \(\w+, down at 8\)", ""),
@@ -132,8 +132,8 @@ mod tests {
             ("  alpha  127.0.0.1:41731  12D3…q7Vf", "alpha 127.0.0.1:1 12D3…m2Xk"),
             ("(digest 9c1fa07e)", "(digest 0000ffff)"),
             (
-                "beta  alive  0.8  1  0.4 ms  210 ms  0  9c1fa07e  127.0.0.1:4",
-                "beta alive – 2 – – – – 127.0.0.1:5",
+                "beta  alive  210 ms  0  127.0.0.1:4  0.8  0.4 ms  member",
+                "beta alive – – 127.0.0.1:5 – – member",
             ),
             ("members  3 alive     highest φ 5.1 (gamma, down at 8)", "members  3 alive"),
             (r#"{"after_ms":0.8,"token":"ab","key":"k"}"#, r#"{"after_ms":12,"token":"cd","key":"k"}"#),
@@ -166,8 +166,8 @@ mod tests {
             ("127.0.0.1:41731", "127.0.0.1"),
             (r#"{"after_ms":0.8,"holders":1}"#, r#"{"after_ms":0.8,"holders":2}"#),
             (
-                "beta  alive  0.8  1  0.4 ms  210 ms  0  9c1fa07e  127.0.0.1:4",
-                "beta suspect – 2 – – – – 127.0.0.1:5",
+                "beta  alive  210 ms  0  127.0.0.1:4  0.8  0.4 ms  member",
+                "beta suspect – – 127.0.0.1:5 – – member",
             ),
             ("chinwag join cw2home-7QX4", "chinwag join cw2work-7QX4"),
             ("   0  gamma  1.2 ms  ├───●  holds", "0 gamma 1.2 ms ├───● absent"),

@@ -362,8 +362,7 @@ fn free_port() -> u16 {
 
 /// Whether a command changes nothing, so that it can be repeated.
 fn is_read_only(input: &str) -> bool {
-    const READS: [&str; 9] =
-        ["get", "members", "reach", "status", "keys", "version", "explain", "diff", "check"];
+    const READS: [&str; 6] = ["get", "members", "doctor", "status", "keys", "explain"];
     const DHT_READS: [&str; 3] = ["find", "get", "ls"];
     let input = input.strip_suffix(r#"; echo "exit code $?""#).unwrap_or(input);
     let words: Vec<&str> = input.split_whitespace().collect();

@@ -150,8 +150,8 @@ impl Reader<'_> {
                 taken: number_field(entry, "taken")?,
                 total: number_field(entry, "total")?,
             },
-            "add" => ChangeKind::Added { element: value()? },
-            "rm" => ChangeKind::Removed { element: value()? },
+            "sadd" => ChangeKind::Added { element: value()? },
+            "srem" => ChangeKind::Removed { element: value()? },
             "enable" => ChangeKind::Enabled,
             "none" => ChangeKind::NoEffect,
             _ => return None,
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn valid_log_has_no_violations() {
         assert_eq!(
-            failed_checkers(&[&member_log_line(3_000, "alive", 1), &applied_log_line(2_000, "add")]),
+            failed_checkers(&[&member_log_line(3_000, "alive", 1), &applied_log_line(2_000, "sadd")]),
             [""; 0]
         );
     }
@@ -260,8 +260,11 @@ mod tests {
 
     #[test]
     fn resurrected_element_is_detected() {
-        let entries =
-            [applied_log_line(2_000, "add"), applied_log_line(3_000, "rm"), applied_log_line(4_000, "add")];
+        let entries = [
+            applied_log_line(2_000, "sadd"),
+            applied_log_line(3_000, "srem"),
+            applied_log_line(4_000, "sadd"),
+        ];
         assert!(failed_checkers(&entries.each_ref().map(String::as_str)).contains(&"resurrection"));
     }
 

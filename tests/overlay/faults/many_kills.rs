@@ -29,7 +29,7 @@ async fn store_passes_check_after_each_of_many_kills() {
         load.run_for(&Uptime::random(&mut rng)).await;
         daemon.kill_9();
         writers = load.stop().await;
-        let output = env.cli(["check", "--data", &data]).await;
+        let output = env.cli(["doctor", "--store", "--data", &data]).await;
         assert_eq!(output.code, 0, "after kill {n}: {}{}", output.out, output.err);
         daemon.restart().await;
         if n == kills || n % KILLS_BETWEEN_CHECKS == 0 {

@@ -41,7 +41,8 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     .await;
     wait_for_reach_status(&dan, "UDP seems to be blocked").await;
     let members = bob.run("members").await.exits(0).out;
-    assert!(members.contains(" VIA ") && members.contains(" ada     203.0.113.3:"), "{members}");
+    let is_relayed = |row: &str| row.contains(" 203.0.113.3:") && row.ends_with(" ada");
+    assert!(members.contains(" VIA\n") && members.lines().any(is_relayed), "{members}");
     let doctor = bob.run("doctor").await.out;
     assert!(doctor.contains("switch on PCP or UPnP in the router"), "{doctor}");
 
@@ -50,7 +51,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     let (bytes, started) = (random_bytes(64 << 20, 1), Instant::now());
     let added = file::add(&bob.client, &mut &bytes[..], &DhtBlobQuery::default(), |_| {}).await.unwrap();
     let copy = dan.data.with_extension("copy");
-    dan.run(&format!("dht cat {} -O {}", added.hash, copy.display())).await.exits(0);
+    dan.run(&format!("dht cat {} -o {}", added.hash, copy.display())).await.exits(0);
     assert!(std::fs::read(copy).unwrap() == bytes);
     eprintln!("reach: a file of 64 MiB from a hard NAT to the hotel: {:.1?}", started.elapsed());
 }

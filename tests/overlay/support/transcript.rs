@@ -62,13 +62,13 @@ mod tests {
     #[tokio::test]
     async fn mismatched_transcript_panics() {
         let env = TestEnv::new();
-        assert_transcript(&env, "$ chinwag version\nchinwag [..], protocol 4").await;
+        assert_transcript(&env, "$ chinwag -V\nchinwag 0.[..]").await;
         for wrong in [
-            "$ chinwag version\nchinwag [..], protocol 1",
-            "$ chinwag version",
-            "$ chinwag version\nchinwag [..], protocol 4\n? 1",
-            "$ chinwag version\nchinwag [..], protocol 4\nand more",
-            "$ chinwag version --json\nchinwag [..], protocol 4",
+            "$ chinwag -V\nchinwagd 0.[..]",
+            "$ chinwag -V",
+            "$ chinwag -V\nchinwag 0.[..]\n? 1",
+            "$ chinwag -V\nchinwag 0.[..]\nand more",
+            "$ chinwag -V --json\n{[..]}",
         ] {
             let env = TestEnv::new();
             let played = tokio::spawn(async move { assert_transcript(&env, wrong).await });

@@ -477,7 +477,7 @@ fn write_json_seeds() {
         (
             0,
             "write",
-            r#"{"ops":[{"op":"set","key":"k","value":"v"},{"op":"set","key":"b","value_base64":"/wA="},{"op":"del","key":"k","kind":"set"},{"op":"incr","key":"c","by":-3},{"op":"add","key":"s","elements":["a",{"base64":"/w=="}]},{"op":"rm","key":"s","elements":[]}],"wait":"majority","timeout_ms":500}"#,
+            r#"{"ops":[{"op":"set","key":"k","value":"v"},{"op":"set","key":"b","value_base64":"/wA="},{"op":"del","key":"k","kind":"set"},{"op":"incr","key":"c","by":-3},{"op":"sadd","key":"s","elements":["a",{"base64":"/w=="}]},{"op":"srem","key":"s","elements":[]}],"wait":"majority","timeout_ms":500}"#,
         ),
         (0, "write-two", r#"{"ops":[],"wait":2}"#),
         (

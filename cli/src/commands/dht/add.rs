@@ -66,7 +66,7 @@ impl AddArgs {
         if context.out.is_terminal() {
             let file = self.file.file_name().filter(|file| *file != "-").unwrap_or("FILE".as_ref());
             context.out.note(&format!(
-                "To fetch it on another member: chinwag dht cat {} -O {}",
+                "To fetch it on another member: chinwag dht cat {} -o {}",
                 added.hash,
                 printable(&quoted(file))
             ))?;

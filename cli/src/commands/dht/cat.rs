@@ -30,8 +30,7 @@ pub(super) struct CatArgs {
     /// The hash that `dht add` printed
     hash: BlobHash,
     /// Write to this file instead of standard output
-    // Not -o, which chooses an overlay.
-    #[arg(short = 'O', long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Write the bytes of this one blob, even if it is the manifest of a file
     #[arg(long)]
@@ -53,7 +52,7 @@ impl CatArgs {
                     Kind::BadRequest,
                     "the bytes and a JSON object cannot both go to standard output",
                 );
-                return Err(failure.hint(format!("chinwag dht cat {} --json -O FILE", self.hash)).into());
+                return Err(failure.hint(format!("chinwag dht cat {} --json -o FILE", self.hash)).into());
             }
             return self.download_to_output(&client, &mut context.out).await;
         };
@@ -81,7 +80,7 @@ impl CatArgs {
             error if error == Some(io::ErrorKind::InvalidData) || ends_within_character => {
                 let failure =
                     Failure::new(Kind::BadRequest, "the file is not text, and the output is a terminal");
-                Err(failure.hint(format!("chinwag dht cat {} -O FILE", self.hash)).into())
+                Err(failure.hint(format!("chinwag dht cat {} -o FILE", self.hash)).into())
             }
             _ => Ok(fetched.map(|_| Exit::Yes)?),
         }

@@ -4,9 +4,9 @@
 //! joins with an empty store, and the keys are then compared and imported as ordinary writes. A key that has another value in the
 //! overlay stays in the file, because overwriting it for all members needs an explicit import.
 
-use crate::commands::backup::Reason;
-use crate::commands::export;
-use crate::commands::import::{Existing, Import};
+use crate::commands::data::backup::Reason;
+use crate::commands::data::import::{Existing, Import};
+use crate::commands::data::export;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
@@ -135,13 +135,13 @@ impl MergeOutcome {
         let (keys, file) = (text::names(&self.left_behind), file.display());
         match self.why {
             LeftReason::Requested => {
-                format!("{brought}Left behind: {keys}\n  to bring them later: chinwag import {file}")
+                format!("{brought}Left behind: {keys}\n  to bring them later: chinwag data import {file}")
             }
             LeftReason::OtherValues => format!(
-                "{brought}Left behind, because {overlay} has other values: {keys}\n  to replace those of all members: chinwag import --existing overwrite {file}"
+                "{brought}Left behind, because {overlay} has other values: {keys}\n  to replace those of all members: chinwag data import --existing overwrite {file}"
             ),
             LeftReason::NotInSync => format!(
-                "{brought}Left behind, because the state of {overlay} has not arrived yet: {keys}\n  once `chinwag status` shows it in sync: chinwag import --existing skip {file}"
+                "{brought}Left behind, because the state of {overlay} has not arrived yet: {keys}\n  once `chinwag status` shows it in sync: chinwag data import --existing skip {file}"
             ),
         }
     }

@@ -63,7 +63,7 @@ function evidenceList(page, member, reply) {
   if (!entries.length)
     return h(
       "p.muted.list",
-      page.at == null ? "There is no recent evidence for or against it." : "The evidence of that time is not kept.",
+      page.at == null ? "There are no recent incidents." : "The evidence of that time is not kept.",
     );
   const line = (entry) => {
     const tone = { accused: entry.state, silence_timeout: "down" }[entry.what];

@@ -19,8 +19,8 @@ pub(crate) const fn op(what: &ChangeKind) -> &'static str {
         ChangeKind::Deleted { .. } => "del",
         ChangeKind::Incremented { .. } => "incr",
         ChangeKind::Reset { .. } => "reset",
-        ChangeKind::Added { .. } => "add",
-        ChangeKind::Removed { .. } => "rm",
+        ChangeKind::Added { .. } => "sadd",
+        ChangeKind::Removed { .. } => "srem",
         ChangeKind::Enabled => "enable",
         ChangeKind::NoEffect => "none",
     }

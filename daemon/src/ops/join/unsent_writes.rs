@@ -1,7 +1,7 @@
 //! The writes of a removed member that never reached the overlay.
 //!
 //! A machine that joins again starts from the overlay's state, because its last writes may have been made with a stolen key. The
-//! keys that contain such writes are saved in the format of `chinwag export`, for a person to review and import. Which writes the
+//! keys that contain such writes are saved in the format of `chinwag data export`, for a person to review and import. Which writes the
 //! overlay lacks is known only after the join, when the old store is closed. So all keys that this node wrote are saved first,
 //! and the file is reduced afterwards.
 

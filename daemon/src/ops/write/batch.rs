@@ -40,7 +40,7 @@ impl Batch {
     }
 }
 
-/// The operations of a request, each with the end of its range in [`Batch::ops`]. An `add` or `rm` becomes one CRDT operation
+/// The operations of a request, each with the end of its range in [`Batch::ops`]. An `sadd` or `srem` becomes one CRDT operation
 /// per element.
 pub(super) struct RequestedOps(Vec<(WriteOp, usize)>);
 
@@ -65,7 +65,7 @@ fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
     let Operation { op, field, ttl_ms, ephemeral, condition } = operation;
     let mut ops = plain_ops(parse_field(op.key(), field)?, op)?;
     if ops.is_empty() {
-        return Err(Failure::new(Kind::BadRequest, "`add` and `rm` need at least one element"));
+        return Err(Failure::new(Kind::BadRequest, "`sadd` and `srem` need at least one element"));
     }
     if let Some(term) = term_of(*ttl_ms, *ephemeral)? {
         ops = ops.into_iter().map(|op| Op::Leased { term, op: Box::new(op) }).collect();

@@ -74,8 +74,8 @@ fn creating_command(kind: chinwag_crdt::Kind) -> &'static str {
     match kind {
         Kind::Register => "`chinwag set`",
         Kind::Counter => "`chinwag incr`",
-        Kind::Set => "`chinwag add`",
-        Kind::Flag => "`chinwag enable`",
+        Kind::Set => "`chinwag sadd`",
+        Kind::Flag => "`chinwag set --flag`",
         Kind::Map => "`--field`",
     }
 }

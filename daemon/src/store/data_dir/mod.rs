@@ -64,8 +64,8 @@ pub(crate) fn format_mismatch_failure(path: &Path, found: u64, ours: u64) -> Fai
     } else {
         (
             "an older",
-            "with the older programs run `chinwag export > FILE`; then start this one with a new directory \
-             (--data DIR), found or join an overlay, and run `chinwag import FILE`",
+            "with the older programs run `chinwag data export > FILE`; then start this one with a new directory \
+             (--data DIR), found or join an overlay, and run `chinwag data import FILE`",
         )
     };
     Failure::new(Kind::Storage, format!("{} was written by {version} chinwagd", path.display()))

@@ -1,4 +1,4 @@
-//! `chinwag check` for the DHT: verifies the checksum of each index row and the hash of each blob.
+//! `chinwag doctor --store` for the DHT: verifies the checksum of each index row and the hash of each blob.
 
 use super::{BLOBS, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
 use super::{open_database, opener, shared::SharedDatabase};

@@ -1,4 +1,4 @@
-//! `chinwag check` for the replicated state: verifies every checksum, and audits the replica that the rows recover to.
+//! `chinwag doctor --store` for the replicated state: verifies every checksum, and audits the replica that the rows recover to.
 //!
 //! The check reads a redb snapshot, so it changes nothing and blocks no commit. The next start would find the same damage,
 //! quarantine it, and let peers repair it.

@@ -1,6 +1,6 @@
 //! Backups of the values that a state transfer deletes or overwrites.
 //!
-//! `replaced-DATE.jsonl` has one line per key, in the format of `chinwag export`, so that `chinwag import` writes them again. A
+//! `replaced-DATE.jsonl` has one line per key, in the format of `chinwag data export`, so that `chinwag data import` writes them again. A
 //! file is kept for 30 days of uptime after its last append, and the files total at most 2 GiB. A batch whose deleted values
 //! cannot be saved is not committed. Values that are only overwritten, as many are after each long absence, are saved while the
 //! files total less than 1 GiB.

@@ -82,7 +82,7 @@ async fn measure(options: &Options) -> Result<SystemFigures> {
         note("write_map", longest_read_ms(api, write_map("map")).await?);
         note("delete_map", longest_read_ms(api, delete("map")).await?);
         for elements in elements.chunks(BATCH_OPS_MAX) {
-            write(vec![json!({ "op": "add", "key": "set", "elements": elements })]).await?;
+            write(vec![json!({ "op": "sadd", "key": "set", "elements": elements })]).await?;
         }
         note("read_set", longest_read_ms(api, api.get("/v1/cells/set")).await?);
         note("delete_set", longest_read_ms(api, delete("set")).await?);

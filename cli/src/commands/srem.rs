@@ -5,7 +5,7 @@ use chinwag_api::{Bytes, Exit, WriteOp};
 
 /// Remove elements from a set
 #[derive(Debug, clap::Args)]
-pub(crate) struct RmArgs {
+pub(crate) struct SremArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// The elements
@@ -15,7 +15,7 @@ pub(crate) struct RmArgs {
     wait: WaitArgs,
 }
 
-impl RmArgs {
+impl SremArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let elements = self.elements.iter().map(|e| Bytes::from(e.as_str())).collect();
         let operation = self.target.write(|key| WriteOp::Rm { key, elements });

@@ -9,7 +9,7 @@ use serde::Serialize;
 /// List the snapshots of the daemon's keys, or take one
 ///
 /// Once a day the daemon writes all keys to a file in its data directory, if they have changed. It keeps the snapshots of
-/// the last 24 hours, one for each of seven days, and one for each of the four weeks before. `chinwag restore` restores
+/// the last 24 hours, one for each of seven days, and one for each of the four weeks before. `chinwag data restore` restores
 /// keys from one.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SnapshotsArgs {
@@ -65,7 +65,7 @@ pub(super) fn list_snapshots(data: &std::path::Path) -> Result<Vec<Snapshot>, Fa
     if snapshots.is_empty() {
         return Err(Failure::new(Kind::NotFound, "there are no snapshots yet")
             .because("a daemon takes its first one ten minutes after it has started")
-            .hint("chinwag snapshots --take"));
+            .hint("chinwag data snapshots --take"));
     }
     Ok(snapshots)
 }

@@ -1,42 +1,34 @@
+//! `doctor --reach`: which members can reach each other.
+
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{self, Align, count};
-use chinwag_api::{Exit, MemberState, Reach, ReachFailure, ReachMember, human};
+use chinwag_api::{Client, Exit, MemberState, Reach, ReachFailure, ReachMember, human};
 use chinwag_base::NodeId;
 use chinwag_base::key::printable;
 
 /// The most down members that the summary names.
 const DOWN_MEMBERS_NAMED_MAX: usize = 8;
 
-/// Check which members can reach each other
-///
-/// Asks every member that is not down. Each pings the members to which it is connected, and reports those that do not
-/// answer. This takes a few round trips, or up to 4 s if a member is silent. Exits 1 if a member does not answer, or
-/// cannot reach another one.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ReachArgs {}
-
-impl ReachArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let reach = context.client()?.reach().await?;
-        let (silent, pairs) = (silent_member_rows(&reach), unreachable_pair_rows(&reach));
-        let exit = if silent.is_empty() && pairs.is_empty() { Exit::Yes } else { Exit::No };
-        if context.out.json(&reach)? {
-            return Ok(exit);
-        }
-        context.out.line(&summary(&reach, exit))?;
-        let of = [("MEMBER", Align::Left), ("WHAT", Align::Left)];
-        let tone = |_| Some(Tone::Warning);
-        if !silent.is_empty() {
-            context.out.table(&of, &silent, tone)?;
-        }
-        let between = [("FROM", Align::Left), ("TO", Align::Left), ("WHAT", Align::Left)];
-        if !pairs.is_empty() {
-            context.out.table(&between, &pairs, tone)?;
-        }
-        Ok(exit)
+pub(super) async fn run(context: &mut Context, client: &Client) -> Result<Exit, Abort> {
+    let reach = client.reach().await?;
+    let (silent, pairs) = (silent_member_rows(&reach), unreachable_pair_rows(&reach));
+    let exit = if silent.is_empty() && pairs.is_empty() { Exit::Yes } else { Exit::No };
+    if context.out.json(&reach)? {
+        return Ok(exit);
     }
+    context.out.line(&summary(&reach, exit))?;
+    let of = [("MEMBER", Align::Left), ("WHAT", Align::Left)];
+    let tone = |_| Some(Tone::Warning);
+    if !silent.is_empty() {
+        context.out.table(&of, &silent, tone)?;
+    }
+    let between = [("FROM", Align::Left), ("TO", Align::Left), ("WHAT", Align::Left)];
+    if !pairs.is_empty() {
+        context.out.table(&between, &pairs, tone)?;
+    }
+    Ok(exit)
 }
 
 fn summary(reach: &Reach, exit: Exit) -> String {

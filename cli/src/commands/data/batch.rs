@@ -1,4 +1,4 @@
-use super::write::{self, WaitArgs};
+use crate::commands::write::{self, WaitArgs};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::input::{Line, Lines, at_line};
@@ -16,16 +16,16 @@ use std::path::PathBuf;
 ///   {"op":"set","key":"blob","value_base64":"/wA="}
 ///   {"op":"del","key":"old"}
 ///   {"op":"incr","key":"visits","by":2}
-///   {"op":"add","key":"fruit","elements":["apple"]}
-///   {"op":"rm","key":"fruit","elements":["pear"]}
+///   {"op":"sadd","key":"fruit","elements":["apple"]}
+///   {"op":"srem","key":"fruit","elements":["pear"]}
 ///   {"op":"enable","key":"open"}
 ///   {"op":"disable","key":"open"}
 ///
-/// Each can write a field of its key; set, add and enable can expire:
+/// Each can write a field of its key; set, sadd and enable can expire:
 ///
 ///   {"op":"set","key":"user","field":["address","city"],"value":"rome"}
 ///   {"op":"set","key":"seat/7","value":"ada","ttl_ms":30000}
-///   {"op":"add","key":"service/web","elements":["10.0.0.7:80"],"ephemeral":true}
+///   {"op":"sadd","key":"service/web","elements":["10.0.0.7:80"],"ephemeral":true}
 ///
 /// Each can have a condition, as `set --if` has:
 ///
@@ -91,7 +91,7 @@ impl BatchArgs {
         }
         if ops.is_empty() {
             return Err(Failure::new(Kind::BadRequest, "the input has no operation")
-                .hint(r#"echo '{"op":"set","key":"greeting","value":"hello"}' | chinwag batch"#));
+                .hint(r#"echo '{"op":"set","key":"greeting","value":"hello"}' | chinwag data batch"#));
         }
         Ok((ops, numbers))
     }

@@ -1,6 +1,6 @@
 use super::backup::{self, BatchSize, Completeness, Omitted, Plan, Reason};
 use super::snapshots::list_snapshots;
-use super::write::WaitArgs;
+use crate::commands::write::WaitArgs;
 use crate::complete;
 use crate::context::Context;
 use crate::daemon::snapshots::Snapshot;
@@ -29,7 +29,7 @@ const KEYS_IN_FLIGHT_MAX: usize = 64;
 /// Keys that match the pattern and were deleted or changed since the snapshot get its values. They are ordinary writes, which
 /// all members receive. Keys that are not in the snapshot stay, and so does a key that another client writes meanwhile.
 ///
-/// Overwritten values are saved first, in a file that `chinwag import` reads. A damaged snapshot is refused. A set or a map
+/// Overwritten values are saved first, in a file that `chinwag data import` reads. A damaged snapshot is refused. A set or a map
 /// with more than 256 differences takes several writes; after an error, the same command continues.
 ///
 /// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
@@ -37,7 +37,7 @@ const KEYS_IN_FLIGHT_MAX: usize = 64;
 /// is 1.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreArgs {
-    /// A name from `chinwag snapshots`, or its beginning, such as 2026-12-23; or latest, or yesterday
+    /// A name from `chinwag data snapshots`, or its beginning, such as 2026-12-23; or latest, or yesterday
     snapshot: String,
     /// The keys to restore, in quotes: * is any text, ? any character
     #[arg(add = complete::keys())]
@@ -79,12 +79,12 @@ impl RestoreArgs {
             backup::read(Some(&snapshot.path), Completeness::Whole, is_wanted, &mut context.out).map_err(
                 |failure| {
                     let failure = failure.because(format!("the file is {}", snapshot.path.display()));
-                    failure.hint("chinwag snapshots    lists others; each member has its own")
+                    failure.hint("chinwag data snapshots    lists others; each member has its own")
                 },
             )?;
         if cells.is_empty() {
             let message = format!("no key in the snapshot {} matches {}", snapshot.name, self.pattern);
-            return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag snapshots").into());
+            return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag data snapshots").into());
         }
         let mut present = CurrentCells::new(client.clone(), &self.pattern);
         let done = Restored { snapshot: snapshot.name.clone(), ..Restored::default() };
@@ -248,7 +248,7 @@ impl Restored {
             None => summary,
             Some(path) => {
                 let path = path.display();
-                format!("{summary}\nthe overwritten values: chinwag import {path} --existing overwrite")
+                format!("{summary}\nthe overwritten values: chinwag data import {path} --existing overwrite")
             }
         }
     }
@@ -265,7 +265,7 @@ fn find_snapshot<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Re
     };
     snapshots.iter().find(is_selected).ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("there is no snapshot {}", printable(wanted)))
-            .hint("chinwag snapshots")
+            .hint("chinwag data snapshots")
     })
 }
 

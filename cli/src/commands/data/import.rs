@@ -1,5 +1,5 @@
 use super::backup::{self, BatchSize, Completeness, Omitted, Plan};
-use super::write::{WaitArgs, format_replication};
+use crate::commands::write::{WaitArgs, format_replication};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::input::at_line;
@@ -38,7 +38,7 @@ const BATCH_ATTEMPTS_MAX: usize = 8;
 /// are sets of more than 256 elements, which can be written in part.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  chinwag import keys.jsonl --existing skip\n  consul kv export app/ | chinwag import"
+    after_help = "Examples:\n  chinwag data import keys.jsonl --existing skip\n  consul kv export app/ | chinwag data import"
 )]
 pub(crate) struct ImportArgs {
     /// The file; without it, or with -, standard input
@@ -55,7 +55,7 @@ pub(crate) struct ImportArgs {
 
 /// The value of `--existing`: what an import does with a key that the daemon already has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
-pub(super) enum Existing {
+pub(crate) enum Existing {
     /// End with an error
     #[default]
     Fail,
@@ -117,7 +117,7 @@ fn with_partial_hint(failure: Failure) -> Failure {
 }
 
 /// An import in progress.
-pub(super) struct Import {
+pub(crate) struct Import {
     client: Client,
     existing: Existing,
     wait: WaitArgs,
@@ -175,13 +175,13 @@ fn deletions_of(content: &Content) -> usize {
 }
 
 impl Import {
-    pub(super) fn new(client: Client, existing: Existing, wait: WaitArgs) -> Self {
+    pub(crate) fn new(client: Client, existing: Existing, wait: WaitArgs) -> Self {
         let (batch, done) = (Vec::new(), Imported::default());
         Import { client, existing, wait, batch, done, existing_lines: Vec::new(), last: None }
     }
 
     /// Adds a line's operations to the batch. A full batch is written first.
-    pub(super) async fn add_line(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
+    pub(crate) async fn add_line(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
         let Plan { ops, mut omitted } = Plan::new(cell, None, now_unix_ms());
         for (number, op) in ops.into_iter().enumerate() {
             let is_first = number == 0;
@@ -208,7 +208,7 @@ impl Import {
     }
 
     /// Writes the batch.
-    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
         self.read_maps().await?;
         for _ in 0..BATCH_ATTEMPTS_MAX {
             let skipped = self.existing_lines.last().copied();
@@ -242,17 +242,17 @@ impl Import {
     }
 
     /// Returns the number of keys that were written.
-    pub(super) fn imported(&self) -> u64 {
+    pub(crate) fn imported(&self) -> u64 {
         self.done.imported
     }
 
     /// The values that were not written.
-    pub(super) fn omitted(&self) -> &Omitted {
+    pub(crate) fn omitted(&self) -> &Omitted {
         &self.done.omitted
     }
 
     /// The numbers of the lines that were skipped because their key exists.
-    pub(super) fn existing_lines(&self) -> &[u64] {
+    pub(crate) fn existing_lines(&self) -> &[u64] {
         &self.existing_lines
     }
 
@@ -389,9 +389,10 @@ impl Import {
         if failure.kind == Kind::ConditionFailed {
             failure.message = format!("{} exists already", of_line.key_path());
             failure.because.truncate(1);
-            failure.tries = ["chinwag import --existing skip", "chinwag import --existing overwrite"]
-                .map(Into::into)
-                .to_vec();
+            failure.tries =
+                ["chinwag data import --existing skip", "chinwag data import --existing overwrite"]
+                    .map(Into::into)
+                    .to_vec();
         }
         if failure.op.is_some() || self.batch.len() == 1 || failure.kind == Kind::ConditionFailed {
             failure = at_line(*line, failure);

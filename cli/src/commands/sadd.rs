@@ -5,7 +5,7 @@ use chinwag_api::{Bytes, Exit, WriteOp};
 
 /// Add elements to a set
 #[derive(Debug, clap::Args)]
-pub(crate) struct AddArgs {
+pub(crate) struct SaddArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// The elements
@@ -17,7 +17,7 @@ pub(crate) struct AddArgs {
     wait: WaitArgs,
 }
 
-impl AddArgs {
+impl SaddArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let elements = self.elements.iter().map(|e| Bytes::from(e.as_str())).collect();
         let operation = self.expiry.apply(self.target.write(|key| WriteOp::Add { key, elements }));

@@ -1,69 +1,64 @@
-use crate::complete;
-use crate::context::Context;
-use crate::exit::Abort;
+//! The second part of `explain`: the writes that a member and this daemon have not exchanged yet.
+
+use crate::render::output::Output;
 use crate::render::text::{Align, count, thousands};
-use chinwag_api::{Diff, Exit};
+use chinwag_api::{Client, Diff, Failure, Kind, Member};
 use chinwag_base::key::printable;
-use clap::builder::NonEmptyStringValueParser;
 
 /// The most keys that the text output lists; `--json` lists up to a thousand.
 const KEYS_SHOWN_MAX: usize = 20;
 
-/// Show which writes a member and this daemon lack of each other
-///
-/// Compares the clocks that both exchanged last, and sends nothing. The member may have received more since. Exits 1 if the
-/// two differ.
-#[derive(Debug, clap::Args)]
-pub(crate) struct DiffArgs {
-    /// The name or the id of a member, or enough of it
-    #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
-    member: String,
+/// Compares the daemon with `member`. Returns `None` if the member is the daemon itself or is not connected to it.
+pub(super) async fn compare(client: &Client, member: &Member) -> Result<Option<Diff>, Failure> {
+    if member.is_self || member.via.is_none() {
+        return Ok(None);
+    }
+    match client.diff(&member.id.to_string()).await {
+        Ok(diff) => Ok(Some(diff)),
+        // The connection has closed since the member was listed.
+        Err(failure) if failure.kind == Kind::Refused => Ok(None),
+        Err(failure) => Err(failure),
+    }
 }
 
-impl DiffArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let diff = context.client()?.diff(&self.member).await?;
-        let exit = if diff.in_sync { Exit::Yes } else { Exit::No };
-        if context.out.json(&diff)? {
-            return Ok(exit);
-        }
-        for line in summary(&diff) {
-            context.out.line(&line)?;
-        }
-        let rows: Vec<Vec<String>> = diff
-            .keys
-            .iter()
-            .take(KEYS_SHOWN_MAX)
-            .map(|key| vec![printable(&key.key).into_owned(), thousands(key.writes)])
-            .collect();
-        if rows.is_empty() {
-            return Ok(exit);
-        }
-        context.out.table(&[("KEY", Align::Left), ("WRITES", Align::Right)], &rows, |_| None)?;
-        match diff.keys.len().saturating_sub(KEYS_SHOWN_MAX) as u64 + diff.more_keys {
-            0 => {}
-            more => context.out.line(&format!("… and {} more", count(more, "key")))?,
-        }
-        Ok(exit)
+pub(super) fn print(out: &mut Output, diff: &Diff) -> std::io::Result<()> {
+    for line in summary(diff) {
+        out.line(&line)?;
+    }
+    let rows: Vec<Vec<String>> = diff
+        .keys
+        .iter()
+        .take(KEYS_SHOWN_MAX)
+        .map(|key| vec![printable(&key.key).into_owned(), thousands(key.writes)])
+        .collect();
+    if rows.is_empty() {
+        return Ok(());
+    }
+    out.table(&[("KEY", Align::Left), ("WRITES", Align::Right)], &rows, |_| None)?;
+    match diff.keys.len().saturating_sub(KEYS_SHOWN_MAX) as u64 + diff.more_keys {
+        0 => Ok(()),
+        more => out.line(&format!("… and {} more", count(more, "key"))),
     }
 }
 
 fn summary(diff: &Diff) -> Vec<String> {
     let name = printable(&diff.name);
     if diff.in_sync {
-        return vec![format!("{name} has the same state as this daemon: digest {:#}", diff.digest)];
+        return vec![format!("{name} is in sync with this daemon (digest {:#})", diff.digest)];
     }
     if !diff.clock_known {
         return vec![format!("{name} has not reported its state yet; try again in a moment")];
     }
     let mut lines = Vec::new();
     match diff.they_lack {
-        0 => lines.push(format!("{name} lacks nothing")),
-        n => lines.push(format!("{name} may lack {}", count(n, "write"))),
+        0 => lines.push(format!("{name} has all writes of this daemon")),
+        n => lines.push(format!("{name} may be missing {}", count(n, "write"))),
     }
     if diff.beyond_log > 0 {
-        let n = count(diff.beyond_log, "write");
-        lines.push(format!("{n} of them are no longer in the log; it will receive them by state transfer"));
+        let n = thousands(diff.beyond_log);
+        lines.push(format!(
+            "the log no longer has {n} of them, so {name} will receive a full copy of the keys"
+        ));
     }
     for writer in &diff.we_lack {
         let is = if writer.writes == 1 { "is" } else { "are" };
@@ -75,7 +70,8 @@ fn summary(diff: &Diff) -> Vec<String> {
     }
     if diff.they_lack == 0 && diff.we_lack.is_empty() {
         lines.push(
-            "both have the same writes and a different state: run chinwag check, and report this".to_owned(),
+            "both have the same writes but different values: run chinwag doctor --store, and report this"
+                .to_owned(),
         );
     }
     lines
@@ -111,8 +107,8 @@ mod tests {
         assert_eq!(
             summary(&both),
             [
-                "gamma may lack 1,204 writes",
-                "4 writes of them are no longer in the log; it will receive them by state transfer",
+                "gamma may be missing 1,204 writes",
+                "the log no longer has 4 of them, so gamma will receive a full copy of the keys",
                 "1 write by alpha is missing here",
             ]
         );

@@ -1,3 +1,6 @@
+mod reach;
+mod store;
+
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
@@ -12,20 +15,47 @@ use std::time::Duration;
 /// The timeout for a daemon's reply. A daemon that is merely slow replies much sooner.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Find problems, and say what to do about each
+/// Find problems and suggest a fix for each
 ///
-/// Checks the data directory, the disk, the keys and the grant, and with a running daemon also its listeners, its
-/// connections, UDP, multicast and the clocks. ✗ does not work, ! will need attention soon, ✓ is fine, and – could not be
-/// checked. Problems come first. Exits 1 if there are any.
+/// Checks the data directory, the disk and this member's credentials. If the daemon is running, also checks its ports, its
+/// connections, UDP, multicast and the clocks. Problems come first: ✗ is broken, ! needs attention soon, ✓ is fine, and – was
+/// not checked. Exits with 1 if there is a problem.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag doctor
+  chinwag doctor --reach
+  chinwag doctor --store --data /var/lib/chinwag")]
 pub(crate) struct DoctorArgs {
-    /// Check this data directory, and the daemon that runs on it [default: the chosen daemon's]
+    /// Check this data directory, whether or not a daemon runs on it [default: the daemon's]
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
+    /// Verify the store on disk instead
+    ///
+    /// Verifies every checksum, and compares the result with the running daemon's keys. Changes nothing. Needs as much time and
+    /// memory as starting the daemon.
+    #[arg(long)]
+    store: bool,
+    /// With --store, also verify every blob of the DHT against its hash
+    #[arg(long, requires = "store")]
+    blobs: bool,
+    /// Test which members can reach each other instead
+    ///
+    /// Every online member pings the members that it is connected to, and reports those that don't answer. Takes up to 4 seconds.
+    #[arg(long, conflicts_with = "store")]
+    reach: bool,
 }
 
 impl DoctorArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        if self.store {
+            return store::run(context, self.data.as_deref(), self.blobs).await;
+        }
+        if self.reach {
+            let client = find_daemon(context, self.data.as_deref())?.ok_or_else(|| {
+                Failure::new(Kind::Unreachable, "--reach needs a running daemon").hint("chinwag up")
+            })?;
+            return reach::run(context, &client).await;
+        }
         let report = self.examine(context).await?;
         let exit = if report.healthy { Exit::Yes } else { Exit::No };
         if context.out.json(&report)? {
@@ -41,15 +71,8 @@ impl DoctorArgs {
         findings.extend(check_running_daemons(&listing).await);
         // `check_runtime_dir` above has already reported a runtime directory that cannot be used.
         let usable = context.runtime.check().is_ok();
-        let client = match &self.data {
-            Some(data) if usable && context.global.name.is_none() && context.global.socket.is_none() => {
-                select::find_at(data, &context.runtime)?
-            }
-            _ if usable || context.global.socket.is_some() => {
-                select::find(&context.global.selector(), &context.runtime)?
-            }
-            _ => None,
-        };
+        let can_look = usable || context.global.socket.is_some();
+        let client = if can_look { find_daemon(context, self.data.as_deref())? } else { None };
         let Some(client) = client else {
             let data = self.data.clone().map_or_else(daemon::default_dir, Ok)?;
             daemon::check_utf8(&data)?;
@@ -73,6 +96,15 @@ impl DoctorArgs {
     }
 }
 
+/// Finds the daemon that `-n` or `--socket` selects, else the daemon that runs on `data`, else the default one.
+fn find_daemon(context: &Context, data: Option<&Path>) -> Result<Option<Client>, Failure> {
+    let is_selected = context.global.name.is_some() || context.global.socket.is_some();
+    match data {
+        Some(data) if !is_selected => select::find_at(data, &context.runtime),
+        _ => select::find(&context.global.selector(), &context.runtime),
+    }
+}
+
 /// Reports that no daemon runs. That is a problem only if the data directory belongs to an overlay.
 fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     let unchecked = "network, members and clocks were not checked";
@@ -92,7 +124,7 @@ fn offline_report(name: Option<String>, data: PathBuf, mut findings: Vec<Finding
 }
 
 /// Prints one line for each finding, and then the number of problems.
-pub(super) fn print_findings(context: &mut Context, findings: &[Finding]) -> std::io::Result<()> {
+fn print_findings(context: &mut Context, findings: &[Finding]) -> std::io::Result<()> {
     let width = findings.iter().map(|finding| finding.check.chars().count()).max().unwrap_or(0);
     for finding in findings {
         print_finding(context, finding, width)?;

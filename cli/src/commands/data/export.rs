@@ -1,4 +1,4 @@
-use super::after::AfterArgs;
+use crate::commands::after::AfterArgs;
 use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
@@ -9,7 +9,7 @@ use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
 /// Write all keys to standard output, one JSON object a line
 ///
 /// Each line is what `get --json` prints for the key: its type and value, with all versions of a register that has
-/// several. `chinwag import` reads the lines. Each line ends with a `checksum` and the last one has the number of `lines`,
+/// several. `chinwag data import` reads the lines. Each line ends with a `checksum` and the last one has the number of `lines`,
 /// so that a file that is damaged or cut short is refused.
 ///
 /// The exit code is 1 if no key begins with the given text.
@@ -46,7 +46,7 @@ impl ExportArgs {
 }
 
 /// Reads a daemon's cells, and passes each page to a callback.
-pub(super) async fn pages(
+pub(crate) async fn pages(
     client: &Client,
     mut query: CellsQuery,
     mut take: impl FnMut(Vec<Cell>) -> std::io::Result<()>,

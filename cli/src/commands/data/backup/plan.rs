@@ -297,8 +297,8 @@ mod tests {
     #[test]
     fn each_restored_set_element_keeps_its_own_expiry() {
         let (ops, omitted) = plan(set_cell_json(&["ephemeral", "expired", "lasting", "timed"]), None);
-        let lasting = json!({"op": "add", "key": "k", "elements": ["lasting"]});
-        assert_eq!(ops, json!([lasting, {"op": "add", "key": "k", "elements": ["timed"], "ttl_ms": 7}]));
+        let lasting = json!({"op": "sadd", "key": "k", "elements": ["lasting"]});
+        assert_eq!(ops, json!([lasting, {"op": "sadd", "key": "k", "elements": ["timed"], "ttl_ms": 7}]));
         assert_eq!(omitted, json!({"expired": 1, "skipped": {"ephemeral": ["k"]}}));
     }
 
@@ -307,7 +307,7 @@ mod tests {
         let (ops, omitted) =
             plan(set_cell_json(&["ephemeral", "lasting"]), Some(set_cell_json(&["ephemeral", "new"])));
         let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
-        assert_eq!(ops, json!([of("rm", "new"), of("add", "lasting")]));
+        assert_eq!(ops, json!([of("srem", "new"), of("sadd", "lasting")]));
         assert_eq!(omitted, json!(Omitted::default()));
     }
 

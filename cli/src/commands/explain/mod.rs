@@ -1,0 +1,92 @@
+mod sync;
+
+use crate::complete;
+use crate::context::Context;
+use crate::exit::Abort;
+use crate::render::evidence::{conclusion, describe_evidence, latest_incident};
+use crate::render::output::{Output, Tone};
+use crate::render::text::{self, Align};
+use chinwag_api::{Diff, EvidenceEntry, EvidenceKind, Exit, Explanation, MemberState, Schema, human};
+use clap::builder::NonEmptyStringValueParser;
+use serde::Serialize;
+
+/// Show why a member is up or down, and whether it is in sync
+///
+/// The first line is the conclusion. The evidence of the latest incident follows, oldest first: which members could not reach
+/// the member, which were asked to check, and what they found. Another daemon may have more evidence than this one.
+///
+/// If the member is connected, the last lines show the writes that either side was missing when the two last compared.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag explain bob
+  chinwag explain bob --all")]
+pub(crate) struct ExplainArgs {
+    /// The member's name or id, or a unique part of it
+    #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
+    member: String,
+    /// Include the evidence of earlier incidents
+    #[arg(long)]
+    all: bool,
+}
+
+/// The output of `explain --json`.
+#[derive(Debug, Serialize)]
+struct Explained {
+    #[serde(flatten)]
+    explanation: Explanation,
+    /// The comparison with the member; null if it is not connected.
+    sync: Option<Diff>,
+}
+
+impl Schema for Explained {
+    const SCHEMA: &'static str = Explanation::SCHEMA;
+}
+
+impl ExplainArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        let explanation = client.explain(&self.member).await?;
+        let explained = Explained { sync: sync::compare(&client, &explanation.member).await?, explanation };
+        if !context.out.json(&explained)? {
+            context.out.line(&conclusion(&explained.explanation))?;
+            self.print_evidence(&mut context.out, &explained.explanation.evidence)?;
+            if let Some(diff) = &explained.sync {
+                sync::print(&mut context.out, diff)?;
+            }
+        }
+        Ok(Exit::Yes)
+    }
+
+    fn print_evidence(&self, out: &mut Output, all: &[EvidenceEntry]) -> std::io::Result<()> {
+        let evidence = if self.all { all } else { latest_incident(all) };
+        if evidence.is_empty() {
+            return out.note("There are no recent incidents.");
+        }
+        let rows: Vec<Vec<String>> =
+            evidence.iter().map(|entry| vec![format_entry_age(entry), describe_entry(entry)]).collect();
+        out.table(&[("AGO", Align::Right), ("WHAT", Align::Left)], &rows, |row| tone(&evidence[row]))?;
+        if evidence.len() < all.len() {
+            out.note("--all includes earlier incidents.")?;
+        }
+        Ok(())
+    }
+}
+
+/// Formats the age of an evidence entry, as a range from first to last occurrence if the entry was repeated.
+fn format_entry_age(entry: &EvidenceEntry) -> String {
+    let (first, last) = (human::duration_ms(entry.first_ms as f64), human::duration_ms(entry.last_ms as f64));
+    if entry.times < 2 || first == last { last } else { format!("{first} to {last}") }
+}
+
+fn describe_entry(entry: &EvidenceEntry) -> String {
+    let text = describe_evidence(&entry.what);
+    if entry.times < 2 { text } else { format!("{text}, {} times", text::thousands(entry.times.into())) }
+}
+
+fn tone(entry: &EvidenceEntry) -> Option<Tone> {
+    match &entry.what {
+        EvidenceKind::Accused { state: MemberState::Suspect, .. } => Some(Tone::Warning),
+        EvidenceKind::Accused { .. } | EvidenceKind::SilenceTimeout { .. } => Some(Tone::Bad),
+        _ => None,
+    }
+}

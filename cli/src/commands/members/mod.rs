@@ -1,0 +1,204 @@
+mod table;
+
+use crate::context::Context;
+use crate::exit::Abort;
+use crate::render::evidence;
+use crate::render::output::Tone;
+use chinwag_api::{Client, Exit, Failure, GrantRow, Kind, Member, MemberState, Members, Schema};
+use chinwag_base::key::printable;
+use chinwag_base::{Role, Tag};
+use serde::Serialize;
+
+/// List the members and their state
+///
+/// This daemon comes first, marked with *. BEHIND counts the writes that a member is missing. φ rises while a member is silent,
+/// and at 8 the member is declared down. A dash means not measured.
+///
+/// Some columns appear only when needed: EXPIRES for guests, VIA for relays, HEALTH for a problem such as a full disk, and TAGS.
+/// Exits with 1 if no member matches --state or --tag.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag members
+  chinwag members --state down --tag role=db
+  chinwag members --first && ./nightly-job")]
+pub(crate) struct MembersArgs {
+    /// List only members in this state; can be repeated
+    #[arg(long, value_enum, value_name = "STATE")]
+    state: Vec<StateName>,
+    /// List only members with this tag; can be repeated, and all must match
+    #[arg(long, value_name = "NAME=VALUE")]
+    tag: Vec<Tag>,
+    /// Include former members: those that left, were evicted, or were guests
+    #[arg(long, conflicts_with_all = ["state", "tag", "first"])]
+    all: bool,
+    /// Show more columns
+    ///
+    /// The incarnation (INC), the digest of the keys, the ping timeout (RTO), the mean length of stalls, an admin's rank, the admin
+    /// that granted the role, and the id. An admin cannot evict an admin with the same or a lower rank number.
+    #[arg(short, long)]
+    long: bool,
+    /// Exit with 0 if this member's name sorts first among the live members, else with 1
+    ///
+    /// This lets a cron job that is installed on every machine run on only one. It is not a lock: during a partition each side has
+    /// a first member, and a machine that is offline is its own first member and prints a warning.
+    #[arg(long, conflicts_with_all = ["state", "long"])]
+    first: bool,
+}
+
+/// A member's state, as a value of `--state`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum StateName {
+    /// The member answers pings.
+    Alive,
+    /// The member doesn't answer, and can still refute the suspicion.
+    Suspect,
+    /// The member answers neither direct nor indirect probes.
+    Down,
+    /// The member's daemon was shut down. It is still a member.
+    Stopped,
+}
+
+impl From<MemberState> for StateName {
+    fn from(state: MemberState) -> Self {
+        match state {
+            MemberState::Alive => StateName::Alive,
+            MemberState::Suspect => StateName::Suspect,
+            MemberState::Down => StateName::Down,
+            MemberState::Stopped => StateName::Stopped,
+        }
+    }
+}
+
+/// The output of `members --json`.
+#[derive(Debug, Serialize)]
+struct Listing {
+    #[serde(flatten)]
+    members: Members,
+    /// The role of each listed member, and who evicted each former one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    grants: Vec<GrantRow>,
+}
+
+impl Schema for Listing {
+    const SCHEMA: &'static str = Members::SCHEMA;
+}
+
+impl MembersArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let client = context.client()?;
+        let members = if self.all { client.all_members().await } else { client.members().await };
+        let mut members = match members {
+            Err(failure) if self.all && failure.kind == Kind::NotMember => {
+                return print_last_known_roles(context, &client, &failure).await;
+            }
+            members => members?,
+        };
+        members.members.retain(|member| self.is_selected(member));
+        if self.first {
+            return print_first_live_member(context, members);
+        }
+        members.members.sort_by(|a, b| (!a.is_self, &a.name, a.id).cmp(&(!b.is_self, &b.name, b.id)));
+        let mut grants = match client.grants().await {
+            Err(failure) if failure.kind == Kind::NoOverlay => Vec::new(),
+            reply => reply?.grants,
+        };
+        let only_admin = only_admin(&grants).map(|admin| printable(&admin.name).into_owned());
+        grants.retain(|grant| self.all || members.members.iter().any(|member| member.id == grant.id));
+        let listing = Listing { members, grants };
+        if !context.out.json(&listing)? {
+            self.print(context, &listing, only_admin)?;
+        }
+        Ok(if listing.members.members.is_empty() { Exit::No } else { Exit::Yes })
+    }
+
+    fn print(
+        &self,
+        context: &mut Context,
+        listing: &Listing,
+        only_admin: Option<String>,
+    ) -> std::io::Result<()> {
+        let Listing { members, grants } = listing;
+        warn_if_list_is_unreliable(context, members)?;
+        if members.members.is_empty() {
+            return context.out.note("no member matches");
+        }
+        table::print_members(&mut context.out, &members.members, grants, self.long)?;
+        if !members.former.is_empty() {
+            context.out.line("")?;
+            table::print_former_members(&mut context.out, &members.former, grants)?;
+        }
+        for note in members.members.iter().filter_map(evidence::suspicion) {
+            context.out.note(&note)?;
+        }
+        if let Some(loss) = members.probe_loss.filter(|_| self.long) {
+            context
+                .out
+                .note(&format!("{:.1} % of this daemon's pings to live members fail.", loss * 100.0))?;
+        }
+        if let Some(name) = only_admin.filter(|_| self.long || self.all) {
+            let appoint = context.out.localize_hint("chinwag grant NAME --role admin");
+            context.out.note(&format!(
+                "{name} is the only admin. If that machine is lost, no other can invite or evict: {appoint}"
+            ))?;
+        }
+        Ok(())
+    }
+
+    fn is_selected(&self, member: &Member) -> bool {
+        (self.state.is_empty() || self.state.contains(&member.state.into()))
+            && self.tag.iter().all(|tag| tag.is_in(&member.tags))
+    }
+}
+
+/// Returns the admin of an overlay that has several members and one admin.
+fn only_admin(grants: &[GrantRow]) -> Option<&GrantRow> {
+    let members = grants.iter().filter(|grant| grant.role.is_some()).count();
+    match grants.iter().filter(|grant| grant.role == Some(Role::Admin)).collect::<Vec<_>>()[..] {
+        [admin] if members > 1 => Some(admin),
+        _ => None,
+    }
+}
+
+/// Implements `--all` on a former member. Its view of the members' states is out of date, but its user needs to know who evicted
+/// it, and which admins an eviction with the root code would have to name.
+async fn print_last_known_roles(
+    context: &mut Context,
+    client: &Client,
+    why: &Failure,
+) -> Result<Exit, Abort> {
+    let grants = client.grants().await?;
+    if !context.out.json(&grants)? {
+        context.out.note(&format!("{}; these are the roles that it last knew", printable(&why.message)))?;
+        table::print_grants(&mut context.out, &grants.grants)?;
+    }
+    Ok(Exit::Yes)
+}
+
+/// Warns on standard error of problems that make the list unreliable.
+fn warn_if_list_is_unreliable(context: &mut Context, members: &Members) -> std::io::Result<()> {
+    for problem in &members.problems {
+        let sign = context.out.paint_message(Tone::Warning, "!");
+        context.out.note(&format!("{sign} {}", printable(&problem.message)))?;
+    }
+    Ok(())
+}
+
+/// Implements `--first`: prints the live member whose name sorts first, and exits 0 if that is this daemon. A suspect counts as
+/// live, because it may still be running the job that `--first` guards.
+fn print_first_live_member(context: &mut Context, mut members: Members) -> Result<Exit, Abort> {
+    members.members.retain(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
+    members.members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+    members.members.truncate(1);
+    let first = members.members.first();
+    let exit = if first.is_some_and(|member| member.is_self) { Exit::Yes } else { Exit::No };
+    if context.out.json(&members)? {
+        return Ok(exit);
+    }
+    // Print the name only on a terminal, because cron mails any output of a job. Warnings are always printed, because they mean
+    // that another machine may run the job too.
+    if let Some(first) = first.filter(|_| context.out.is_terminal()) {
+        context.out.line(&printable(&first.name))?;
+    }
+    warn_if_list_is_unreliable(context, &members)?;
+    Ok(exit)
+}
