@@ -71,6 +71,6 @@ async fn main() -> Outcome<()> {
 
 /// Adds bytes as a file that expires after an hour.
 async fn add(client: &Client, mut bytes: &[u8]) -> Outcome<DhtAdded> {
-    let query = DhtBlobQuery { expires_ms: Some(3_600_000), ..DhtBlobQuery::default() };
+    let query = DhtBlobQuery { ttl_ms: Some(3_600_000), ..DhtBlobQuery::default() };
     Ok(file::add(client, &mut bytes, &query, |_| {}).await?)
 }

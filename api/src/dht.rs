@@ -8,6 +8,7 @@ use crate::bytes::{self, Bytes};
 use crate::cell::Content;
 use crate::failure::Failure;
 use crate::json;
+use crate::write::Wait;
 use chinwag_base::key::printable;
 use chinwag_base::{BlobHash, NodeId};
 use serde::{Deserialize, Serialize};
@@ -23,10 +24,10 @@ pub struct DhtWrite {
     pub op: DhtOp,
     /// The ttl of the written value; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires_ms: Option<u64>,
-    /// The number of owners that must store the write durably; a majority if absent.
+    pub ttl_ms: Option<u64>,
+    /// The owners that must store the write durably, counted as [`Wait`] counts members; a majority of those online if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub quorum: Option<u32>,
+    pub wait: Option<Wait>,
     /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
@@ -66,7 +67,7 @@ pub enum DhtOp {
 impl DhtWrite {
     /// A write with the default quorum and timeout, and without a ttl.
     pub fn new(key: impl Into<String>, op: DhtOp) -> Self {
-        DhtWrite { key: key.into(), op, expires_ms: None, quorum: None, timeout_ms: None, trace: false }
+        DhtWrite { key: key.into(), op, ttl_ms: None, wait: None, timeout_ms: None, trace: false }
     }
 
     /// Parses a request's body. A field that doesn't belong to the operation is an error. (serde cannot deny unknown
@@ -75,7 +76,7 @@ impl DhtWrite {
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
-        const COMMON_FIELDS: [&str; 6] = ["op", "key", "expires_ms", "quorum", "timeout_ms", "trace"];
+        const COMMON_FIELDS: [&str; 6] = ["op", "key", "ttl_ms", "wait", "timeout_ms", "trace"];
         const EXAMPLE: &str = r#"{"op":"set","key":"motto","value":"hello"}"#;
         let json: serde_json::Value = json::parse(body)?;
         let has_value = json["op"] != "del";
@@ -99,8 +100,13 @@ pub struct DhtWritten {
     pub key: String,
     /// The number of members that have confirmed storing the write durably.
     pub holders: u64,
-    /// The number of the record's owners.
+    /// The number of owners that the record has while every member is online.
     pub owners: u64,
+    /// Whether `wait` was met. If not, too few members are online, and the write still stands.
+    pub met: bool,
+    /// The names of the offline members, if the record has fewer owners because of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<String>,
     /// The duration of the request.
     pub took_ms: f64,
     /// The expiry time; absent if it never expires.
@@ -151,8 +157,11 @@ pub struct DhtCell {
 pub struct DhtFound {
     /// The record's Kademlia key: `/chinwag/cell/NAME` or `/chinwag/blob/HASH`.
     pub record: String,
-    /// The number of the record's owners.
+    /// The number of the record's owners, all of which are online.
     pub owners: u64,
+    /// The names of the offline members, if the record has fewer owners because of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<String>,
     /// The number of contacted members that store the record.
     pub holders: u64,
     /// The duration of the request.
@@ -233,10 +242,10 @@ impl fmt::Display for DhtResponse {
 pub struct DhtBlobQuery {
     /// The ttl of the blob; it never expires if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires_ms: Option<u64>,
-    /// The number of owners that must store the blob durably; a majority if absent.
+    pub ttl_ms: Option<u64>,
+    /// As [`DhtWrite::wait`], but the blob is refused if too few members are online.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub quorum: Option<u32>,
+    pub wait: Option<Wait>,
     /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
@@ -258,7 +267,7 @@ pub struct DhtBlob {
     pub hash: BlobHash,
     /// The number of members that have confirmed storing the blob durably.
     pub holders: u64,
-    /// The number of the record's owners.
+    /// The number of owners that the blob has while every member is online.
     pub owners: u64,
     /// The duration of the request.
     pub took_ms: f64,

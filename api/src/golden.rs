@@ -54,7 +54,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.leave/1","name":"ada","pid":7,"confirmed":true,"lost_writes":0,"lost_records":0,"archive":"/d/left-q7Vf"}
 {"schema":"chinwag.handoff/1","writes":2,"records":0,"is_last_admin":false}
 {"schema":"chinwag.stop/1","name":"ada","pid":7}
-{"schema":"chinwag.dht_write/1","key":"k","holders":2,"owners":3,"took_ms":1.5,"expires_unix_ms":9,"trace":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
+{"schema":"chinwag.dht_write/1","key":"k","holders":2,"owners":3,"met":true,"offline":["cy"],"took_ms":1.5,"expires_unix_ms":9,"trace":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_cell/1","key":"k","kind":"register","value":"v","expires_unix_ms":null,"took_ms":1.5}
 {"schema":"chinwag.dht_find/1","record":"/chinwag/cell/k","owners":3,"holders":1,"took_ms":1.5,"asked":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_blob/1","hash":"abababababababababababababababababababababababababababababababab","holders":3,"owners":5,"took_ms":1.5}
@@ -133,7 +133,7 @@ fn dht_writes_round_trip() {
         r#""op":"srem","value":"v""#,
         r#""op":"del""#,
     ] {
-        let text = format!(r#"{{"key":"k",{op},"expires_ms":5,"quorum":2,"trace":true}}"#);
+        let text = format!(r#"{{"key":"k",{op},"ttl_ms":5,"wait":2,"trace":true}}"#);
         assert_eq!(serde_json::to_string(&DhtWrite::from_json(text.as_bytes()).unwrap()).unwrap(), text);
     }
 }
@@ -143,12 +143,12 @@ proptest::proptest! {
     #[test]
     fn parsers_never_panic_and_requests_round_trip(
         noise in ".{0,60}",
-        op in "(set|del|incr|add|rm|x)",
+        op in "(set|del|incr|sadd|srem|x)",
         field in "(value|value_base64|by|kind|elements|k)",
         value in "(1|-7|null|\"\"|\"/w==\"|\"?\"|\\[\"a\",\\{\"base64\":\"/w==\"\\}\\]|\\[\\[\\]\\]|1e999|18446744073709551616)",
     ) {
         let request = format!(r#"{{"ops":[{{"op":"{op}","key":"k","{field}":{value}}}],"wait":{value}}}"#);
-        let write = format!(r#"{{"op":"{op}","key":"k","{field}":{value},"quorum":{value}}}"#);
+        let write = format!(r#"{{"op":"{op}","key":"k","{field}":{value},"wait":{value}}}"#);
         for text in [&noise, &request, &write] {
             if let Ok(request) = WriteRequest::from_json(text.as_bytes()) {
                 let again = serde_json::to_vec(&request).unwrap();

@@ -48,7 +48,7 @@
 //! | `POST /v1/dht/write` [`DhtWrite`] | [`DhtWritten`] |
 //! | `GET /v1/dht/cells/KEY?quorum=&siblings&trace&timeout_ms=` | [`DhtCell`] |
 //! | `GET /v1/dht/find/cell/KEY`, `GET /v1/dht/find/blob/HASH` | [`DhtFound`] |
-//! | `POST /v1/dht/blobs?expires_ms=&quorum=&timeout_ms=`, the blob as its body | [`DhtBlob`] |
+//! | `POST /v1/dht/blobs?ttl_ms=&wait=&timeout_ms=`, the blob as its body | [`DhtBlob`] |
 //! | `GET /v1/dht/blobs/HASH?timeout_ms=` | the blob, as `application/octet-stream` |
 //! | `GET /v1/dht/records?prefix=&limit=&after=` | [`DhtRecords`] |
 //! | `POST /v1/lab/cut` [`LabCut`] | [`LabCut`] |

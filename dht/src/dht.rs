@@ -73,6 +73,11 @@ impl Dht {
         self.members.owners(&key.id())
     }
 
+    /// Number of owners that a record has while every member is online. [`Self::owners_of`] lists fewer if too few are.
+    pub fn full_owner_count(&self) -> usize {
+        self.members.full_owner_count()
+    }
+
     /// Number of members that can own records.
     pub fn members(&self) -> usize {
         self.members.placement().len()

@@ -153,6 +153,11 @@ impl Members {
         self.placement.nearest(id, self.owners_per_record)
     }
 
+    /// Number of owners that a record has while every member is online.
+    pub(crate) fn full_owner_count(&self) -> usize {
+        self.owners_per_record.min(self.placement.len() + self.unavailable_members().count())
+    }
+
     /// Whether a member can own records: it is online, may write, and isn't leaving. This node is always online.
     pub(crate) fn can_own(&self, node: &NodeId) -> bool {
         let is_available = if *node == self.me {

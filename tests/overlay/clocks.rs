@@ -22,7 +22,7 @@ async fn starting_with_the_wall_clock_ahead_does_not_expire_values_early() {
     let env = TestEnv::new();
     let [mut alpha] = env.overlay(["alpha"]).await;
     env.run("set booking room7 --ttl 1d").await.exits(0);
-    env.run("dht put ticket 42 --expires 1d").await.exits(0);
+    env.run("dht put ticket 42 --ttl 1d").await.exits(0);
     stop(&mut alpha).await;
     let Some(mut ahead) = start_with_clock(&env, "alpha", "+365d").await else { return };
     env.run("get booking").await.exits(1);

@@ -77,7 +77,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
             assert_eq!(get(reader, &key).await, Ok(register("hello")), "{} reads {key}", reader.name);
         }
     }
-    let output = env.run("-n alpha dht put app/config blue --w 3 --trace").await.exits(0);
+    let output = env.run("-n alpha dht put app/config blue --wait 3 --trace").await.exits(0);
     assert!(output.out.starts_with("app/config = \"blue\" · on 3 of 3 owners after "), "{output:?}");
     assert_eq!(output.err.matches("stored").count(), 3, "{output:?}");
     assert_eq!(env.run("-n gamma dht get app/config").await.exits(0).out, "blue");
@@ -121,7 +121,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
         .await
         .exits(1)
         .assert_stderr("try: chinwag -n alpha dht get from/alpha");
-    env.run("-n alpha dht put k v --w 9").await.exits(2);
+    env.run("-n alpha dht put k v --wait 9").await.exits(2);
     env.run("-n alpha dht put fruit v").await.exits(4).assert_stderr("set");
     env.run("-n alpha dht cat 12").await.exits(2);
 }
@@ -192,8 +192,7 @@ async fn standalone_daemon_stores_records() {
     let too_large = vec![0; RECORD_BYTES_MAX + 1];
     let refused = alpha.client.dht_put_blob(too_large, &Default::default()).await.unwrap_err();
     assert_eq!(refused.kind, Kind::TooLarge);
-    let expiring =
-        DhtWrite { expires_ms: Some(1), ..DhtWrite::new("short", DhtOp::Set { value: "v".into() }) };
+    let expiring = DhtWrite { ttl_ms: Some(1), ..DhtWrite::new("short", DhtOp::Set { value: "v".into() }) };
     let _ = alpha.client.dht_write(&expiring).await;
     eventually("it expires", async || {
         let found = get(&alpha, "short").await;
@@ -216,7 +215,7 @@ async fn file_is_readable_after_an_owner_is_killed() {
     let bytes = random_bytes(len, 1);
     let started = Instant::now();
     let timeout_ms = Some(TIMEOUT.as_millis() as u64);
-    let options = DhtBlobQuery { expires_ms: Some(3_600_000), timeout_ms, ..DhtBlobQuery::default() };
+    let options = DhtBlobQuery { ttl_ms: Some(3_600_000), timeout_ms, ..DhtBlobQuery::default() };
     let added = file::add(&alpha.client, &mut bytes.as_slice(), &options, |_| {}).await.unwrap();
     eprintln!("{len} bytes in after {:?}, {} chunks", started.elapsed(), added.chunks);
     assert_eq!(added.bytes, len as u64);
@@ -360,11 +359,15 @@ async fn records_survive_two_kills_and_reach_a_new_owner() {
 async fn one_of_two_members_serves_records_after_the_other_stops() {
     let env = TestEnv::new();
     let [a, _b] = env.overlay(["a", "b"]).await;
-    env.run("-n a dht put motto hello --w 2").await.exits(0);
+    env.run("-n a dht put motto hello --wait 2").await.exits(0);
     env.run("-n b down").await.exits(0);
     a.wait_for_state("b", MemberState::Stopped).await;
     assert_eq!(get(&a, "motto").await, Ok(register("hello")));
-    put(&a, "motto", "bye").await;
+    let alone = env.run("-n a dht put motto bye").await.exits(0);
+    assert!(alone.out.contains("on 1 of 2 owners") && alone.err.contains("b is offline"), "{alone:?}");
+    env.run("-n a dht put motto later --wait online").await.exits(0);
+    env.run("-n a dht put motto last --wait all").await.exits(1).assert_stderr("1 of 2 owners (b offline)");
+    assert_eq!(get(&a, "motto").await, Ok(register("last")));
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use crate::render::output::Tone;
 use crate::render::text;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Exit, Status, SyncCount, human};
+use chinwag_base::Address;
 use chinwag_base::key::printable;
 
 /// Show the health of the daemon, its members, its state and its traffic
@@ -90,7 +91,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     parts.push(format!("queue {}/{}", gossip.queue, gossip.queue_max));
     lines.push(format!("gossip   {}", parts.join(" · ")));
 
-    let addresses: Vec<String> = status.addresses.iter().map(ToString::to_string).collect();
+    let addresses = shown_addresses(&status.addresses);
     lines.push(match addresses.is_empty() {
         true => "address  none, so no member can connect to it".to_owned(),
         false => format!("address  {}", addresses.join("  ")),
@@ -105,6 +106,16 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// Formats the addresses at which other machines can connect, or the loopback addresses if there are no others.
+fn shown_addresses(addresses: &[Address]) -> Vec<String> {
+    let is_local_only = addresses.iter().all(Address::is_loopback);
+    addresses
+        .iter()
+        .filter(|address| is_local_only || !address.is_loopback())
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// Formats the sync state: `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
@@ -125,4 +136,16 @@ fn sync_state(status: &Status) -> String {
     }
     parts.extend(text::format_unreplicated_writes(status.only_here));
     parts.join(" · ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_addresses_are_shown_only_if_there_are_no_others() {
+        let (local, lan) = ("/ip4/127.0.0.1/tcp/7171", "/ip4/192.168.1.5/tcp/7171");
+        assert_eq!(shown_addresses(&[local.parse().unwrap(), lan.parse().unwrap()]), [lan]);
+        assert_eq!(shown_addresses(&[local.parse().unwrap()]), [local]);
+    }
 }

@@ -4,26 +4,32 @@ use super::*;
 use std::collections::BTreeMap;
 
 fn dht_write_reply(key: &str) -> DhtWritten {
-    DhtWritten { key: key.into(), holders: 2, owners: 3, took_ms: 1.2, expires_unix_ms: None, trace: vec![] }
+    DhtWritten {
+        key: key.into(),
+        holders: 2,
+        owners: 3,
+        met: true,
+        offline: vec![],
+        took_ms: 1.2,
+        expires_unix_ms: None,
+        trace: vec![],
+    }
 }
 
 #[tokio::test]
 async fn a_put_prints_the_number_of_owners_that_stored_it() {
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&dht_write_reply("k")));
     let out = |line: &str| output(0, &format!("{line} · on 2 of 3 owners after 1.2 ms\n"), "");
-    assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--w", "2"]).await, out("k = \"v\""));
-    assert_eq!(
-        env.chinwag(&["dht", "put", "k", "v", "--element", "--expires", "2h"]).await,
-        out("k + \"v\"")
-    );
+    assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--wait", "2"]).await, out("k = \"v\""));
+    assert_eq!(env.chinwag(&["dht", "put", "k", "v", "--element", "--ttl", "2h"]).await, out("k + \"v\""));
     assert_eq!(env.chinwag(&["dht", "del", "k"]).await, out("k deleted"));
     assert_eq!(env.chinwag(&["dht", "del", "k", "--element", "v"]).await, out("k - \"v\""));
     let bodies: Vec<String> = env.fakes[0].requests().into_iter().map(|a| a.body).collect();
     assert_eq!(
         bodies,
         [
-            r#"{"key":"k","op":"set","value":"v","quorum":2}"#,
-            r#"{"key":"k","op":"sadd","value":"v","expires_ms":7200000}"#,
+            r#"{"key":"k","op":"set","value":"v","wait":2}"#,
+            r#"{"key":"k","op":"sadd","value":"v","ttl_ms":7200000}"#,
             r#"{"key":"k","op":"del"}"#,
             r#"{"key":"k","op":"srem","value":"v"}"#,
         ]
@@ -50,7 +56,15 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
         ];
         let unasked = request.path.contains("yet").then(|| "cleo".to_owned()).into_iter().collect();
         let record = "/chinwag/cell/k".into();
-        FakeResponse::ok(&DhtFound { record, owners: 2, holders, took_ms: 1.2, asked, unasked })
+        FakeResponse::ok(&DhtFound {
+            record,
+            owners: 2,
+            offline: vec![],
+            holders,
+            took_ms: 1.2,
+            asked,
+            unasked,
+        })
     });
     let line = "k is on 1 of 2 owners: alpha · after 1.2 ms\n";
     assert_eq!(env.chinwag(&["dht", "find", "k"]).await, output(0, line, ""));
@@ -101,7 +115,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
     let env = TestEnv::with_daemon(move |request| {
         let mut blobs = kept.lock().unwrap();
         if request.method == "POST" {
-            assert!(request.path.contains("expires_ms=2592000000"), "{}", request.path);
+            assert!(request.path.contains("ttl_ms=2592000000"), "{}", request.path);
             let hash = BlobHash::of(&request.bytes);
             blobs.insert(hash.to_string(), request.bytes.clone());
             let expires_unix_ms = Some(1_700_000_001_234);

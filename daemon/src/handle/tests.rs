@@ -77,9 +77,9 @@ fn set() -> Op {
     Op::Set { key: "k".parse().unwrap(), value: b"v".to_vec().try_into().unwrap() }
 }
 
-fn dht_set(expires_ms: Option<u64>) -> DhtWrite {
+fn dht_set(ttl_ms: Option<u64>) -> DhtWrite {
     let op = DhtOp::Set { value: "v".into() };
-    DhtWrite { key: "k".into(), op, expires_ms, quorum: None, timeout_ms: None, trace: false }
+    DhtWrite { key: "k".into(), op, ttl_ms, wait: None, timeout_ms: None, trace: false }
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn the_library_and_http_enforce_the_same_limits() {
     assert_eq!(ada.get(set().key()).await, Ok(None), "nothing is written");
 
     let refused = ada.dht_write(dht_set(Some(0))).await;
-    let body = DHT_SET_BODY.replace('}', r#","expires_ms":0}"#);
+    let body = DHT_SET_BODY.replace('}', r#","ttl_ms":0}"#);
     assert_same_error(&ada, refused, Kind::BadRequest, paths::DHT_WRITE, &body).await;
 
     let blob = "x".repeat(RECORD_BYTES_MAX + 1);

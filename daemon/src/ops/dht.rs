@@ -1,5 +1,6 @@
 //! Reads and writes the cells and blobs of the DHT.
 
+mod owners;
 mod records;
 mod request;
 
@@ -18,6 +19,7 @@ use chinwag_base::{Key, WallTime};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp};
 use chinwag_os::clock;
+use owners::Owners;
 use request::{ask_owners, no_such_record};
 
 /// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
@@ -39,14 +41,17 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         DhtOp::Rm { value } => Edit::Remove(to_value(value)?),
         DhtOp::Del {} => Edit::Delete,
     };
-    let expires = expiry_after(request.expires_ms)?;
-    let ask = RecordOp::Put { key: key.clone(), edit, expires, quorum: request.quorum.map(|n| n as usize) };
+    let expires = expiry_after(request.ttl_ms)?;
+    let owners = Owners::of(&engine, RecordKey::Cell(key.clone())).await?;
+    let ask = RecordOp::Put { key: key.clone(), edit, expires, quorum: owners.quorum(request.wait)? };
     let replies = ask_owners(&engine, ask, RecordKey::Cell(key), request.timeout_ms).await?;
-    let Outcome::Stored { holders, owners, .. } = replies.outcome()? else { unreachable!("a put is stored") };
+    let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(DhtWritten {
         key: request.key,
         holders: holders as u64,
-        owners: owners as u64,
+        owners: owners.full_count(),
+        met: owners.can_meet(request.wait),
+        offline: owners.into_offline(),
         took_ms: replies.took_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
         trace: if request.trace { replies.trace } else { Vec::new() },
@@ -122,6 +127,7 @@ pub(crate) async fn find_blob(
 
 async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtFound, Failure> {
     let engine = state.member_engine().await?;
+    let offline = Owners::of(&engine, key.clone()).await?.into_offline();
     let mut replies = ask_owners(&engine, RecordOp::Find { key: key.clone() }, key, query.timeout_ms).await?;
     // A timeout is not an error here, because the trace shows which members didn't reply.
     if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
@@ -131,6 +137,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
     Ok(DhtFound {
         record: String::from_utf8_lossy(&replies.key.to_bytes()).into_owned(),
         owners: replies.owners as u64,
+        offline,
         holders: replies.trace.iter().filter(|asked| asked.response.holds()).count() as u64,
         took_ms: replies.took_ms,
         asked: replies.trace,
@@ -146,15 +153,22 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
             .because(format!("a blob has at most {RECORD_BYTES_MAX} bytes"))
             .hint("chinwag dht add FILE    splits a large file into blobs"));
     }
-    let expires = expiry_after(query.expires_ms)?;
+    let expires = expiry_after(query.ttl_ms)?;
     let hash = BlobHash::of(bytes);
-    let ask = RecordOp::PutBlob { bytes: bytes.into(), expires, quorum: query.quorum.map(|n| n as usize) };
+    let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
+    let ask = RecordOp::PutBlob { bytes: bytes.into(), expires, quorum: owners.quorum(query.wait)? };
+    // A file has many blobs, so this fails at its first blob instead of after its last.
+    if !owners.can_meet(query.wait) {
+        return Err(Failure::new(Kind::Refused, "too few members are online to meet --wait")
+            .because(format!("offline: {}", owners.into_offline().join(", ")))
+            .hint("--wait online"));
+    }
     let replies = ask_owners(&engine, ask, RecordKey::Blob(hash), query.timeout_ms).await?;
-    let Outcome::Stored { holders, owners, .. } = replies.outcome()? else { unreachable!("a put is stored") };
+    let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(DhtBlob {
         hash,
         holders: holders as u64,
-        owners: owners as u64,
+        owners: owners.full_count(),
         took_ms: replies.took_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
     })
@@ -184,7 +198,7 @@ fn expiry_after(ttl_ms: Option<u64>) -> Result<Option<WallTime>, Failure> {
         None => Ok(None),
         Some(ms @ 1..=TTL_MS_MAX) => Ok(Some(clock::wall().plus_ms(ms))),
         Some(_) => {
-            Err(Failure::new(Kind::BadRequest, "`expires_ms` is between a millisecond and a hundred years")
+            Err(Failure::new(Kind::BadRequest, "`ttl_ms` is between a millisecond and a hundred years")
                 .hint("omit it for a record that never expires"))
         }
     }

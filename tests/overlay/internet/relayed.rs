@@ -46,7 +46,7 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     let doctor = bob.run("doctor").await.out;
     assert!(doctor.contains("switch on PCP or UPnP in the router"), "{doctor}");
 
-    bob.run("dht put colour blue --w 4").await.exits(0);
+    bob.run("dht put colour blue --wait 4").await.exits(0);
     assert_eq!(dan.run("dht get colour").await.exits(0).out.trim(), "blue");
     let (bytes, started) = (random_bytes(64 << 20, 1), Instant::now());
     let added = file::add(&bob.client, &mut &bytes[..], &DhtBlobQuery::default(), |_| {}).await.unwrap();

@@ -36,8 +36,8 @@ pub async fn put(daemon: &Handle, key: &str, value: &[u8]) -> Result<(), String>
     let request = DhtWrite {
         key: key.to_owned(),
         op,
-        expires_ms: None,
-        quorum: None,
+        ttl_ms: None,
+        wait: None,
         timeout_ms: REQUEST_TIMEOUT_MS,
         trace: false,
     };

@@ -483,7 +483,7 @@ fn write_json_seeds() {
         (
             1,
             "dht-set",
-            r#"{"op":"set","key":"app/config","value":"blue","expires_ms":9000,"quorum":2,"trace":true}"#,
+            r#"{"op":"set","key":"app/config","value":"blue","ttl_ms":9000,"wait":2,"trace":true}"#,
         ),
         (1, "dht-del", r#"{"op":"del","key":"app/config"}"#),
         (2, "init", r#"{"name":"home"}"#),

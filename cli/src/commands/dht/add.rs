@@ -1,6 +1,5 @@
-use super::common::{Expires, expires};
+use super::common::{Ttl, WaitArgs, parse_ttl};
 use crate::context::Context;
-use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
 use crate::invocation::quoted;
 use crate::render::{text, time};
@@ -9,7 +8,6 @@ use chinwag_api::client::file;
 use chinwag_api::{DhtBlobQuery, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Store a file of any size, and print its hash
@@ -20,15 +18,11 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 pub(super) struct AddArgs {
     /// The file; - reads standard input
     file: PathBuf,
-    /// Keep it for this time, such as 2h or 7d, or never
-    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = expires)]
-    expires: Expires,
-    /// Return once this many owners hold each chunk durably [default: a majority]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    w: Option<u32>,
-    /// Wait at most this long for one chunk, such as 30s or 5m [default: 5s]
-    #[arg(long, value_name = "TIME", value_parser = timeout)]
-    timeout: Option<Duration>,
+    /// Expire after this time, such as 2h or 7d, or never
+    #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_ttl)]
+    ttl: Ttl,
+    #[command(flatten)]
+    wait: WaitArgs,
 }
 
 impl AddArgs {
@@ -39,9 +33,9 @@ impl AddArgs {
         }
         let (mut reader, len) = open(&self.file).await?;
         let query = DhtBlobQuery {
-            expires_ms: self.expires.ms(),
-            quorum: self.w,
-            timeout_ms: self.timeout.map(to_ms),
+            ttl_ms: self.ttl.ms(),
+            wait: self.wait.wait(),
+            timeout_ms: self.wait.timeout_ms(),
         };
         let bar = progress::bytes_bar(context, len);
         let added = file::add(&client, &mut reader, &query, |bytes| bar.set_position(bytes)).await;

@@ -5,23 +5,65 @@ use crate::commands::write::with_key_hint;
 use crate::context::Context;
 use crate::duration;
 use crate::exit::Abort;
+use crate::render::output::{Output, Tone};
 use crate::render::{text, time};
-use chinwag_api::{DhtWritten, Exit, Failure, human};
+use chinwag_api::{DhtWritten, Exit, Failure, Kind, Wait, human};
 use std::time::Duration;
 
-/// Prints the outcome of a DHT write.
+/// The flags `--wait` and `--timeout` of a write.
+#[derive(Debug, clap::Args)]
+pub(super) struct WaitArgs {
+    /// Wait until this many owners have stored it [default: a majority of those online]
+    ///
+    /// `all` and `majority` count offline members too; `online` does not.
+    #[arg(long, value_name = "N|all|majority|online")]
+    wait: Option<Wait>,
+    /// Wait at most this long for the online owners, such as 30s or 5m [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = duration::timeout)]
+    timeout: Option<Duration>,
+}
+
+impl WaitArgs {
+    pub(super) fn wait(&self) -> Option<Wait> {
+        self.wait
+    }
+
+    pub(super) fn timeout_ms(&self) -> Option<u64> {
+        self.timeout.map(duration::to_ms)
+    }
+}
+
+/// Prints the outcome of a DHT write, and fails if its `--wait` was not met.
 pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritten) -> Result<Exit, Abort> {
-    if context.out.json(reply)? {
-        return Ok(Exit::Yes);
+    let copies = format!("on {} of {}", reply.holders, text::count(reply.owners, "owner"));
+    if !context.out.json(reply)? {
+        let until =
+            reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
+        context.out.line(&format!("{what} · {copies} after {}{until}", human::duration_ms(reply.took_ms)))?;
+        for line in trace::lines(&reply.trace) {
+            context.out.note(&line)?;
+        }
     }
-    let until =
-        reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
-    let (owners, took) = (text::count(reply.owners, "owner"), human::duration_ms(reply.took_ms));
-    context.out.line(&format!("{what} · on {} of {owners} after {took}{until}", reply.holders))?;
-    for line in trace::lines(&reply.trace) {
-        context.out.note(&line)?;
+    if !reply.met {
+        let message = format!("saved, but {copies} ({} offline)", text::names(&reply.offline));
+        let failure = Failure::new(Kind::WaitNotMet, message)
+            .because("--wait is not met; the write stands and keeps spreading, so don't repeat it");
+        return Err(failure.hint("chinwag members").into());
     }
+    warn_of_offline_owners(&mut context.out, &reply.offline)?;
     Ok(Exit::Yes)
+}
+
+/// Warns that a record has fewer copies than usual, because the members `offline` cannot own it.
+pub(super) fn warn_of_offline_owners(out: &mut Output, offline: &[String]) -> std::io::Result<()> {
+    if offline.is_empty() {
+        return Ok(());
+    }
+    let (sign, are) = (out.paint_message(Tone::Warning, "!"), if offline.len() == 1 { "is" } else { "are" });
+    out.note(&format!(
+        "{sign} {} {are} offline, so the record has fewer owners than usual",
+        text::names(offline)
+    ))
 }
 
 /// Adds the hint `chinwag dht find` to a `no_such_key` error.
@@ -31,19 +73,19 @@ pub(super) fn with_find_hint(failure: Failure, key: &str) -> Failure {
 
 /// The ttl of a record; `None` if it never expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Expires(Option<Duration>);
+pub(super) struct Ttl(Option<Duration>);
 
-impl Expires {
+impl Ttl {
     pub(super) fn ms(self) -> Option<u64> {
         self.0.map(duration::to_ms)
     }
 }
 
-/// Parses `--expires`: a duration up to a year, or `never`.
-pub(super) fn expires(text: &str) -> Result<Expires, String> {
+/// Parses `--ttl`: a duration up to a year, or `never`.
+pub(super) fn parse_ttl(text: &str) -> Result<Ttl, String> {
     match text {
-        "never" => Ok(Expires(None)),
-        ttl => duration::record_ttl(ttl).map(|ttl| Expires(Some(ttl))).map_err(|e| format!("{e}, or never")),
+        "never" => Ok(Ttl(None)),
+        ttl => duration::record_ttl(ttl).map(|ttl| Ttl(Some(ttl))).map_err(|e| format!("{e}, or never")),
     }
 }
 
@@ -52,11 +94,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_expires_flag_accepts_a_duration_or_never() {
-        assert_eq!(expires("1d12h").map(Expires::ms), Ok(Some(129_600_000)));
-        assert_eq!(expires("never").map(Expires::ms), Ok(None));
+    fn the_ttl_flag_accepts_a_duration_or_never() {
+        assert_eq!(parse_ttl("1d12h").map(Ttl::ms), Ok(Some(129_600_000)));
+        assert_eq!(parse_ttl("never").map(Ttl::ms), Ok(None));
         for bad in ["", "soon", "0s", "366d", "-1d"] {
-            assert!(expires(bad).unwrap_err().ends_with("or never"), "{bad}");
+            assert!(parse_ttl(bad).unwrap_err().ends_with("or never"), "{bad}");
         }
     }
 }

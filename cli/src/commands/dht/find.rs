@@ -1,3 +1,4 @@
+use super::common::warn_of_offline_owners;
 use super::trace;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
@@ -67,6 +68,7 @@ impl FindArgs {
             context.out.note(&printable(&Failure::inconclusive(&self.target, &found.unasked).message))?;
             return Ok(Exit::Inconclusive);
         }
+        warn_of_offline_owners(&mut context.out, &found.offline)?;
         Ok(if found.holders > 0 { Exit::Yes } else { Exit::No })
     }
 }

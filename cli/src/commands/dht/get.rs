@@ -19,7 +19,7 @@ pub(super) struct GetArgs {
     siblings: bool,
     /// Ask until this many owners have answered [default: a majority]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    r: Option<u32>,
+    quorum: Option<u32>,
     /// Wait at most this long, such as 30s or 5m [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -35,7 +35,7 @@ impl GetArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let query = DhtCellQuery {
-            quorum: self.r,
+            quorum: self.quorum,
             siblings: self.siblings,
             trace: self.trace,
             timeout_ms: self.timeout.map(to_ms),

@@ -1,12 +1,10 @@
-use super::common::{Expires, expires, print_written};
+use super::common::{Ttl, WaitArgs, parse_ttl, print_written};
 use crate::context::Context;
-use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
 use crate::input;
 use crate::render::value::quoted_value;
 use chinwag_api::{DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
-use std::time::Duration;
 
 /// Put a value under a key
 ///
@@ -21,15 +19,11 @@ pub(super) struct PutArgs {
     /// Add the value to a set instead
     #[arg(long)]
     element: bool,
-    /// Keep it for this time, such as 2h or 7d, or never
-    #[arg(long, value_name = "TIME", default_value = "never", value_parser = expires)]
-    expires: Expires,
-    /// Return once this many owners hold it durably [default: a majority]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    w: Option<u32>,
-    /// Wait at most this long, such as 30s or 5m [default: 5s]
-    #[arg(long, value_name = "TIME", value_parser = timeout)]
-    timeout: Option<Duration>,
+    /// Expire after this time, such as 2h or 7d, or never
+    #[arg(long, value_name = "TIME", default_value = "never", value_parser = parse_ttl)]
+    ttl: Ttl,
+    #[command(flatten)]
+    wait: WaitArgs,
     /// Show each asked member: its rank, round trip and answer
     #[arg(long)]
     trace: bool,
@@ -42,9 +36,9 @@ impl PutArgs {
         let what = format!("{} {sign} {}", printable(&self.key), quoted_value(&value));
         let op = if self.element { DhtOp::Add { value } } else { DhtOp::Set { value } };
         let request = DhtWrite {
-            expires_ms: self.expires.ms(),
-            quorum: self.w,
-            timeout_ms: self.timeout.map(to_ms),
+            ttl_ms: self.ttl.ms(),
+            wait: self.wait.wait(),
+            timeout_ms: self.wait.timeout_ms(),
             trace: self.trace,
             ..DhtWrite::new(self.key, op)
         };

@@ -1,0 +1,87 @@
+//! Converts the `wait` of a write to a quorum of a record's owners.
+//!
+//! Only online members own records. But `all` and `majority` count offline members too, as they do for replicated keys, so that
+//! neither is met by a single machine that is cut off from the others.
+
+use crate::engine::Engine;
+use chinwag_api::{Failure, Kind, Wait};
+use chinwag_dht::RecordKey;
+
+/// The owners of one record.
+pub(super) struct Owners {
+    online: usize,
+    /// The number of owners while every member is online.
+    full: usize,
+    /// The sorted names of the offline members; empty if other members have replaced them as owners.
+    offline: Vec<String>,
+}
+
+impl Owners {
+    pub(super) async fn of(engine: &Engine, key: RecordKey) -> Result<Self, Failure> {
+        let owners = engine.query(move |node, reporter, _| {
+            let dht = node.dht();
+            let (online, full) = (dht.owners_of(&key).len(), dht.full_owner_count());
+            let missing = dht.unavailable_members().filter(|_| online < full);
+            let mut offline: Vec<String> = missing.map(|member| reporter.name(&member)).collect();
+            offline.sort();
+            Owners { online, full, offline }
+        });
+        Ok(owners.await?)
+    }
+
+    pub(super) fn full_count(&self) -> u64 {
+        self.full as u64
+    }
+
+    pub(super) fn into_offline(self) -> Vec<String> {
+        self.offline
+    }
+
+    /// Returns the quorum for `wait`, which is at most the online owners. `None` is the DHT's default, a majority of those.
+    ///
+    /// # Errors
+    /// `bad_request` if `wait` exceeds the owners that a record can have.
+    pub(super) fn quorum(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
+        let Some(needed) = wait.map(|wait| self.needed(wait)) else { return Ok(None) };
+        if needed > self.full {
+            let message = format!("cannot wait for {needed} owners: a record has {}", self.full);
+            let failure = Failure::new(Kind::BadRequest, message).because("nothing was written");
+            return Err(failure.hint("--wait all, or --wait majority"));
+        }
+        Ok(Some(needed.min(self.online).max(1)))
+    }
+
+    /// Whether enough owners are online to meet `wait`.
+    pub(super) fn can_meet(&self, wait: Option<Wait>) -> bool {
+        wait.is_none_or(|wait| self.needed(wait) <= self.online)
+    }
+
+    fn needed(&self, wait: Wait) -> usize {
+        match wait {
+            Wait::All => self.full,
+            Wait::Majority => self.full / 2 + 1,
+            Wait::Online => self.online,
+            Wait::Members(n) => n as usize,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_and_majority_count_offline_owners() {
+        let owners = Owners { online: 2, full: 5, offline: Vec::new() };
+        for (wait, quorum, can_meet) in [
+            (None, None, true),
+            (Some(Wait::Members(1)), Some(1), true),
+            (Some(Wait::Online), Some(2), true),
+            (Some(Wait::Majority), Some(2), false),
+            (Some(Wait::All), Some(2), false),
+        ] {
+            assert_eq!((owners.quorum(wait), owners.can_meet(wait)), (Ok(quorum), can_meet), "{wait:?}");
+        }
+        assert_eq!(owners.quorum(Some(Wait::Members(6))).unwrap_err().kind, Kind::BadRequest);
+    }
+}
