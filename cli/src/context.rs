@@ -10,34 +10,37 @@ use chinwag_base::{Name, OverlayName};
 use std::path::PathBuf;
 use std::time::Instant;
 
+/// The heading of the global flags in `--help`.
+pub(crate) const HEADING: &str = "Global options";
+
 /// Flags of every command.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Global {
-    /// Ask the daemon of this name. `up`, `init` and `join` give it to a new daemon
+    /// Use the daemon with this name; `init`, `join` and `up` name a new one
     // `daemon` has a flag of the same name, which then is the new daemon's name.
-    #[arg(short, long, global = true, value_name = "NAME", env = NAME_ENV, add = complete::daemons())]
+    #[arg(short, long, global = true, help_heading = HEADING, value_name = "NAME", env = NAME_ENV, add = complete::daemons())]
     pub(crate) name: Option<Name>,
-    /// Ask the daemon that belongs to this overlay
+    /// Use the daemon that belongs to this overlay
     // Not `overlay`, which is the name that `init` gives.
     #[arg(
         id = "in_overlay",
         long = "overlay",
-        global = true,
+        global = true, help_heading = HEADING,
         value_name = "OVERLAY",
         env = OVERLAY_ENV
     )]
     #[arg(add = complete::overlays())]
     pub(crate) overlay: Option<OverlayName>,
-    /// Ask the daemon that listens on this socket
-    #[arg(long, global = true, value_name = "PATH")]
+    /// Use the daemon that listens on this socket
+    #[arg(long, global = true, help_heading = HEADING, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Answer with one JSON object; `watch`, `logs` and `export` with one a line. Errors are JSON on standard error
-    #[arg(long, global = true)]
+    /// Print JSON, one object per line; errors too, on standard error
+    #[arg(long, global = true, help_heading = HEADING)]
     pub(crate) json: bool,
-    /// When to colour; NO_COLOR is respected
+    /// Colour the output: auto, always or never
     #[arg(
         long,
-        global = true,
+        global = true, help_heading = HEADING,
         value_enum,
         value_name = "WHEN",
         default_value_t,

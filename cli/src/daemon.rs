@@ -9,12 +9,14 @@ pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
-pub(crate) use chinwag_daemon::{
-    Background, DaemonArgs, command, failure_in_log, log_file, run,
-};
+pub(crate) use chinwag_daemon::{Background, DaemonArgs, command, failure_in_log, log_file, run};
 
 /// Creates an overlay in the data directory of `args`, which no daemon uses.
-pub(crate) fn init_overlay(args: &DaemonArgs, overlay: OverlayName, keeps_root: bool) -> Result<InitReply, Failure> {
+pub(crate) fn init_overlay(
+    args: &DaemonArgs,
+    overlay: OverlayName,
+    keeps_root: bool,
+) -> Result<InitReply, Failure> {
     let config::Config { data, name, .. } = config::Config::from_args(args)?;
     let (credentials, id, root) = chinwag_daemon::init_overlay(&data, overlay, keeps_root)?;
     let overlay = Overlay { id: credentials.overlay(), name: credentials.name };

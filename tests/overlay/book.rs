@@ -307,10 +307,16 @@ fn cli_reference_matches_the_help_output() {
 /// Generates the command reference page from the help of both programs and of every subcommand.
 fn generate_cli_reference() -> String {
     let mut page =
-        "# Commands\n\nWhat `--help` says, command by command. This page is generated from it.\n".to_owned();
+        "# Commands\n\nThis page is generated from `--help`. The global options are listed once, under `chinwag`.\n".to_owned();
     let mut waiting = vec![vec!["chinwagd".to_owned()], vec!["chinwag".to_owned()]];
     while let Some(words) = waiting.pop() {
-        let help = help_text(&words);
+        let mut help = help_text(&words);
+        if let (true, Some(start)) = (words.len() > 1, help.find("Global options:")) {
+            help.replace_range(
+                start..help.rfind("Examples:").filter(|end| *end > start).unwrap_or(help.len()),
+                "",
+            );
+        }
         page += &format!("\n## {}\n\n```text\n{}\n```\n", words.join(" "), help.trim_end());
         let commands = parse_subcommands(&help).into_iter().rev();
         waiting.extend(commands.map(|name| words.iter().cloned().chain([name]).collect()));
@@ -332,13 +338,14 @@ fn help_text(words: &[String]) -> String {
     text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
 }
 
-/// The subcommands in a help text: the indented names under any heading but clap's own.
+/// The subcommands in a help text: the indented names under any heading that lists commands.
 fn parse_subcommands(help: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut in_command_list = false;
     for line in help.lines() {
         if let Some(title) = line.strip_suffix(':').filter(|t| !t.starts_with(' ')) {
-            in_command_list = !["Options", "Arguments", "Usage"].contains(&title);
+            in_command_list =
+                !["Options", "Global options", "Arguments", "Usage", "Examples"].contains(&title);
         } else if let Some(name) =
             line.strip_prefix("  ").filter(|_| in_command_list).and_then(|l| l.split(' ').next())
         {

@@ -362,7 +362,7 @@ async fn the_generated_completion_script_works_in_bash() {
 #[tokio::test]
 async fn manual_pages_are_written() {
     let env = TestEnv::new();
-    env.run("man --out pages").await.exits(0);
+    env.run("man --output pages").await.exits(0);
     for page in ["chinwag.1", "chinwag-get.1", "chinwagd.1"] {
         let meta = std::fs::metadata(env.path().join("pages").join(page)).unwrap();
         assert!(meta.size() > 200, "{page}");

@@ -72,7 +72,8 @@ async fn init_join_and_up_save_their_flags() {
     let init = env.run("-n ada init home --data ada --listen 127.0.0.1:0 --tags a=1").await.exits(0);
     init.assert_stderr("Saved name, listen and tags in ");
     let token = env.run("invite --json").await.exits(0).json()["token"].as_str().unwrap().to_owned();
-    let join = env.run(&format!("-n bob join {token} --data bob --listen 127.0.0.1:0 --mdns off")).await.exits(0);
+    let join =
+        env.run(&format!("-n bob join {token} --data bob --listen 127.0.0.1:0 --mdns off")).await.exits(0);
     join.assert_stderr("Saved name, listen and mdns in ");
     assert_eq!(shown(&env, "bob", "mdns").await, pair("off", "file"));
 

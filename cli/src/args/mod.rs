@@ -3,17 +3,25 @@
 mod hints;
 
 use crate::commands;
-use crate::context::Global;
+use crate::context::{Global, HEADING};
 use crate::invocation::Invocation;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-/// Ask a chinwag daemon, or run one.
-///
-/// Commands ask the daemon of this machine; -n and --overlay choose among several. Exit codes: 0 yes, 1 no or --wait not met,
-/// 2 usage, 3 no daemon reachable, 4 refused, 5 timeout, 6 a condition that does not hold, 7 not found
-/// while members are offline, 70 a bug, 130 interrupted.
+/// Keep keys and files in sync between your machines, without a server
 #[derive(Debug, Parser)]
 #[command(name = "chinwag", version, max_term_width = 100)]
+#[command(after_help = "Examples:
+  chinwag init home           # create an overlay on the first machine
+  chinwag invite              # prints the command to run on the next one
+  chinwag set greeting hello
+  chinwag get greeting        # on any member
+
+Exit codes:
+    0  success                  5  timed out
+    1  no, or --wait not met    6  --if not met, or the key exists
+    2  usage error              7  not found, but members are offline
+    3  no daemon is reachable  70  internal error
+    4  refused                130  interrupted")]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -95,7 +103,7 @@ impl Cli {
             }
         }
         command.help_template(format!(
-            "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\nOptions:\n{{options}}\n"
+            "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n{groups}\n{HEADING}:\n{{options}}{{after-help}}"
         ))
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// The tokens of the writes that a read waits for, and the timeout of that wait.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct AfterArgs {
-    /// Wait until this write is visible here: the `token` that a write with --json prints. It can be repeated
+    /// First wait for a write made on another member: the `token` from its --json output; can be repeated
     #[arg(long, value_name = "TOKEN", value_delimiter = ',')]
     after: Vec<String>,
     /// Wait at most this long, such as 30s or 5m [default: 10s]

@@ -8,15 +8,14 @@ use std::path::Path;
 /// The name of the program for which the shell completes arguments.
 const PROGRAM: &str = "chinwag";
 
-/// Print the script that makes TAB complete commands, keys and names
+/// Print a shell completion script
 ///
-/// bash: source <(chinwag completions bash)    in ~/.bashrc
-///
-/// zsh:  source <(chinwag completions zsh)     in ~/.zshrc, after compinit
-///
-/// fish: chinwag completions fish | source     in ~/.config/fish/config.fish
+/// TAB then completes commands, flags, keys and the names of members.
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
+#[command(after_help = "Examples:
+  source <(chinwag completions bash)  # in ~/.bashrc
+  source <(chinwag completions zsh)   # in ~/.zshrc, after compinit
+  chinwag completions fish | source   # in ~/.config/fish/config.fish")]
 pub(crate) struct CompletionsArgs {
     /// The shell
     #[arg(value_parser = SHELLS)]

@@ -11,32 +11,40 @@ use clap::builder::NonEmptyStringValueParser;
 
 /// Remove a member from the overlay permanently
 ///
-/// For a machine that was stolen, or whose owner may no longer take part. All members close their connections to it, also those
-/// that learn of it later. It keeps the keys that it has, and its writes stay. All open invites end.
+/// Use this for a machine that was stolen or should no longer have access. All members disconnect from it, including those
+/// that are offline now. Its copy of the data is not erased, and its earlier writes stay. All open invites are revoked.
 ///
-/// An admin evicts all members but the admins that have its own rank or a higher one: see `chinwag members -l`. The grants
-/// and evictions that an evicted admin has signed become invalid. Its invitees get new grants from this daemon, as
-/// members at most. An eviction can't be undone; the machine can only join anew.
+/// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see `chinwag members -l`).
+/// When an admin is evicted, the members that it invited stay, but lose the admin role.
+///
+/// An eviction cannot be undone. The machine can only join again as a new member.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag evict bob --dry-run
+  chinwag evict bob
+  chinwag evict --offline-for 30d")]
 pub(crate) struct EvictArgs {
-    /// The name or the id of a member
+    /// The member's name or id
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     #[arg(required_unless_present = "offline_for")]
     member: Option<String>,
-    /// Evict all members that have been down or stopped for this long, such as 30d. Only the time counts in which this daemon ran
+    /// Evict all members that have been offline for this long, such as 30d
+    ///
+    /// Only time during which this daemon was running counts.
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse, conflicts_with_all = ["member", "drop", "root"])]
     offline_for: Option<std::time::Duration>,
     /// Don't ask for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Only show what would happen
+    /// Show what would happen, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Don't renew the evicted admin's decision about NAME: a member that it invited is removed too, and one that it
-    /// evicted is readmitted; may be repeated
+    /// When evicting an admin, undo its decision about NAME; can be repeated
+    ///
+    /// If the admin invited NAME, NAME is removed too. If it evicted NAME, NAME is readmitted.
     #[arg(long, value_name = "NAME")]
     drop: Vec<String>,
-    /// Evict any member, also from a machine that is no admin, with the root code from standard input
+    /// Use the overlay's root code, read from standard input: this can evict any member from any machine
     #[arg(long)]
     root: bool,
 }

@@ -10,25 +10,27 @@ use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Sibling};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
 
-/// Show the value of a key
+/// Print the value of a key
 ///
-/// On a terminal a value is one readable text with a newline. In a pipe or a file it is its exact bytes, without a
-/// newline: `printf abc | chinwag set clip -; chinwag get clip | wc -c` prints 3. Counters, sets, flags and maps are
-/// lines everywhere.
+/// On a terminal, the value is printed as text with a newline. In a pipe or a file it is the exact bytes, without a
+/// newline. Counters, sets, flags and maps are always printed as lines.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag get greeting
+  chinwag get user --field city
+  chinwag get logo > logo.png")]
 pub(crate) struct GetArgs {
     /// The key
     #[arg(add = complete::keys())]
     key: String,
-    /// Show all concurrent values of a register, the winner first, each with its writer, time and dot (the write's id in
-    /// the log)
+    /// Show all concurrent values with their writers and times, the winner first
     #[arg(long)]
     siblings: bool,
     #[command(flatten)]
     field: FieldArgs,
     #[command(flatten)]
     after: AfterArgs,
-    /// Write the exact bytes of a register on a terminal too, and refuse other types
+    /// Print the exact bytes on a terminal too; fails for a counter, set, flag or map
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
 }

@@ -9,23 +9,26 @@ use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 use std::time::Duration;
 
-/// Give a member another role, or a guest more time
+/// Raise a member's role, or extend a guest's membership
 ///
-/// Only the given flags take effect. Only an admin can do this. The member may be offline: it gets the grant when it
-/// returns. A grant never takes rights away; to do that, evict the member and invite it again.
+/// Only an admin can do this. A member that is offline gets the change when it returns. To lower a role, evict the member
+/// and invite it again.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag grant bob --role admin
+  chinwag grant cleo --for 30d")]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
 pub(crate) struct GrantArgs {
-    /// The name or the id of a member
+    /// The member's name or id
     #[arg(value_name = "MEMBER", add = complete::members(), value_parser = NonEmptyStringValueParser::new())]
     member: String,
     /// The member's new role
     #[arg(long, value_enum, value_name = "ROLE", group = "change")]
     role: Option<RoleArg>,
-    /// Let its membership expire after this time, such as 30d
+    /// End the membership this long from now, such as 30d
     #[arg(long = "for", value_name = "TIME", value_parser = guest_ttl, group = "change")]
     guest: Option<Duration>,
-    /// Remove the expiry of a guest's membership
+    /// Make a guest a permanent member
     #[arg(long, conflicts_with = "guest", group = "change")]
     forever: bool,
 }

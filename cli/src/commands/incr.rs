@@ -3,12 +3,15 @@ use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::{Exit, WriteOp};
 
-/// Add to a counter, and print its sum
+/// Add to a counter, and print the new total
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag incr visits
+  chinwag incr stock -3")]
 pub(crate) struct IncrArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The amount; a negative one subtracts
+    /// The amount to add; can be negative
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub(crate) by: i64,
     #[command(flatten)]

@@ -4,8 +4,8 @@ use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::{select, start};
 use chinwag_api::{Exit, InitRequest};
-use chinwag_base::key::printable;
 use chinwag_base::OverlayName;
+use chinwag_base::key::printable;
 use std::path::PathBuf;
 
 /// Create an overlay, with this machine as its first member
@@ -39,7 +39,8 @@ impl InitArgs {
             &context.runtime,
         )?;
         let is_running = running.is_some();
-        let args = DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
+        let args =
+            DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
         let reply = match running {
             Some(client) => client.init(&InitRequest { name: self.overlay, keep_root: self.keep_root }).await,

@@ -10,24 +10,28 @@ use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use std::time::Duration;
 
-/// Print an invite to the overlay
+/// Create an invite for another machine
 ///
-/// The invite is a secret: any machine that has it can join until it is used up or expires.
+/// The invite is a secret: any machine that has it can join until it is used up or expires. Only an admin can invite.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag invite
+  chinwag invite --uses 5 --expires 2h
+  chinwag invite --role reader --for 30d  # a guest")]
 pub(crate) struct InviteArgs {
-    /// The number of machines that may join by it
+    /// How many machines can join with it
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=INVITE_USES_MAX as i64))]
     uses: u32,
-    /// Let the invite expire after this time, such as 10m, 2h or 7d
+    /// How long the invite is valid, such as 10m, 2h or 7d
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = invite_ttl)]
     expires: Duration,
     /// The role of the machines that join
     #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
     role: RoleArg,
-    /// Let each machine's membership expire this long after the invite does, such as 30d [default: never]
+    /// Invite guests: their membership ends this long after the invite expires, such as 30d [default: never]
     #[arg(long = "for", value_name = "TIME", value_parser = guest_ttl)]
     guest: Option<Duration>,
-    /// Draw the invite as a QR code too, for a phone or a camera
+    /// Also show the invite as a QR code
     #[arg(long, conflicts_with = "json")]
     qr: bool,
 }
@@ -35,11 +39,11 @@ pub(crate) struct InviteArgs {
 /// A member's role, as a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum RoleArg {
-    /// Reads and replicates
+    /// Can read
     Reader,
-    /// Reads and writes
+    /// Can read and write
     Member,
-    /// Reads, writes, invites, and evicts members
+    /// Can also invite and evict
     Admin,
 }
 

@@ -5,11 +5,15 @@ use crate::process::StopSignals;
 use chinwag_api::{Exit, Failure, Kind};
 use std::path::PathBuf;
 
-/// Run a few daemons on this machine and watch them
+/// Run a test overlay of several daemons on this machine
 ///
-/// They are separate processes that form an overlay on loopback. Kill or pause them, and see what the others do. Ctrl-C ends
-/// all of them and removes their data.
+/// Each daemon is a separate process on loopback. Kill or pause one to see how the others react. Ctrl-C stops all daemons
+/// and deletes their data, unless --dir is given.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag lab
+  chinwag lab 5 --web
+  chinwag lab 3 --dir lab")]
 pub(crate) struct LabArgs {
     /// The number of daemons
     #[arg(value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(DAEMONS_MAX)))]
@@ -17,13 +21,13 @@ pub(crate) struct LabArgs {
     /// Run a smoke test (write, read, kill -9, restart, stop), and exit with 0 or 1
     #[arg(long)]
     check: bool,
-    /// With --check: continue after a failed step
+    /// With --check, continue after a failed step
     #[arg(long, requires = "check")]
     keep_going: bool,
-    /// Serve a page on 127.0.0.1 that shows them, with buttons to write, pause, kill, and cut the overlay in two
+    /// Serve a page on 127.0.0.1 with buttons to write, pause, kill and partition
     #[arg(long, conflicts_with = "check")]
     web: bool,
-    /// Keep their data in this directory, and find it there the next time
+    /// Keep the daemons' data in this directory, and reuse it next time
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// The timing of failure detection: fast, lan or wan [default: lan]

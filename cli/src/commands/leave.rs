@@ -13,10 +13,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Leave the overlay permanently, and stop the daemon
 ///
-/// The daemon first hands over every write and DHT record that only this machine has; that needs another member that is online and
-/// may write. Then it erases its key and moves its copy of the data to a directory left-* in the data directory. Members that it
-/// has invited stay. To come back it needs a new invite. For a pause, however long, use `chinwag down`.
+/// The daemon first hands over the writes and DHT records that only this machine has, which needs another member online
+/// that is not a reader. It then erases its identity, and moves its data to a directory named left-* in the data directory.
+///
+/// Members that this machine invited stay in the overlay. Joining again needs a new invite. To go offline and stay a
+/// member, use `chinwag down`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag leave")]
 pub(crate) struct LeaveArgs {
     /// Leave even if the handoff fails, or no other member is online
     #[arg(long)]

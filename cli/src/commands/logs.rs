@@ -15,23 +15,28 @@ use std::time::Duration;
 /// The number of past events that `--follow` shows first, unless `--since` is given.
 const FOLLOW_PAST_EVENTS: usize = 20;
 
-/// Show the daemon's log: members, writes, conflicts, convergence
+/// Show the daemon's log
 ///
-/// It works however the daemon was started, and whatever its --log says. The daemon keeps about 10,000 events from info up,
-/// also over restarts, and the last 1,000 at debug. Events of single writes and requests at debug, and all at trace, exist only
-/// while they are followed. If no daemon runs, this shows what the last one has left in its data directory.
+/// The daemon keeps its last 10,000 or so events at level info and above, across restarts, and its last 1,000 at debug,
+/// regardless of its `log` setting. Debug events of single writes and requests, and all trace events, appear only with
+/// --follow.
+///
+/// If no daemon is running, this shows the log that is saved in the data directory.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag logs -f
+  chinwag logs --since 1h --level warn")]
 pub(crate) struct LogsArgs {
     /// Show the last 20 events, then new ones as they happen
     #[arg(long, short)]
     follow: bool,
-    /// Show the events of this last time span, such as 10m or 1h
+    /// Show only events newer than this, such as 10m or 1h
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     since: Option<Duration>,
-    /// Show events from this level up
+    /// Show events at this level and above
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level_parser())]
     level: Level,
-    /// Show the log of the daemon with this data directory, whether it runs or not
+    /// Show the log in this data directory, whether or not its daemon is running
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }

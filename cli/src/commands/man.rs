@@ -4,27 +4,29 @@ use crate::exit::Abort;
 use chinwag_api::Exit;
 use std::path::{Path, PathBuf};
 
-/// Write the manual pages, one a command
+/// Write the manual pages
 ///
-/// For packagers. They are made from the same text as `--help`.
+/// For packagers. There is one page for each command, with the same text as `--help`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag man --output target/man")]
 pub(crate) struct ManArgs {
-    /// Write them into this directory, which is made if it is missing
-    #[arg(long, value_name = "DIR")]
-    out: PathBuf,
+    /// The directory for the pages; it is created if necessary
+    #[arg(short, long, value_name = "DIR")]
+    output: PathBuf,
 }
 
 impl ManArgs {
     pub(crate) fn run(self, command: clap::Command, context: &mut Context) -> Result<Exit, Abort> {
-        write(command, &self.out).map_err(|error| {
+        write(command, &self.output).map_err(|error| {
             chinwag_api::Failure::new(
                 chinwag_api::Kind::Permission,
-                format!("cannot write the manual pages to {}", self.out.display()),
+                format!("cannot write the manual pages to {}", self.output.display()),
             )
             .because(error.to_string())
-            .hint("--out with a directory of yours")
+            .hint("--output with a directory that you can write to")
         })?;
-        context.out.note(&format!("The manual pages are in {}.", self.out.display()))?;
+        context.out.note(&format!("The manual pages are in {}.", self.output.display()))?;
         Ok(Exit::Yes)
     }
 }

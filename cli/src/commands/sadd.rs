@@ -5,10 +5,13 @@ use chinwag_api::{Bytes, Exit, WriteOp};
 
 /// Add elements to a set
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag sadd fruit apple pear
+  chinwag sadd service/web 10.0.0.7:80 --ephemeral")]
 pub(crate) struct SaddArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The elements
+    /// The elements to add
     #[arg(required = true, value_name = "ELEMENT", allow_negative_numbers = true)]
     elements: Vec<String>,
     #[command(flatten)]

@@ -6,13 +6,20 @@ use chinwag_api::{Exit, Failure, Kind, Operation, WriteOp};
 
 /// Set a key to a value
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag set greeting hello
+  chinwag set logo - < logo.png
+  chinwag set seat/7 ada --ttl 30s --wait all
+  chinwag set maintenance on --flag")]
 pub(crate) struct SetArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The value; - reads it from standard input, byte for byte
+    /// The value; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     value: String,
-    /// Write a flag instead: VALUE is on or off. Off deletes the key, and on wins over a concurrent off
+    /// Set a flag: VALUE is on or off
+    ///
+    /// `off` deletes the key. If one member sets it on while another sets it off, it stays on.
     #[arg(long)]
     flag: bool,
     #[command(flatten)]

@@ -5,10 +5,12 @@ use chinwag_api::{Bytes, Exit, WriteOp};
 
 /// Remove elements from a set
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag srem fruit pear")]
 pub(crate) struct SremArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// The elements
+    /// The elements to remove
     #[arg(required = true, value_name = "ELEMENT", allow_negative_numbers = true)]
     elements: Vec<String>,
     #[command(flatten)]

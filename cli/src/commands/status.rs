@@ -7,10 +7,13 @@ use chinwag_api::{Exit, Status, SyncCount, human};
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
-/// Show the health of the daemon, its members, its state and its traffic
+/// Show the daemon's health, version, members, keys and traffic
 ///
-/// The exit code is 1 if the daemon is not healthy.
+/// Exits with 1 if the daemon is not healthy.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag status
+  chinwag status --json")]
 pub(crate) struct StatusArgs {}
 
 impl StatusArgs {

@@ -11,12 +11,15 @@ use clap::builder::NonEmptyStringValueParser;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Show how and when the last write to a key, or to one of its fields, reached each member
+/// Show how and when a key's last write reached each member
 ///
-/// Each member answers from memory: it remembers the last 4,096 writes since its daemon started. AFTER is the time between the
-/// write, by the writer's clock, and its arrival, by the member's own clock, so it can be wrong by the difference between
-/// the two (`chinwag doctor` compares them). Exits 1 if a member, online or not, lacks the write.
+/// Each daemon remembers its last 4,096 writes since it started. AFTER compares the writer's clock with the member's, so it
+/// is off by the difference between them, which `chinwag doctor` shows. Exits with 1 if any member, online or not, is
+/// missing the write.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag trace greeting
+  chinwag trace user --field city")]
 pub(crate) struct TraceArgs {
     /// The key
     #[arg(value_name = "KEY", add = complete::keys(), value_parser = NonEmptyStringValueParser::new())]

@@ -13,7 +13,9 @@ use std::path::PathBuf;
 /// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already running. The log goes
 /// to chinwagd.log in the data directory. To run a daemon in the foreground, use the program `chinwagd`.
 #[derive(Debug, Default, clap::Args)]
-#[command(after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon")]
+#[command(
+    after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon"
+)]
 pub(crate) struct UpArgs {
     /// Keep the daemon's data in this directory [default: chinwag in the user's data directory]
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
@@ -25,7 +27,13 @@ pub(crate) struct UpArgs {
     #[arg(long, value_name = "OVERLAY")]
     init: Option<OverlayName>,
     /// Join an overlay first: an invite, or @FILE to wait for a file that contains one
-    #[arg(long, value_name = "INVITE", env = "CHINWAG_JOIN", hide_env_values = true, conflicts_with = "init")]
+    #[arg(
+        long,
+        value_name = "INVITE",
+        env = "CHINWAG_JOIN",
+        hide_env_values = true,
+        conflicts_with = "init"
+    )]
     join: Option<String>,
     #[command(flatten)]
     settings: SettingFlags,
@@ -127,7 +135,8 @@ mod tests {
         let up = UpArgs { data: data.clone(), ..UpArgs::default() };
         let work: OverlayName = "work".parse().unwrap();
         assert!(up.selector_error(Some(&work)).tries[0].starts_with("chinwag up --init work,"));
-        daemon::init_overlay(&DaemonArgs { data, ..DaemonArgs::default() }, "home".parse().unwrap(), false).unwrap();
+        daemon::init_overlay(&DaemonArgs { data, ..DaemonArgs::default() }, "home".parse().unwrap(), false)
+            .unwrap();
         let failure = up.selector_error(Some(&work));
         assert!(failure.tries[0].starts_with("chinwag up --data DIR --init work,"), "{failure}");
         assert_eq!(up.selector_error(Some(&"home".parse().unwrap())).tries, ["chinwag up"]);

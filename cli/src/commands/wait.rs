@@ -5,11 +5,14 @@ use crate::render::text;
 use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
 use std::time::Duration;
 
-/// Wait until all members hold the same state
+/// Wait until all members are in sync
 ///
-/// Each member is compared anew, so a write that any of them acknowledged before this command is here when it succeeds.
-/// The exit code is 1 on a timeout. Members that write without a pause never hold the same state.
+/// On success, this daemon has every write that any member acknowledged before the command started. Exits with 1 on a
+/// timeout. Members that write continuously may never be in sync.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag wait
+  chinwag wait --online --timeout 10s")]
 pub(crate) struct WaitArgs {
     /// Don't wait for members that are down or stopped
     #[arg(long)]

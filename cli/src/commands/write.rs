@@ -21,12 +21,16 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The flags `--wait` and `--timeout`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct WaitArgs {
-    /// Return once this many members hold the write durably. all and majority count every member, also those that are stopped
-    /// or down; online means the members that are online now
+    /// Wait until this many members have stored the write
+    ///
+    /// `all` and `majority` count offline members too; `online` does not. If the wait is not met, the write still stands
+    /// and the exit code is 1.
     #[arg(long, value_name = "N|all|majority|online")]
     pub(crate) wait: Option<Wait>,
-    /// Wait this long, also for offline members, such as 30s or 5m. Without it, a wait ends at once if the online members can't
-    /// meet it, and after 10s at the latest
+    /// Wait at most this long, such as 30s or 5m
+    ///
+    /// With --timeout, --wait also waits for offline members to return. Without it, --wait gives up after 10s, or at once
+    /// if too few members are online.
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -34,10 +38,10 @@ pub(crate) struct WaitArgs {
 /// The flag `--if`, which makes a write conditional.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct IfArgs {
-    /// Write only if the condition holds, else exit with code 6: absent (the key holds nothing), value=TEXT (the key is
-    /// a register with this value and no concurrent one) or version=VERSION (the key is unchanged since `get --json`
-    /// showed this `version`). One daemon decides by its own state: two daemons can both say yes to concurrent writes,
-    /// so this is no lock
+    /// Write only if the key is `absent`, has `value=TEXT`, or has `version=VERSION`
+    ///
+    /// Otherwise exit with 6. `get --json` shows the version. Only this daemon checks the condition, so concurrent writes
+    /// on two members can both succeed: this is not a lock.
     #[arg(long = "if", value_name = "CONDITION")]
     condition: Option<Condition>,
 }
@@ -52,7 +56,7 @@ impl IfArgs {
 /// The flag `--field`, which selects a field of a map.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct FieldArgs {
-    /// A field of the key, which makes the key a map; repeat it for nested fields: --field address --field city
+    /// A field of the map at KEY; repeat for nested fields
     #[arg(long, short, value_name = "FIELD")]
     pub(crate) field: Vec<String>,
 }
@@ -77,11 +81,12 @@ impl TargetArgs {
 /// The flags `--ttl` and `--ephemeral`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ExpiryArgs {
-    /// Expire after this time, such as 30s, 12h or 3d. Each member applies it by its own clock
+    /// Expire after this time, such as 30s, 12h or 3d
     #[arg(long, value_name = "TIME", value_parser = ttl, conflicts_with = "ephemeral")]
     ttl: Option<Duration>,
-    /// Expire with the daemon that takes the write: hidden while that daemon is down, deleted once it has stopped,
-    /// restarted or been removed
+    /// Expire when this daemon stops
+    ///
+    /// The value is hidden while this daemon is down, and deleted once it has stopped, restarted or been removed.
     #[arg(long)]
     ephemeral: bool,
 }

@@ -18,6 +18,7 @@ use std::time::Instant;
 
 mod batch;
 mod dht;
+mod examples;
 mod help;
 mod import;
 mod members;

@@ -44,8 +44,13 @@ impl DaemonArgs {
     /// # Errors
     /// If a `CHINWAG_` variable has an invalid value.
     pub fn from_env(name: Option<&Name>, init: Option<&OverlayName>) -> Result<Self, Failure> {
-        let words = [Some("chinwagd".to_owned()), name.map(|name| format!("--name={name}")), init.map(|init| format!("--init={init}"))];
-        let command = DaemonArgs::augment_args(Command::new("chinwagd")).mut_arg("join", |join| join.env(None));
+        let words = [
+            Some("chinwagd".to_owned()),
+            name.map(|name| format!("--name={name}")),
+            init.map(|init| format!("--init={init}")),
+        ];
+        let command =
+            DaemonArgs::augment_args(Command::new("chinwagd")).mut_arg("join", |join| join.env(None));
         let matches = command.try_get_matches_from(words.into_iter().flatten());
         matches.and_then(|matches| DaemonArgs::from_arg_matches(&matches)).map_err(|error| {
             Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")

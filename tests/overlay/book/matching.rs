@@ -24,7 +24,10 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     (r"\b\d{1,3}(\.\d{1,3}){3}:\d+\b", "<address>"),
     (r"\b\d{1,3}(\.\d{1,3}){3}\b", "<ip>"),
     // JSON values, matched by the name of their field.
-    (r#""(\w+_ms|\w+_us|\w+_per_s|before_bytes|after_bytes|pid|phi|incarnation|behind|rank)":(-?[0-9.e-]+|null)"#, r#""$1":<number>"#),
+    (
+        r#""(\w+_ms|\w+_us|\w+_per_s|before_bytes|after_bytes|pid|phi|incarnation|behind|rank)":(-?[0-9.e-]+|null)"#,
+        r#""$1":<number>"#,
+    ),
     (r#""(checksum|digest|id|generation|token|dot|position)":("[^"]*"|null)"#, r#""$1":<text>"#),
     // Log fields, by name.
     (

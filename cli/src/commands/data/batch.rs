@@ -8,7 +8,7 @@ use chinwag_api::{Exit, Failure, Kind, Operation};
 use chinwag_base::limits::{API_BODY_BYTES_MAX, BATCH_OPS_MAX};
 use std::path::PathBuf;
 
-/// Do several writes at once, all or none
+/// Apply several writes at once, all or none
 ///
 /// Each line is one operation, in the form of `POST /v1/write`. One of each type:
 ///
@@ -33,12 +33,15 @@ use std::path::PathBuf;
 ///   {"op":"set","key":"title","value":"final","if":{"value":"draft"}}
 ///   {"op":"del","key":"title","if":{"version":"9c1fa07e6d0caaa21f034776ddd8c7d1"}}
 ///
-/// An operation sees the effects of those before it. If one fails, the error names its line, and nothing is written.
-/// Other members can see a part of the batch for a moment, while it travels.
+/// An operation sees the effects of earlier ones. If one fails, nothing is written.
+/// Other members may briefly see only part of the batch while it replicates.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag data batch changes.jsonl --wait all
+  echo '{\"op\":\"incr\",\"key\":\"visits\",\"by\":1}' | chinwag data batch")]
 #[command(verbatim_doc_comment)]
 pub(crate) struct BatchArgs {
-    /// The file; without it, or with -, standard input
+    /// The file of operations [default: standard input]
     file: Option<PathBuf>,
     #[command(flatten)]
     wait: WaitArgs,

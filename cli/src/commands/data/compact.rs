@@ -3,11 +3,13 @@ use crate::exit::Abort;
 use crate::render::text::{count, list};
 use chinwag_api::{Compacted, Exit, human};
 
-/// Compact the store and free disk space
+/// Reclaim disk space
 ///
-/// A file grows by doubling and does not shrink by itself. The log keeps only the writes that members still lack; writes
-/// wait while the file is rewritten.
+/// The store's file never shrinks by itself. This rewrites it, and keeps only the history that other members still need.
+/// Writes wait until it is done.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag data compact")]
 pub(crate) struct CompactArgs {}
 
 impl CompactArgs {

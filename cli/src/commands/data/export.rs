@@ -6,16 +6,14 @@ use crate::render::text;
 use chinwag_api::export::Encoder;
 use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
 
-/// Write all keys to standard output, one JSON object a line
+/// Export keys as JSON lines
 ///
-/// Each line is what `get --json` prints for the key: its type and value, with all versions of a register that has
-/// several. `chinwag data import` reads the lines. Each line ends with a `checksum` and the last one has the number of `lines`,
-/// so that a file that is damaged or cut short is refused.
-///
-/// The exit code is 1 if no key begins with the given text.
-///
-/// Keys come page by page, so memory use stays small. The export is not an atomic snapshot.
+/// Each line is what `get --json` prints for one key, with a checksum, so that `chinwag data import` can refuse a damaged
+/// or truncated file. Keys are read page by page, so the export is not an atomic snapshot. Exits with 1 if no key matches.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag data export > backup.jsonl
+  chinwag data export 'app/*' | gzip > app.jsonl.gz")]
 pub(crate) struct ExportArgs {
     /// Only keys that begin with this [default: all]
     #[arg(add = complete::keys())]

@@ -26,18 +26,21 @@ const KEYS_IN_FLIGHT_MAX: usize = 64;
 
 /// Restore keys from a snapshot
 ///
-/// Keys that match the pattern and were deleted or changed since the snapshot get its values. They are ordinary writes, which
-/// all members receive. Keys that are not in the snapshot stay, and so does a key that another client writes meanwhile.
+/// Matching keys that were changed or deleted since the snapshot get their old values back, on all members. Keys that are
+/// not in the snapshot are left alone, and so are keys that another client writes during the restore.
 ///
-/// Overwritten values are saved first, in a file that `chinwag data import` reads. A damaged snapshot is refused. A set or a map
-/// with more than 256 differences takes several writes; after an error, the same command continues.
+/// The overwritten values are saved first, in a file for `chinwag data import`. After an error, run the same command again
+/// to continue.
 ///
-/// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
-/// to a daemon, and all but the first of concurrent values or types. If anything is skipped, its key is named and the exit code
-/// is 1.
+/// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with --ephemeral
+/// are skipped, and of concurrent values only the first is restored. If anything is skipped, its key is listed and the exit
+/// code is 1.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag data restore latest 'app/*' --dry-run
+  chinwag data restore 2026-12-23 greeting")]
 pub(crate) struct RestoreArgs {
-    /// A name from `chinwag data snapshots`, or its beginning, such as 2026-12-23; or latest, or yesterday
+    /// `latest`, `yesterday`, or the start of a name from `chinwag data snapshots`, such as 2026-12-23
     snapshot: String,
     /// The keys to restore, in quotes: * is any text, ? any character
     #[arg(add = complete::keys())]

@@ -6,12 +6,15 @@ use crate::render::time;
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use serde::Serialize;
 
-/// List the snapshots of the daemon's keys, or take one
+/// List snapshots, or take one
 ///
-/// Once a day the daemon writes all keys to a file in its data directory, if they have changed. It keeps the snapshots of
-/// the last 24 hours, one for each of seven days, and one for each of the four weeks before. `chinwag data restore` restores
-/// keys from one.
+/// Once a day the daemon saves all keys to a file in its data directory, if any have changed. It keeps every snapshot for
+/// 24 hours, one a day for a week, and one a week for four more weeks. `chinwag data restore` restores keys from a
+/// snapshot.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag data snapshots
+  chinwag data snapshots --take")]
 pub(crate) struct SnapshotsArgs {
     /// Take a snapshot now
     #[arg(long)]

@@ -12,9 +12,12 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Store a file of any size, and print its hash
 ///
-/// The file is cut into chunks, which are spread over the members. The same bytes always have the same hash. To keep a
-/// file for longer, add it again. A file that is growing is added up to its length at the start.
+/// The file is split into chunks, which are spread over the members. The same content always has the same hash. To keep a
+/// file longer, add it again. If the file grows meanwhile, only its initial length is stored.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht add photo.jpg
+  tar -c photos | chinwag dht add - --ttl never")]
 pub(super) struct AddArgs {
     /// The file; - reads standard input
     file: PathBuf,

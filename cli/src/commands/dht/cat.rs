@@ -18,21 +18,22 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 use tokio::io::AsyncWrite;
 
-/// Write a file's bytes, by its hash
+/// Fetch a file by its hash
 ///
-/// Every byte is checked against the hash before it is written. With --output the file changes only once all bytes
-/// have arrived, and keeps its mode and its links.
+/// The content is verified before it is written. With --output, the file changes only after everything has arrived, and
+/// keeps its permissions and links.
 ///
-/// A terminal gets text with its control characters escaped; bytes that are no text are refused. A pipe or a file gets the
-/// exact bytes.
+/// On a terminal, control characters are escaped and binary content is refused.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht cat 8245df2e91bd8cc79187196f224bab5900044346c72e170ed8ec12955a3824f2 -o photo.jpg")]
 pub(super) struct CatArgs {
     /// The hash that `dht add` printed
     hash: BlobHash,
     /// Write to this file instead of standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Write the bytes of this one blob, even if it is the manifest of a file
+    /// Fetch only this blob, even if it is a file's list of chunks
     #[arg(long)]
     blob: bool,
     /// Write the exact bytes on a terminal too

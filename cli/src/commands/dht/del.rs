@@ -5,8 +5,11 @@ use crate::render::value::quoted_value;
 use chinwag_api::{Bytes, DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
 
-/// Delete a key, or an element of its set
+/// Delete a record, or one element of its set
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht del motto
+  chinwag dht del fruit --element apple")]
 pub(super) struct DelArgs {
     /// The key
     key: String,

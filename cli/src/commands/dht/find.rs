@@ -9,13 +9,15 @@ use chinwag_api::{BlobHash, DhtFound, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
-/// Show which members hold a record
+/// Show which members have a record
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht find motto --trace")]
 pub(super) struct FindArgs {
-    /// A cell's key, or a blob's or file's hash
+    /// A record's key, or a file's hash
     #[arg(value_name = "KEY|HASH")]
     target: String,
-    /// Show each asked member: its rank, round trip and answer
+    /// Show how each member answered, and how long it took
     #[arg(long)]
     trace: bool,
     /// Wait at most this long, such as 30s or 5m [default: 5s]

@@ -7,26 +7,28 @@ use crate::exit::Abort;
 use chinwag_api::{Content, DhtCellQuery, Exit};
 use std::time::Duration;
 
-/// Show the value of a DHT key
+/// Print a value from the DHT
 ///
-/// A value in a pipe or a file is its exact bytes, as with `chinwag get`.
+/// In a pipe or a file the value is the exact bytes, as with `chinwag get`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht get motto")]
 pub(super) struct GetArgs {
     /// The key
     key: String,
-    /// Show all concurrent values of a register, the winner first
+    /// Show all concurrent values with their writers and times, the winner first
     #[arg(long)]
     siblings: bool,
-    /// Ask until this many owners have answered [default: a majority]
+    /// Wait until this many owners have answered [default: a majority of those online]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     quorum: Option<u32>,
     /// Wait at most this long, such as 30s or 5m [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
-    /// Write the exact bytes of a register on a terminal too, and refuse other types
+    /// Print the exact bytes on a terminal too; fails for a set
     #[arg(long, conflicts_with_all = ["siblings", "json"])]
     raw: bool,
-    /// Show each asked member: its rank, round trip and answer
+    /// Show how each member answered, and how long it took
     #[arg(long)]
     trace: bool,
 }

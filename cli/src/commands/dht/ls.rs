@@ -5,11 +5,13 @@ use crate::render::time;
 use chinwag_api::{DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Exit, human};
 use chinwag_base::key::printable;
 
-/// List the records on this daemon
+/// List the records that this member stores
 ///
-/// RANK counts the members that are nearer to the record. A stray is a record that this daemon no longer owns; it is
-/// dropped once all owners hold it. If the list is empty and members are offline, the exit code is 7.
+/// RANK is the number of members that are nearer to the record. A stray is a record that this member no longer owns; it is
+/// dropped once all owners have it. Exits with 7 if the list is empty and members are offline.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht ls")]
 pub(super) struct LsArgs {
     /// Only records whose key or hash begins with this
     prefix: Option<String>,

@@ -14,11 +14,14 @@ use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::Exit;
 
-/// Put, get and find large or many records, and files of any size
+/// Store files and records on a few members each
 ///
-/// The replicated state is on every member. A record of the DHT is on five of them, its owners: the members whose ids
-/// are nearest to the record's key.
+/// Every member has every key. A record in the distributed hash table (DHT) is stored on only five members, its owners, so
+/// the DHT suits data that is too large to copy everywhere.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht put motto hello
+  chinwag dht add photo.jpg")]
 pub(crate) struct DhtArgs {
     #[command(subcommand)]
     command: DhtCommand,

@@ -6,14 +6,18 @@ use crate::render::value::quoted_value;
 use chinwag_api::{DhtOp, DhtWrite, Exit};
 use chinwag_base::key::printable;
 
-/// Put a value under a key
+/// Store a value in the DHT
 ///
-/// Concurrent values are all kept: see `dht get --siblings`. The next put that has seen them replaces them.
+/// Concurrent values are all kept until the next put replaces them; `chinwag dht get --siblings` shows them.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag dht put motto hello
+  chinwag dht put ticket 42 --ttl 1d --wait all
+  chinwag dht put fruit apple --element")]
 pub(super) struct PutArgs {
     /// The key
     key: String,
-    /// The value; - reads it from standard input, byte for byte
+    /// The value; - reads it from standard input
     #[arg(allow_negative_numbers = true)]
     value: String,
     /// Add the value to a set instead
@@ -24,7 +28,7 @@ pub(super) struct PutArgs {
     ttl: Ttl,
     #[command(flatten)]
     wait: WaitArgs,
-    /// Show each asked member: its rank, round trip and answer
+    /// Show how each member answered, and how long it took
     #[arg(long)]
     trace: bool,
 }

@@ -5,8 +5,8 @@
 //! overlay stays in the file, because overwriting it for all members needs an explicit import.
 
 use crate::commands::data::backup::Reason;
-use crate::commands::data::import::{Existing, Import};
 use crate::commands::data::export;
+use crate::commands::data::import::{Existing, Import};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
