@@ -30,13 +30,14 @@ const COLUMNS: [Column; 12] = [
 ];
 
 /// The columns that `--long` adds.
-const LONG_COLUMNS: [Column; 7] = [
+const LONG_COLUMNS: [Column; 8] = [
     ("INC", Align::Right, |m, _| Some(m.incarnation.to_string())),
     ("DIGEST", Align::Left, |m, _| m.digest.map(|digest| format!("{digest:#}"))),
     ("RTO", Align::Right, |m, _| m.rto_ms.map(human::duration_ms)),
     ("STALLS", Align::Right, |m, _| m.stall_ms.map(|ms| human::duration_ms(ms as f64))),
     ("RANK", Align::Right, |_, grant| Some(grant?.rank?.to_string())),
     ("GRANTED BY", Align::Left, |_, grant| Some(grant?.by.clone())),
+    ("DNS NAME", Align::Left, |m, _| m.host.clone()),
     ("ID", Align::Left, |m, _| Some(m.id.to_string())),
 ];
 
@@ -48,17 +49,18 @@ pub(super) fn print_members(
 ) -> io::Result<()> {
     let any = |is: fn(&Member) -> bool| members.iter().any(is);
     let mut shown = COLUMNS.to_vec();
+    if long {
+        shown.extend(LONG_COLUMNS);
+    }
     shown.retain(|(name, ..)| match *name {
         "ROLE" => !grants.is_empty(),
         "EXPIRES" => grants.iter().any(|grant| grant.ends_unix_ms.is_some()),
         "VIA" => any(|member| member.relay.is_some() || member.address.is_some_and(|at| at.is_public())),
         "HEALTH" => any(|member| member.health.is_some()),
         "TAGS" => any(|member| !member.tags.is_empty()),
+        "DNS NAME" => any(|member| member.host.is_some()),
         _ => true,
     });
-    if long {
-        shown.extend(LONG_COLUMNS);
-    }
     let columns: Vec<(&str, Align)> = shown.iter().map(|(name, side, _)| (*name, *side)).collect();
     let row = |member: &Member| {
         let grant = grants.iter().find(|grant| grant.id == member.id);
