@@ -77,18 +77,18 @@ fn describe_found_value(found: &str) -> String {
 
 fn describe_expected_type(expected: &str) -> String {
     match expected {
-        "a string" | "a borrowed string" => "a text in quotation marks".into(),
+        "a string" | "a borrowed string" => "a string".into(),
         "a map" => "an object".into(),
         "a sequence" => "a list".into(),
         "unit" | "unit variant" => "no value".into(),
         "a boolean" => "true or false".into(),
         "i8" | "i16" | "i32" | "i64" => "a whole number".into(),
-        "u8" | "u16" | "u32" | "u64" | "usize" => "a whole number from 0 on".into(),
+        "u8" | "u16" | "u32" | "u64" | "usize" => "a whole number of at least 0".into(),
         _ if expected.starts_with("struct ") || expected.starts_with("internally tagged enum ") => {
             "an object".into()
         }
         _ if expected.starts_with("enum ") || expected.starts_with("variant ") => {
-            "a text or an object".into()
+            "a string or an object".into()
         }
         _ => expected.to_owned(),
     }
@@ -100,7 +100,7 @@ pub(crate) fn value_type_error(name: &str, value: &serde_json::Value) -> Option<
         serde_json::Value::String(_) => return None,
         serde_json::Value::Number(number) => {
             return Some(format!(
-                "`{name}` is a text: \"{number}\" with quotation marks. To add a number to a counter there is the operation `incr`"
+                "`{name}` is a string: \"{number}\" with quotation marks. To add to a counter, use the operation `incr`"
             ));
         }
         serde_json::Value::Null => "null",
@@ -108,7 +108,7 @@ pub(crate) fn value_type_error(name: &str, value: &serde_json::Value) -> Option<
         serde_json::Value::Array(_) => "a list",
         serde_json::Value::Object(_) => "an object",
     };
-    Some(format!("`{name}` is a text in quotation marks, not {found}; a text may have JSON in it"))
+    Some(format!("`{name}` is a string, not {found}; a string may contain JSON"))
 }
 
 #[cfg(test)]
@@ -132,15 +132,15 @@ mod tests {
         assert_eq!(parse_error_text::<JoinRequest>("{}"), "`token` is missing (line 1, column 2)");
         assert_eq!(
             parse_error_text::<JoinRequest>(r#"{"token":5}"#),
-            "a text in quotation marks is expected, not the number `5` (line 1, column 10)"
+            "a string is expected, not the number `5` (line 1, column 10)"
         );
         assert_eq!(
             parse_error_text::<JoinRequest>("[7]"),
-            "a text in quotation marks is expected, not the number `7` (line 1, column 2)"
+            "a string is expected, not the number `7` (line 1, column 2)"
         );
         assert!(
             parse_error_text::<InviteRequest>(r#"{"uses":-1}"#)
-                .contains("a whole number from 0 on is expected, not the number `-1`")
+                .contains("a whole number of at least 0 is expected, not the number `-1`")
         );
         assert!(
             parse_error_text::<KeysQuery>(r#"{"patern":"x"}"#)
@@ -167,7 +167,7 @@ mod tests {
         let why = |body: &str| WriteRequest::from_json(body.as_bytes()).unwrap_err().because.join("; ");
         let set = why(r#"{"ops":[{"op":"set","key":"k","value":5}]}"#);
         assert!(
-            set.contains("`value` is a text: \"5\" with quotation marks") && set.contains("`incr`"),
+            set.contains("`value` is a string: \"5\" with quotation marks") && set.contains("`incr`"),
             "{set}"
         );
         assert!(why(r#"{"ops":[{"op":"set","key":"k","value":{"a":1}}]}"#).contains("not an object"));

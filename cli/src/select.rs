@@ -166,7 +166,7 @@ fn not_running_failure(runtime: &Runtime) -> Failure {
     if let Some(path) = closed {
         return Failure::new(
             Kind::Unreachable,
-            "the chinwagd of this machine is a service that only root can ask",
+            "the daemon on this machine is a system service that only root can use",
         )
         .because(format!("its runtime directory {} belongs to another user", path.display()))
         .hint("sudo chinwag …")

@@ -272,7 +272,7 @@ pub enum WriteError {
     #[error("a write needs at least one operation")]
     NoOps,
     /// This node is a reader: other members would refuse its writes.
-    #[error("this node is a reader: its grant does not let it write")]
+    #[error("this member is a reader, so it cannot write")]
     ReadOnly,
     /// This node has written in more than [`UNTHROTTLED_GENERATIONS_MAX`] generations, and hasn't run for a minute yet.
     #[error(

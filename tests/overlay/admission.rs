@@ -51,9 +51,9 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
     let typo = format!("{}{last}", &token[..token.len() - 1]);
     let output = join("beta", &typo).await.exits(2);
     output
-        .assert_stderr("error: the invite is mistyped or cut short: its checksum does not fit")
+        .assert_stderr("error: the invite is mistyped or incomplete: its checksum does not match")
         .assert_stderr("try: copy the whole");
-    join("beta", &token[..token.len() - 6]).await.exits(2).assert_stderr("mistyped or cut short");
+    join("beta", &token[..token.len() - 6]).await.exits(2).assert_stderr("mistyped or incomplete");
     join("beta", "hello").await.exits(2).assert_stderr("not an invite: a token starts with cw2");
     join("beta", &token.replacen("cw2", "cw9", 1))
         .await
@@ -72,7 +72,7 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
         .await
         .exits(4)
         .assert_stderr("the invite has expired")
-        .assert_stderr("try: make a new invite on the machine that made this one: chinwag invite");
+        .assert_stderr("try: create a new invite on the machine that created this one: chinwag invite");
 
     // An invite with a secret that the inviter never issued.
     let mut unknown: Invite = token.parse().unwrap();
@@ -82,9 +82,9 @@ async fn each_kind_of_bad_invite_has_its_own_error() {
 
     // An invite that another member has used. A member that joins again only updates its addresses.
     join("beta", &token).await.exits(0);
-    join("gamma", &token).await.exits(4).assert_stderr("the invite has been used already");
+    join("gamma", &token).await.exits(4).assert_stderr("the invite has already been used");
     join("beta", &alpha.invite().await).await.exits(0);
-    join("alpha", &alpha.invite().await).await.exits(4).assert_stderr("this daemon made the invite itself");
+    join("alpha", &alpha.invite().await).await.exits(4).assert_stderr("this daemon created the invite");
     let mut elsewhere: Invite = token.parse().unwrap();
     elsewhere.overlay = OverlayHint::of(chinwag_base::OverlayId::from_bytes([7; 16]));
     let output = join("beta", &elsewhere.to_string()).await.exits(4);
@@ -129,7 +129,7 @@ async fn only_admins_invite_and_readers_cannot_write() {
     let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
     let output = env.run("-n beta invite").await.exits(4);
     output
-        .assert_stderr("error: this node's role in home is member")
+        .assert_stderr("error: this member's role in home is member")
         .assert_stderr("only an admin")
         .assert_stderr("try: run `chinwag invite` on");
 
@@ -140,7 +140,7 @@ async fn only_admins_invite_and_readers_cannot_write() {
     alpha.write_everywhere(vec![set("k", "v")]).await;
     assert_eq!(reader.get("k").await, Ok(register("v")));
     let output = env.run("-n reader set k w").await.exits(4);
-    output.assert_stderr("this node is a reader: its grant does not let it write");
+    output.assert_stderr("this member is a reader, so it cannot write");
 
     let solo = env.start("solo").await;
     env.run("-n solo invite")
@@ -246,9 +246,9 @@ async fn unusable_invite_file_is_reported_once_per_change() {
         })
         .await;
     };
-    warned(1, "the invite is to another overlay of that name").await;
+    warned(1, "the invite is to a different overlay with the same name").await;
     write("cw2home-OOPS");
-    warned(2, "mistyped or cut short").await;
+    warned(2, "mistyped or incomplete").await;
     let status = eventually("the invite is a problem", async || {
         let status = yankee.status().await;
         ensure(!status.healthy, || format!("{status:?}")).map(|()| status)

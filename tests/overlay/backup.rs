@@ -143,7 +143,7 @@ async fn import_does_not_make_expiring_elements_permanent() {
     export_and_import(&env, "alpha", "beta", "")
         .await
         .exits(1)
-        .assert_stderr("skipped values that were bound to a running daemon: web");
+        .assert_stderr("skipped values written with --ephemeral: web");
     eventually("only the lasting element is left", async || {
         let web = beta.get("web").await;
         ensure(web == Ok(Content::Set { elements: vec!["lasting".into()] }), || format!("{web:?}"))

@@ -11,7 +11,7 @@ async fn port_in_use_error_names_the_process() {
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
     output
         .assert_stderr(&format!("error: port {port} is taken by chinwagd \"alpha\" (pid {})", alpha.pid()))
-        .assert_stderr("try: leave --listen out: the daemon then chooses a free port");
+        .assert_stderr("try: omit --listen: the daemon then chooses a free port");
 
     // If a program other than chinwag uses the port, the error can't name the process.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

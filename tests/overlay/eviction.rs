@@ -44,11 +44,11 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     let assert_evicted = async |name: &str| {
         eventually(&format!("{name} learns of the eviction"), async || {
             let output = env.run(&format!("-n {name} status")).await;
-            ensure(output.out.contains("this node was evicted from home"), || output.out.clone())
+            ensure(output.out.contains("this machine was evicted from home"), || output.out.clone())
         })
         .await;
         let output = env.run(&format!("-n {name} set stolen yes")).await.exits(4);
-        output.assert_stderr("this node was evicted from home").assert_stderr("join again with a new key");
+        output.assert_stderr("this machine was evicted from home").assert_stderr("join again with a new key");
         for daemon in [&alpha, &beta, &epsilon] {
             assert_eq!(daemon.member("gamma").await, None);
             assert_eq!(daemon.get("stolen").await.unwrap_err().kind, Kind::NoSuchKey);
@@ -190,7 +190,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
     alpha.client.evict(&evict_request("evicted")).await.unwrap();
     let former = [
         (evicted, "was evicted from home", "join again with a new key"),
-        (guest, "its time is over", "ask an admin to prolong it"),
+        (guest, "its time is over", "ask an admin to extend it"),
     ];
     for (mut daemon, why, hint) in former {
         let name = daemon.name.clone();

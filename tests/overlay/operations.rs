@@ -78,7 +78,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
         $ chinwag data snapshots --take
         ✓ snapshot [..] taken: 4 keys
         $ chinwag data snapshots --take
-        ✓ snapshot [..] has the present state: 4 keys
+        ✓ snapshot [..] is up to date: 4 keys
         $ chinwag del cfg/mail
         cfg/mail deleted · on 1 of 1 member after [..]
         $ chinwag set cfg/theme dark

@@ -30,7 +30,7 @@ async fn leave_hands_over_records_and_erases_the_key() {
     old.wait_for_state("new", MemberState::Alive).await;
 
     let output = env.run("-n old leave").await.exits(0).assert_stderr("This is the last admin");
-    assert!(output.out.starts_with("✓ old has left and ended after "), "{output:?}");
+    assert!(output.out.starts_with("✓ old has left and stopped after "), "{output:?}");
     assert_eq!(old.wait_exit().await.code(), Some(0));
     wait_for_removal("old", RemovalReason::Left, &new).await;
     assert_eq!(new.get("k").await, Ok(register("v")));

@@ -98,7 +98,7 @@ async fn write_waits_for_the_requested_number_of_members() {
     let output = env.run("-n alpha set k w --wait 5").await.exits(2);
     output
         .assert_stderr("cannot wait for 5 members: the overlay has 3 members")
-        .assert_stderr("nothing is written");
+        .assert_stderr("nothing was written");
     assert_eq!(alpha.get("k").await, Ok(register("v")));
 
     // The timeouts are long enough for the other running member to confirm.

@@ -44,12 +44,12 @@ async fn batch_is_atomic() {
         $ chinwag data batch bad
         ! error: line 8: `title` is a register, not a counter
         !   `chinwag set` makes a register, `chinwag incr` a counter
-        !   nothing of the batch is written
+        !   nothing was written
         !   try: use another key for the counter
         ? 4
         $ chinwag data batch gone
         ! error: line 2: no such key: tilte
-        !   nothing of the batch is written
+        !   nothing was written
         !   try: chinwag get title
         ? 1
         $ chinwag keys
@@ -85,44 +85,44 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         $ chinwag set lock ada --if absent
         lock = "ada" · on 1 of 1 member after [..]
         $ chinwag set lock bob --if absent
-        ! error: the condition on lock does not hold
+        ! error: the condition on lock is not met
         !   it is "ada"
         !   its version is [..]
         !   try: chinwag get lock --siblings
         ? 6
         $ chinwag data batch both
-        ! error: line 2: the condition on lock does not hold
+        ! error: line 2: the condition on lock is not met
         !   it is "ada"
         !   its version is [..]
-        !   nothing of the batch is written
+        !   nothing was written
         !   try: chinwag get lock --siblings
         ? 6
         $ chinwag get n
         7
         $ chinwag set n x --if absent
-        ! error: the condition on n does not hold
+        ! error: the condition on n is not met
         !   it is a counter at 7
         !   its version is [..]
         !   try: chinwag get n --siblings
         ? 6
         $ chinwag del s --if value=a
-        ! error: the condition on s does not hold
+        ! error: the condition on s is not met
         !   it is a set of 2 elements
         !   its version is [..]
         !   try: chinwag get s --siblings
         ? 6
         $ chinwag set nothing x --if value=y
-        ! error: the condition on nothing does not hold
+        ! error: the condition on nothing is not met
         !   nothing is there
         ? 6
         $ chinwag --json set lock bob --if absent
-        ! {"schema":"chinwag.error/1","kind":"condition_failed","message":"the condition on lock does not hold","because":["it is \"ada\"","its version is [..]"],"try":["chinwag get lock --siblings"],"exit":6}
+        ! {"schema":"chinwag.error/1","kind":"condition_failed","message":"the condition on lock is not met","because":["it is \"ada\"","its version is [..]"],"try":["chinwag get lock --siblings"],"exit":6}
         ? 6
         $ chinwag set lock bob --if value=ada
         lock = "bob" · on 1 of 1 member after [..]
         $ chinwag data batch none
         ! error: line 1: `sadd` and `srem` need at least one element
-        !   nothing of the batch is written
+        !   nothing was written
         ? 2
         "#,
     )
@@ -245,8 +245,8 @@ async fn export_and_import_preserve_all_values() {
     let again = fresh.cli(["data", "import", file]).await.exits(6);
     again
         .assert_stderr("line 1: ")
-        .assert_stderr("exists already")
-        .assert_stderr("nothing of lines 1 to ")
+        .assert_stderr("already exists")
+        .assert_stderr("lines 1 to ")
         .assert_stderr("try: chinwag data import --existing skip");
     beta.write(vec![
         set("text", "other"),
@@ -300,7 +300,7 @@ async fn importing_a_field_keeps_the_other_fields() {
         $ chinwag data import map
         1 key imported · on 1 of 1 member after [..]
         $ chinwag data import value
-        ! error: line 1: m[a] exists already
+        ! error: line 1: m[a] already exists
         !   it is "1"
         !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
         ? 6
@@ -388,16 +388,16 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         ? 2
         $ chinwag data import key
         ! error: line 3: a key needs at least one character
-        !   nothing of lines 1 to 3 is written
+        !   lines 1 to 3 were not written
         ? 2
         $ chinwag data import long
         ! error: line 2: a value has at most 65536 bytes, this one has 65537
-        !   nothing of lines 1 to 2 is written
+        !   lines 1 to 2 were not written
         !   try: chinwag dht add FILE
         ? 4
         $ chinwag data import element
         ! error: line 2: an element of a set has at most 4096 bytes, this one for `b` has 4097
-        !   nothing of lines 1 to 2 is written
+        !   lines 1 to 2 were not written
         ? 4
         $ chinwag data import nowhere
         ! error: cannot read nowhere
@@ -407,13 +407,13 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         $ chinwag data import empty
         0 keys imported
         $ chinwag data import twice
-        ! error: line 3: a exists already
+        ! error: line 3: a already exists
         !   it is "1"
-        !   1 key before this line is written
+        !   1 key before this line was written
         !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
         ? 6
         $ chinwag data import set
-        ! error: line 1: a exists already
+        ! error: line 1: a already exists
         !   it is "1"
         !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
         ? 6
@@ -575,7 +575,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     assert_eq!((one.key.as_str(), &one.content), ("w/1", &register("c")));
     assert_eq!((two.key.as_str(), &two.content), ("w/2", &register("b")));
     let output = env.run("watch w/* --after nonsense").await.exits(2);
-    output.assert_stderr("that is no position in a watch");
+    output.assert_stderr("that is not a valid watch position");
 }
 
 /// The command keeps running while the daemon is killed and restarted.

@@ -55,7 +55,7 @@ async fn corrupt_store_is_reported_and_unchanged() {
         assert_start_refused(&env, &store)
             .await
             .assert_stderr("cannot be used")
-            .assert_stderr("it has been left as it is");
+            .assert_stderr("it was not changed");
         assert_eq!(std::fs::read(&store).unwrap(), bytes);
     }
     std::fs::write(&store, whole).unwrap();
@@ -215,7 +215,7 @@ async fn one_of_two_daemons_with_the_same_key_exits() {
     let unit = include_str!("../../packaging/chinwagd.service");
     let code = ended.0.or(ended.1).and_then(|status| status.code()).unwrap();
     assert!(unit.contains(&format!("\nRestartPreventExitStatus={code}\n")), "{ended:?}");
-    assert!(loser.log().contains("a newer process has taken over this node's key"), "{}", loser.log());
+    assert!(loser.log().contains("a newer process has taken over this member's identity"), "{}", loser.log());
     assert!(!loser.events("self.conflict").is_empty());
 
     // If a supervisor restarts the daemon that exited, it exits again and the other daemon keeps running.

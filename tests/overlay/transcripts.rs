@@ -138,7 +138,7 @@ async fn standalone_json_output_matches_its_transcript() {
         $ chinwag --json status
         {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite
-        ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    makes one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
+        ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    creates one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
         ? 4
         $ chinwag --json init home
         {"schema":"chinwag.init/1","overlay":{"name":"home","id":"[..]"},"name":"alpha","id":"12D3KooW[..]"}
@@ -189,15 +189,15 @@ async fn three_member_output_matches_its_transcript() {
         $ chinwag -n alpha invite
         chinwag join cw2home-[..]
         ! Good for one use within 10m00s, as member. Type this on the other machine:
-        ! This daemon listens on loopback only, so only this machine can join by it.
+        ! This daemon listens on loopback only, so only this machine can use the invite.
         $ chinwag -n gamma invite
-        ! error: this node's role in home is member
+        ! error: this member's role in home is member
         !   only an admin can invite
         !   try: run `chinwag invite` on an admin's machine: chinwag members
         ? 4
         $ chinwag -n gamma leave
-        ✓ gamma has left and ended after [..]
-        ! Its key is erased. Its copy of the data is in [..]
+        ✓ gamma has left and stopped after [..]
+        ! Its identity is erased. Its copy of the data is in [..]
         "#,
     )
     .await;

@@ -163,7 +163,7 @@ async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
 /// Parses a body of `T`'s schema.
 pub(super) fn parse<T: Schema + DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     from_json(body).map_err(|why| {
-        Failure::new(Kind::Incompatible, "the reply has another type than expected")
+        Failure::new(Kind::Incompatible, "the reply has an unexpected type")
             .because(why)
             .hint("chinwag restart    if the daemon is older than this program")
     })

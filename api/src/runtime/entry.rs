@@ -57,7 +57,9 @@ impl Runtime {
         for path in self.files()? {
             let why = match read(&path) {
                 Ok(entry) if !process::is_running(entry.pid) => format!("process {} is gone", entry.pid),
-                Ok(entry) if !socket::is_listening(&entry.socket) => "its socket refuses".to_owned(),
+                Ok(entry) if !socket::is_listening(&entry.socket) => {
+                    "its socket refuses connections".to_owned()
+                }
                 Ok(entry) => {
                     listing.live.push(entry);
                     continue;
@@ -120,7 +122,7 @@ pub(super) fn read(path: &Path) -> Result<Entry, String> {
     let entry: Entry = serde_json::from_str(&text).map_err(|_| "not an entry of a daemon".to_owned())?;
     // A copied file would show one daemon under two names.
     if path.file_stem().is_none_or(|stem| stem != entry.name.as_str()) {
-        return Err("its name is not the file's".into());
+        return Err("its name differs from the file's name".into());
     }
     Ok(entry)
 }
@@ -174,9 +176,9 @@ mod tests {
         let why: Vec<(&str, &str)> =
             listing.stale.iter().map(|p| (p.file.as_str(), p.why.as_str())).collect();
         assert_eq!(why.len(), 8, "{why:?}");
-        assert!(why.contains(&("beta.json", "its socket refuses")));
+        assert!(why.contains(&("beta.json", "its socket refuses connections")));
         assert!(why.contains(&("dead.json", "process 2147483647 is gone")));
-        assert!(why.contains(&("copy.json", "its name is not the file's")));
+        assert!(why.contains(&("copy.json", "its name differs from the file's name")));
         assert!(why.contains(&("huge.json", "too large")));
         assert!(why.contains(&("folder.json", "not a file")));
         assert_eq!(runtime.entry_of(alpha.pid).unwrap().map(|e| e.name), Some(alpha.name));

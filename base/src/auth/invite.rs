@@ -227,7 +227,7 @@ pub enum InviteError {
     #[error("this invite was made by another version of chinwag, and this one cannot read it")]
     Version,
     /// The text looks like a token, but its checksum is wrong.
-    #[error("the invite is mistyped or cut short: its checksum does not fit")]
+    #[error("the invite is mistyped or incomplete: its checksum does not match")]
     Mistyped,
 }
 

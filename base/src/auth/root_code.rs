@@ -20,7 +20,7 @@ pub enum RootCodeError {
     #[error("not a root code: it starts with {PREFIX} and has 14 groups of four characters")]
     NotACode,
     /// The checksum is wrong.
-    #[error("the root code is mistyped or cut short: its checksum does not fit")]
+    #[error("the root code is mistyped or incomplete: its checksum does not match")]
     Mistyped,
 }
 

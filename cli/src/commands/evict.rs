@@ -64,7 +64,7 @@ impl EvictArgs {
                 self.drop.iter().find(|name| plan.renewed.iter().all(|one| one.name != **name))
             {
                 let message =
-                    format!("{} has signed nothing about {}", printable(&plan.name), printable(other));
+                    format!("{} has neither invited nor evicted {}", printable(&plan.name), printable(other));
                 return Err(Failure::new(Kind::BadRequest, message).into());
             }
             let is_readmitted = |one: &&Renewed| one.evicted && self.drop.contains(&one.name);
@@ -104,9 +104,9 @@ impl EvictArgs {
 fn describe_eviction(plan: &Evicted) -> String {
     let name = printable(&plan.name);
     let mut text =
-        format!("{name} ({}) is removed permanently, and keeps the keys that it has.", plan.id.short());
+        format!("{name} ({}) is removed permanently; its copy of the data is not erased.", plan.id.short());
     for (evicted, what) in
-        [(false, "has invited members, which stay"), (true, "has evicted nodes, which stay out")]
+        [(false, "has invited members, which stay"), (true, "has evicted members, which stay evicted")]
     {
         let renewed = plan.renewed.iter().filter(|one| one.evicted == evicted);
         let names: Vec<String> = renewed.map(|one| one.name.clone()).collect();

@@ -86,7 +86,7 @@ pub(crate) fn print(
         }
         let write = if verb == "get" { "set" } else { "dht put" };
         let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
-        context.out.note(&format!("To replace them by one: {one}"))?;
+        context.out.note(&format!("To replace them with one value: {one}"))?;
     }
     match content {
         Content::Register { siblings, .. } if with_siblings && !siblings.is_empty() => {

@@ -55,7 +55,7 @@ impl InitArgs {
             let (overlay, name) = (&reply.overlay.name, &reply.name);
             context.out.done(&format!("overlay {overlay} created, {name} is its first member"))?;
             context.out.note(
-                "Write its root code down. It evicts any machine that is stolen, and is not shown again:",
+                "Write down its root code. It lets you evict a stolen machine, and is not shown again:",
             )?;
             context.out.line(&format!("  {}", printable(&reply.root)))?;
         }

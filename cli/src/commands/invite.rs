@@ -86,7 +86,9 @@ impl InviteArgs {
         if let Some(host) = &reply.host {
             context.out.note(&format!("Works wherever {} leads to this machine.", printable(host)))?;
         } else if reply.addresses.iter().all(|a| a.is_loopback()) {
-            context.out.note("This daemon listens on loopback only, so only this machine can join by it.")?;
+            context
+                .out
+                .note("This daemon listens on loopback only, so only this machine can use the invite.")?;
         } else if !reply.addresses.iter().any(|a| a.is_public()) {
             let admin = reply.open_admins.first().map_or("an admin with a public address", String::as_str);
             context.out.note(&format!(
@@ -101,8 +103,9 @@ impl InviteArgs {
 /// Renders the token as a black-on-white QR code, with two rows of the code in each line of text.
 fn render_qr_code(token: &str, out: &Output) -> Result<String, Failure> {
     // QR codes have a compact mode for capitals, digits and dashes, which makes the code a third smaller.
-    let code = QrCode::with_error_correction_level(token.to_ascii_uppercase(), EcLevel::L)
-        .map_err(|e| Failure::new(Kind::TooLarge, "the invite fits no QR code").because(e.to_string()))?;
+    let code = QrCode::with_error_correction_level(token.to_ascii_uppercase(), EcLevel::L).map_err(|e| {
+        Failure::new(Kind::TooLarge, "the invite is too long for a QR code").because(e.to_string())
+    })?;
     let mut picture = code.render::<Dense1x2>();
     if !out.has_color() {
         // Without colours, invert the code, because most terminals show light text on a dark background.

@@ -74,7 +74,7 @@ fn format_handoff_counts(writes: u64, records: u64) -> String {
 
 fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
     let (name, took) = (printable(&reply.name), human::duration(context.started.elapsed()));
-    context.out.done(&format!("{name} has left and ended after {took}"))?;
+    context.out.done(&format!("{name} has left and stopped after {took}"))?;
     if reply.lost_writes + reply.lost_records > 0 {
         context.out.note(&format!(
             "! Not handed over: {}.",
@@ -89,5 +89,7 @@ fn report(context: &mut Context, reply: &LeaveReply) -> std::io::Result<()> {
             "! The copy below includes the overlay's root key, which can evict every member. Keep it safe.",
         )?;
     }
-    context.out.note(&format!("Its key is erased. Its copy of the data is in {}", reply.archive.display()))
+    context
+        .out
+        .note(&format!("Its identity is erased. Its copy of the data is in {}", reply.archive.display()))
 }

@@ -137,10 +137,11 @@ async fn interrupted_write_failure(client: &Client, request: &WriteRequest, begu
         return Failure::new(Kind::Interrupted, "interrupted");
     };
     match look_up(client, last, begun_unix_ms).await {
-        Some(Replication { holders, of }) => {
-            Failure::new(Kind::Interrupted, "interrupted: the write is safe on this machine and will spread")
-                .because(format!("{holders} of {of} members hold it so far"))
-        }
+        Some(Replication { holders, of }) => Failure::new(
+            Kind::Interrupted,
+            "interrupted: the write is saved on this machine and will replicate",
+        )
+        .because(format!("{holders} of {of} members have it so far")),
         None => Failure::new(Kind::Interrupted, "interrupted: this machine has not confirmed the write")
             .hint(format!("chinwag get {}", printable(last.op.key()))),
     }
@@ -215,7 +216,7 @@ fn wait_not_met_failure(wait: Wait, reply: &WriteReply) -> Failure {
         }
     };
     let failure = Failure::new(Kind::WaitNotMet, message).because(format!(
-        "--wait {wait} is not met; the write stands and keeps spreading, so don't repeat it"
+        "--wait {wait} is not met; the write is saved and keeps replicating, so don't repeat it"
     ));
     failure.hint("chinwag members")
 }

@@ -52,7 +52,8 @@ impl LabDir {
         if self.has_credentials(name) {
             return Ok(());
         }
-        let overlay = "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is no overlay's name"))?;
+        let overlay =
+            "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is not a valid overlay name"))?;
         self.write_default_config(name)?;
         let args = daemon::DaemonArgs { data: Some(self.data(name)), ..Default::default() };
         daemon::init_overlay(&args, overlay, true).map(|_| ())

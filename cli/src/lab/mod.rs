@@ -142,7 +142,7 @@ impl Lab {
                 Err(failure) => failure.to_string(),
             };
             if Instant::now() > deadline {
-                return Err(Failure::new(Kind::CheckFailed, "the daemons do not agree").because(last));
+                return Err(Failure::new(Kind::CheckFailed, "the daemons are not in sync").because(last));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

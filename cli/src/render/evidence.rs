@@ -11,7 +11,7 @@ pub(crate) fn conclusion(explained: &Explanation) -> String {
     let phi = member.phi.map_or_else(String::new, |phi| format!(" φ is {phi:.1}; at {phi_down} it is down."));
     let is_offline = problems.iter().any(|problem| problem.kind == "offline");
     match member.state {
-        _ if member.is_self => format!("{name} is the daemon that answers."),
+        _ if member.is_self => format!("{name} is this daemon."),
         MemberState::Stopped => {
             format!("{name} has stopped: its daemon was ended with `chinwag down`, Ctrl-C or SIGTERM.")
         }

@@ -43,13 +43,13 @@ async fn a_failed_batch_names_the_failing_line() {
     let env = TestEnv::with_daemon(|_| {
         FakeResponse::error(&Failure::new(Kind::WrongKind, "`visits` is a set, not a counter").at(1))
     });
-    let refused = "error: line 3: `visits` is a set, not a counter\n  nothing of the batch is written\n";
+    let refused = "error: line 3: `visits` is a set, not a counter\n  nothing was written\n";
     assert_eq!(env.chinwag(&["data", "batch", &write_batch_file(&env, OPS)]).await, output(4, "", refused));
     assert_eq!(env.fakes[0].requests().len(), 1);
 
     let result = async |text: &str| env.chinwag(&["data", "batch", &write_batch_file(&env, text)]).await;
     let bad = result(&format!("{OPS}{{\"op\":\"set\",\"key\":\"k\",\"valeu\":\"v\"}}\n")).await;
-    let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing of the batch is written\n";
+    let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing was written\n";
     assert_eq!(bad, output(2, "", why));
     for (text, respond) in [
         ("{", "line 1: this is not a valid operation"),
@@ -57,8 +57,8 @@ async fn a_failed_batch_names_the_failing_line() {
         ("7\n", "an operation is an object"),
         (r#"{"op":"steal","key":"k"}"#, "there is no value `steal`"),
         (r#"{"op":"incr","key":"k","by":1.5}"#, "line 1: "),
-        ("", "the input has no operation"),
-        ("\n \n", "the input has no operation"),
+        ("", "the input has no operations"),
+        ("\n \n", "the input has no operations"),
     ] {
         let result = result(text).await;
         assert!(result.exit == "2" && result.err.contains(respond), "{text}: {result:?}");
@@ -74,11 +74,11 @@ async fn a_failed_batch_names_the_failing_line() {
 #[tokio::test]
 async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let env = TestEnv::with_daemon(|_| {
-        let failure = Failure::new(Kind::ConditionFailed, "the condition on lock does not hold");
+        let failure = Failure::new(Kind::ConditionFailed, "the condition on lock is not met");
         FakeResponse::error(&failure.because("it is \"bob\"").hint("chinwag get lock --siblings"))
     });
     let expected =
-        "error: the condition on lock does not hold\n  it is \"bob\"\n  try: chinwag get lock --siblings\n";
+        "error: the condition on lock is not met\n  it is \"bob\"\n  try: chinwag get lock --siblings\n";
     assert_eq!(env.chinwag(&["set", "lock", "ada", "--if", "absent"]).await, output(6, "", expected));
     assert_eq!(env.chinwag(&["del", "lock", "--if", "value=ada"]).await, output(6, "", expected));
     let version = "9c1fa07e000000000000000000000000";

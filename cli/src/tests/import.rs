@@ -122,7 +122,7 @@ async fn the_existing_flag_makes_import_fail_skip_or_overwrite_an_existing_key()
         ("c", || Content::Conflict { contents: vec![value("1"), Content::Counter { count: Count(1) }] }),
     ];
     let (result, asked) = import(stored, &lines(), "fail").await;
-    let error = "error: line 2: b exists already\n  it is there\n  nothing of lines 1 to 4 is written\n  try: chinwag data import --existing skip    or: chinwag data import --existing overwrite\n";
+    let error = "error: line 2: b already exists\n  it is there\n  lines 1 to 4 were not written\n  try: chinwag data import --existing skip    or: chinwag data import --existing overwrite\n";
     assert_eq!((result, asked.len()), (output(6, "", error), 1));
 
     let (result, asked) = import(stored, &lines(), "skip").await;
@@ -168,7 +168,7 @@ async fn an_import_whose_wait_times_out_reports_the_keys_already_written() {
     let lines: Vec<Cell> = (0..300).map(|n| cell(&format!("k{n}"), value("v"))).collect();
     let result = env.chinwag(&["data", "import", &write_export_file(&env, &lines), "--wait", "all"]).await;
     assert!(result.exit == "1" && result.err.contains("saved here, but on 2 of 3 members"), "{result:?}");
-    assert!(result.err.contains("300 keys before this line are written"), "{result:?}");
+    assert!(result.err.contains("300 keys before this line were written"), "{result:?}");
 }
 
 fn user_map_content() -> Content {
@@ -190,7 +190,7 @@ async fn a_map_is_imported_field_by_field_unless_it_exists() {
     let stored: &[StoredKey] = &[("user", user_map_content)];
     let (result, asked) = import(stored, &lines, "fail").await;
     assert!(
-        result.exit == "6" && result.err.starts_with("error: line 1: user exists already\n"),
+        result.exit == "6" && result.err.starts_with("error: line 1: user already exists\n"),
         "{result:?}"
     );
     assert!(asked.is_empty());
@@ -213,7 +213,7 @@ async fn expired_values_are_not_imported() {
         [expiring("gone", Some(1_000)), here, expiring("stays", None), expiring("lent", Some(year_10000))];
     let result = env.chinwag(&["data", "import", &write_export_file(&env, &lines)]).await;
     let summary = "2 keys imported · 1 value expired · 1 key incomplete · on 2 of 3 members after 94 ms\n";
-    assert_eq!(result, output(1, summary, "skipped values that were bound to a running daemon: here\n"));
+    assert_eq!(result, output(1, summary, "skipped values written with --ephemeral: here\n"));
     let request = WriteRequest::from_json(received_write_bodies(&env)[0].as_bytes()).unwrap();
     let terms: Vec<(&str, bool)> = request.ops.iter().map(|op| (op.op.key(), op.ttl_ms.is_some())).collect();
     assert_eq!(terms, [("stays", false), ("lent", true)]);

@@ -6,7 +6,7 @@ use super::*;
 async fn a_mistyped_invite_fails_before_any_request() {
     let env = TestEnv::with_daemon(|_| FakeResponse::Hang);
     let result = env.chinwag(&["join", "cw2home-7QX4-M2KD"]).await;
-    assert!(result.err.starts_with("error: the invite is mistyped or cut short"), "{}", result.err);
+    assert!(result.err.starts_with("error: the invite is mistyped or incomplete"), "{}", result.err);
     assert_eq!(result.exit, "2");
     assert_eq!(env.chinwag(&["join", "hello"]).await.exit, "2");
     assert_eq!(env.fakes[0].requests(), []);

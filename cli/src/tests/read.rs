@@ -88,14 +88,15 @@ async fn siblings_are_shown_with_their_writers() {
         vec![sibling("hi", "be\u{1b}[2Jta", "12D3…m2Xk.19a0:7"), sibling("hello", "alpha", "12D3…q7Vf.2:31")];
     let content = Content::Register { value: "hi".into(), siblings };
     let env = TestEnv::with_daemon(move |_| FakeResponse::ok(&Cell::new("k", content.clone())));
-    let hint = "2 versions exist: chinwag get k --siblings\nTo replace them by one: chinwag set k VALUE\n";
+    let hint =
+        "2 versions exist: chinwag get k --siblings\nTo replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k"]).await, output(0, "hi\n", hint));
     let out = "\
 VALUE    ORIGIN         WRITTEN  DOT
 \"hi\"     be\\u{1b}[2Jta  –        12D3…m2Xk.19a0:7
 \"hello\"  alpha          –        12D3…q7Vf.2:31
 ";
-    let hint = "To replace them by one: chinwag set k VALUE\n";
+    let hint = "To replace them with one value: chinwag set k VALUE\n";
     assert_eq!(env.chinwag(&["get", "k", "--siblings"]).await, output(0, out, hint));
     assert_eq!(env.fakes[0].requests().last().unwrap().path, "/v1/cells/k?siblings");
     let json = env.chinwag(&["get", "k", "--json"]).await;

@@ -11,7 +11,7 @@ async fn a_write_prints_its_replica_count_and_exits_with_1_if_too_few_members_co
     let line = "greeting = \"hello\" · on 2 of 3 members after 94 ms\n";
     assert_eq!(env.chinwag(&["set", "greeting", "hello", "--wait", "majority"]).await, output(0, line, ""));
     let result = env.chinwag(&["set", "greeting", "hello", "--wait", "all", "--timeout", "0.5"]).await;
-    let error = "error: saved here, but on 2 of 3 members (cy down)\n  --wait all is not met; the write stands and keeps spreading, so don't repeat it\n  try: chinwag members\n";
+    let error = "error: saved here, but on 2 of 3 members (cy down)\n  --wait all is not met; the write is saved and keeps replicating, so don't repeat it\n  try: chinwag members\n";
     assert_eq!(result, output(1, line, error));
     let asked: Vec<String> = env.fakes[0].requests().into_iter().map(|a| a.body).collect();
     let op = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]"#;

@@ -95,7 +95,7 @@ fn guarded_router(token: Arc<Token>, routes: Router) -> Router {
             ErrorResponse::from(Failure::new(Kind::NotFound, "the page's server has no such path"))
         })
         .method_not_allowed_fallback(async || {
-            ErrorResponse::from(Failure::new(Kind::WrongMethod, "this path takes another method"))
+            ErrorResponse::from(Failure::new(Kind::WrongMethod, "this path does not accept this method"))
         })
         .layer(middleware::from_fn_with_state(token, guard::token));
     // Browsers ask for an icon without the page's token, and log each refusal.

@@ -91,7 +91,7 @@ pub enum OpError {
         key: Key,
     },
     /// The operation's condition does not hold.
-    #[error("the condition on `{key}` does not hold: {found}")]
+    #[error("the condition on `{key}` is not met: {found}")]
     Unmet {
         /// The key of the refused operation.
         key: Key,

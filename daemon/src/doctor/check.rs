@@ -12,9 +12,9 @@ use std::path::Path;
 const LISTED_ITEMS_MAX: usize = 4;
 
 const RESTART_HINT: &str =
-    "chinwag restart: a start sets damaged rows aside, and other members send their content again";
+    "chinwag restart: startup sets damaged rows aside, and other members send their content again";
 const REPORT_HINT: &str =
-    "copy the data directory, and report this: the cause is a bug of chinwag or bad memory in this machine";
+    "copy the data directory, and report this: the cause is a bug in chinwag or bad memory in this machine";
 const RESYNC_HINT: &str = "if other members have all writes (chinwag members: BEHIND 0): stop the daemon, rename store.redb, start it; they send everything again";
 
 /// Checks the store in the data directory `dir`, on which no daemon runs. Nothing is changed.
@@ -25,11 +25,12 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
     crate::store::data_dir::check_utf8(dir)?;
     if !dir.is_dir() {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
-            .hint("name another one: --data DIR"));
+            .hint("use another one: --data DIR"));
     }
     let examined = state::examine(&DataDir::read_only(dir).store_path())?;
     let dht = dht::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
-    let live = Finding::unknown("live", "no daemon runs on it, so there is no memory to compare it with");
+    let live =
+        Finding::unknown("live", "no daemon is running on it, so it was not compared with a daemon's memory");
     Ok(match examined {
         None => {
             let mut findings =
@@ -95,7 +96,7 @@ fn build_report(
 /// Reports on the DHT's records. Damaged records are recoverable, because each record's other owners have copies.
 fn records_finding(dht: &RecordsResult) -> Finding {
     const REFETCH_HINT: &str =
-        "chinwag restart: a start sets damaged rows aside, and the other owners send the records again";
+        "chinwag restart: startup sets damaged rows aside, and the other owners send the records again";
     match dht {
         Err(why) => {
             Finding::bad("records", format!("the records of the DHT cannot be read: {why}"), REFETCH_HINT)
@@ -229,7 +230,7 @@ fn compare_with_replica(examined: &ExaminedStore, live: ReplicaSummary) -> Findi
     }
     // The damaged rows explain the difference, and have their own finding.
     if !examined.bad.is_empty() {
-        let message = "the daemon still has in memory what is damaged on the disk, until it stops";
+        let message = "the daemon has an intact copy in memory until it stops";
         return Finding::new("live", CheckStatus::Warning, message).hint(
             "save it first: chinwag data export > FILE, or check that others have it: chinwag members (BEHIND 0)",
         );

@@ -29,7 +29,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         Ok(meta) if meta.is_dir() => meta,
         Ok(_) => {
             let message = format!("{} is not a directory", dir.display());
-            return vec![Finding::bad("data", message, "name another directory: --data DIR")];
+            return vec![Finding::bad("data", message, "use another directory: --data DIR")];
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let message = format!("{} does not exist yet: no daemon has run on it", dir.display());
@@ -49,7 +49,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         Ok(Some(key)) => {
             findings.push(Finding::good(
                 "key",
-                format!("identity.key is private to you; this node is {}", key.id().short()),
+                format!("identity.key is private to you; this member's id is {}", key.id().short()),
             ));
             Some(key.id())
         }
@@ -80,8 +80,8 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
         Ok(None) => findings.push(
-            Finding::unknown("grant", "this node belongs to no overlay yet")
-                .hint("chinwag init NAME    founds one")
+            Finding::unknown("grant", "this daemon belongs to no overlay yet")
+                .hint("chinwag init NAME    creates one")
                 .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"),
         ),
         Err(failure) => findings.push(failure_finding("grant", &failure)),
@@ -96,8 +96,8 @@ fn examine_grant(credentials: &Credentials, node: NodeId) -> Finding {
         Ok(role) => Finding::good("grant", format!("{role} of {name}")),
         Err(why) => Finding::bad(
             "grant",
-            format!("this node can't connect to {name}: {why}"),
-            "type `chinwag invite` on the machine of an admin, and here: chinwag join TOKEN --data NEW_DIR",
+            format!("this daemon can't connect to {name}: {why}"),
+            "run `chinwag invite` on an admin's machine, then here: chinwag join TOKEN --data NEW_DIR",
         ),
     }
 }
@@ -154,16 +154,16 @@ fn disk_findings(dir: &Path) -> Vec<Finding> {
     findings.push(match fsync_median(dir) {
         Ok(median) if median > FSYNC_SLOW => {
             let message = format!(
-                "it takes {} to make 4 KiB durable, and every write waits for that",
+                "syncing 4 KiB to the disk takes {}, and every write waits for that",
                 human::duration(median)
             );
             Finding::warning(
                 "disk",
                 message,
-                "stop what keeps the disk busy, or use a faster one: --data DIR",
+                "stop other programs that keep the disk busy, or use a faster one: --data DIR",
             )
         }
-        Ok(median) => Finding::good("disk", format!("4 KiB are durable within {}", human::duration(median))),
+        Ok(median) => Finding::good("disk", format!("syncs 4 KiB within {}", human::duration(median))),
         Err(error) => {
             let message = format!("{} cannot be written: {error}", dir.display());
             let hint = match error.kind() {
@@ -224,7 +224,7 @@ fn root_key_finding(data_dir: &DataDir, overlay: OverlayId) -> Finding {
         ),
         Ok(Some(_)) => Finding::warning(
             "root",
-            "root.key belongs to another overlay than this node",
+            "root.key belongs to a different overlay than this daemon",
             "restore the right one from a backup, or rename this one",
         ),
         Ok(None) => Finding::good(

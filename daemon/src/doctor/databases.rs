@@ -38,7 +38,7 @@ const DATABASES: [Database; 3] = [
     Database {
         check: "records",
         file: "records.redb",
-        contents: "the DHT records of which this node is an owner",
+        contents: "the DHT records that this member owns",
         limit: Some(SizeLimit {
             bytes: BLOB_STORE_BYTES_MAX,
             consequence: "blobs are refused",

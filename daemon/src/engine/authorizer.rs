@@ -80,14 +80,14 @@ fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTi
     Err(match access_list.rights(&credentials.grant, now) {
         Ok(_) => return Ok(()),
         Err(Exclusion::Ended(_)) => {
-            refused(format!("this node was a guest of {overlay}, and its time is over"))
-                .hint("ask an admin to prolong it: chinwag grant NAME --for 30d")
+            refused(format!("this machine was a guest of {overlay}, and its membership has expired"))
+                .hint("ask an admin to extend it: chinwag grant NAME --for 30d")
         }
         Err(Exclusion::Removed(_)) if access_list.leave(&credentials.grant.node()).is_some() => {
-            refused(format!("this node has left {overlay}")).hint(JOIN_AGAIN)
+            refused(format!("this machine has left {overlay}")).hint(JOIN_AGAIN)
         }
-        Err(Exclusion::Removed(_)) => refused(format!("this node was evicted from {overlay}"))
-            .because("it receives no writes any more, and no member accepts its own")
+        Err(Exclusion::Removed(_)) => refused(format!("this machine was evicted from {overlay}"))
+            .because("it no longer receives writes, and no member accepts its writes")
             .hint("chinwag members --all    shows who did it, and when")
             .hint("chinwag data export    prints the keys that are stored here")
             .hint(JOIN_AGAIN),

@@ -83,7 +83,7 @@ pub(crate) fn stopping() -> Failure {
 impl From<EngineError> for Failure {
     fn from(error: EngineError) -> Failure {
         match error {
-            EngineError::Busy => Failure::new(Kind::Busy, "too many requests are waiting already")
+            EngineError::Busy => Failure::new(Kind::Busy, "too many requests are already waiting")
                 .hint("try again in a moment"),
             EngineError::Stopping => stopping(),
         }

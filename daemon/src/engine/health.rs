@@ -235,13 +235,13 @@ pub(super) fn fault_problems(gauges: &Gauges, now: Moment) -> impl Iterator<Item
     let problems = [
         refused(ProblemKind::Storage, "writes", &gauges.storage_fault),
         transfer.map(|(_, why)| {
-            let message = format!("this node can't catch up with other members: {why}");
+            let message = format!("this daemon can't catch up with other members: {why}");
             Problem::new(ProblemKind::Storage, message, "move replaced-*.jsonl elsewhere")
         }),
         refused(ProblemKind::Storage, "changes of the member list", &gauges.members_fault),
         refused(ProblemKind::Records, "DHT records", &gauges.records_fault),
         partial.map(|_| {
-            let message = "the list of members is incomplete: counts are too low, and no wait is met";
+            let message = "the list of members is incomplete: counts are too low, and --wait cannot be met";
             Problem::new(ProblemKind::Members, message, "start another member, which sends the list")
         }),
         sync_stuck_problem(&gauges.stuck_peers),

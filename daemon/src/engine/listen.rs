@@ -123,6 +123,6 @@ fn listen_failure(config: &Config, error: NetworkError) -> Failure {
             |entry| format!("chinwagd \"{}\" (pid {})", entry.name, entry.pid),
         );
     Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
-        .hint("leave --listen out: the daemon then chooses a free port")
+        .hint("omit --listen: the daemon then chooses a free port")
         .hint("chinwag config unset listen")
 }

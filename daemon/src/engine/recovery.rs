@@ -26,7 +26,7 @@ pub(super) fn stored_members(
     }
     let is_lost = !path.exists() && data_dir.last_port().is_some();
     if is_lost {
-        let why = "the list of members is gone; until another member sends it, no wait is met and evicted machines can connect";
+        let why = "the list of members is gone; until another member sends it, --wait cannot be met and evicted machines can connect";
         let event = LogEvent::new(Level::Warn, "members.missing").with("path", path.display().to_string());
         reporter.emit(event.with("why", why));
     }
@@ -52,10 +52,10 @@ pub(super) fn quarantine_events(bad_rows: &[QuarantinedRow]) -> impl Iterator<It
 pub(super) fn check_grant(credentials: &Credentials, id: NodeId) -> Result<(), Failure> {
     credentials.grant.verify(credentials.overlay(), id).map(|_| ()).map_err(|e| {
         let failure =
-            Failure::new(Kind::NotAdmin, format!("this node is not allowed in {}", credentials.name));
-        failure.because(e.to_string()).hint(
-            "type `chinwag invite` on the machine of an admin, and here: chinwag join TOKEN --data NEW_DIR",
-        )
+            Failure::new(Kind::NotAdmin, format!("this machine is not allowed in {}", credentials.name));
+        failure
+            .because(e.to_string())
+            .hint("run `chinwag invite` on an admin's machine, then here: chinwag join TOKEN --data NEW_DIR")
     })
 }
 

@@ -277,7 +277,7 @@ impl EventBus {
     /// # Errors
     /// `bad_request` if the position is malformed.
     pub(crate) fn changes_after(&self, position: &Position) -> Result<Resumption, Failure> {
-        let bad = || Failure::new(Kind::BadRequest, "that is no position in a watch");
+        let bad = || Failure::new(Kind::BadRequest, "that is not a valid watch position");
         let (run_id, count) = position.0.split_once('.').ok_or_else(bad)?;
         let is_plain = |text: &str| !text.starts_with('+');
         let run_id = Some(run_id)
@@ -289,9 +289,9 @@ impl EventBus {
         let (now, oldest) = (buffer.count, buffer.oldest_offset());
         drop(buffer);
         Ok(if run_id != self.run_id || count > now {
-            Err("the position is from another run of this daemon, or from another daemon".into())
+            Err("the daemon has restarted, or the position is from another daemon".into())
         } else if count < oldest {
-            Err(format!("{} changes came since, and {} are kept", now - count, now - oldest))
+            Err(format!("there have been {} changes since, and only {} are kept", now - count, now - oldest))
         } else {
             Ok(self.changes.subscribe_at(count))
         })

@@ -106,7 +106,7 @@ async fn the_library_and_http_enforce_the_same_limits() {
         let body = SET_BODY.replace("}]", &format!(r#","ttl_ms":{ttl_ms}}}]"#));
         assert_same_error(&ada, refused, Kind::BadRequest, paths::WRITE, &body).await;
     }
-    assert_eq!(ada.get(set().key()).await, Ok(None), "nothing is written");
+    assert_eq!(ada.get(set().key()).await, Ok(None), "nothing was written");
 
     let refused = ada.dht_write(dht_set(Some(0))).await;
     let body = DHT_SET_BODY.replace('}', r#","ttl_ms":0}"#);

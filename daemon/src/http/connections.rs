@@ -78,7 +78,7 @@ async fn serve_connection(stream: LocalStream, router: Router, events: &EventSin
 }
 
 async fn reply_busy() -> impl IntoResponse {
-    let failure = Failure::new(Kind::Busy, format!("{API_CONNECTIONS_MAX} clients are connected already"))
+    let failure = Failure::new(Kind::Busy, format!("{API_CONNECTIONS_MAX} clients are already connected"))
         .hint("close connections that are not in use, such as those of `chinwag watch`");
     ([(header::CONNECTION, "close")], ApiError::from(failure))
 }

@@ -60,7 +60,7 @@ impl FromRequestParts<Api> for Segment {
 /// The error for a path with invalid percent-encoding.
 pub(super) fn invalid_path() -> Failure {
     Failure::new(Kind::BadRequest, "the path is not valid")
-        .because("`%` begins an escape of two hexadecimal digits, and together they are UTF-8")
+        .because("`%` begins an escape of two hexadecimal digits, and the decoded bytes must be UTF-8")
 }
 
 impl FromRequest<Api> for Body {

@@ -113,9 +113,12 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
         .merge(overlay.overlay(), access_changes.clone())
         .map_err(|e| Failure::new(Kind::Internal, e.to_string()))?;
     if access_list.rights(announced, now) != Ok(&grant) {
-        return Err(Failure::new(Kind::Refused, format!("{name} has this grant or a better one already"))
-            .because("a grant never takes rights away")
-            .hint(format!("to take them away: chinwag evict {name}, and then chinwag invite")));
+        return Err(Failure::new(
+            Kind::Refused,
+            format!("{name} already has this role, for at least as long"),
+        )
+        .because("a grant never lowers a role or shortens a membership")
+        .hint(format!("to do that: chinwag evict {name}, and then chinwag invite")));
     }
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
     let by = engine.id();
@@ -144,7 +147,7 @@ fn new_terms(
     };
     match until {
         Some(_) if role == Role::Admin => {
-            Err(invalid(format!("{name} is a guest, and an admin can't be one"))
+            Err(invalid(format!("{name} is a guest, and a guest can't be an admin"))
                 .hint(format!("chinwag grant {name} --role admin --forever")))
         }
         Some(end) if end <= now => Err(invalid(format!("{name} was a guest, and its grant has expired"))
@@ -163,7 +166,7 @@ pub(super) fn check_expiry(role: Role, for_s: Option<u64>) -> Result<(), Failure
 
 pub(super) fn not_admin_failure(engine: &Engine, overlay: &Credentials, why: GrantError) -> Failure {
     let role = engine.authorizer().grant().role();
-    let failure = Failure::new(Kind::NotAdmin, format!("this node's role in {} is {role}", overlay.name));
+    let failure = Failure::new(Kind::NotAdmin, format!("this member's role in {} is {role}", overlay.name));
     match why {
         GrantError::TooDeep => failure.because(why.to_string()),
         _ => failure.because("only an admin can do that").hint("chinwag members    lists the admins"),

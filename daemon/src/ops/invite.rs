@@ -54,7 +54,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
     check_limits(uses, ttl)?;
     let credentials = require_overlay(&engine).map_err(|failure| {
         failure
-            .hint("chinwag init NAME    makes one")
+            .hint("chinwag init NAME    creates one")
             .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
     })?;
     check_may_invite(&engine, credentials).await?;
@@ -99,7 +99,7 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
     if role != Role::Admin {
         return Err(Failure::new(
             Kind::NotAdmin,
-            format!("this node's role in {} is {role}", credentials.name),
+            format!("this member's role in {} is {role}", credentials.name),
         )
         .because("only an admin can invite")
         .hint("run `chinwag invite` on an admin's machine: chinwag members"));
@@ -112,9 +112,9 @@ async fn check_may_invite(engine: &Engine, credentials: &Credentials) -> Result<
     }
     if !engine.authorizer().access_list().has_capacity() {
         return Err(Failure::new(Kind::Refused, format!("{} can't take more members", credentials.name))
-            .because("its access list has no capacity to record the removal of more members")
+            .because("its list of former members is full")
             .hint(
-                "found a new overlay, and move the keys with chinwag data export and chinwag data import",
+                "create a new overlay, and move the keys with chinwag data export and chinwag data import",
             ));
     }
     Ok(())

@@ -84,7 +84,7 @@ impl Join<'_> {
         let engine = self.state.engine().await?;
         let (inviter, address) = identify_inviter(engine.keypair(), &self.invite, self.timeout).await?;
         if inviter == engine.id() {
-            return Err(Failure::new(Kind::HasOverlay, "this daemon made the invite itself")
+            return Err(Failure::new(Kind::HasOverlay, "this daemon created the invite")
                 .hint("run the same command on the machine that should join"));
         }
         engine.seed(inviter, self.invite.addresses_with(address));
@@ -209,7 +209,11 @@ pub(crate) fn wrong_overlay_failure(
     invite: &Invite,
 ) -> Failure {
     let (own, other) = (&credentials.name, &invite.overlay_name);
-    let other = if own == other { "another one of that name".to_owned() } else { format!("overlay {other}") };
+    let other = if own == other {
+        "a different one with the same name".to_owned()
+    } else {
+        format!("overlay {other}")
+    };
     let dir = data_dir.path().display();
     Failure::new(
         Kind::HasOverlay,

@@ -89,6 +89,6 @@ fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
                 "the data is handed over, and the leave may still take effect, so this daemon refuses writes",
             )
             .hint("chinwag leave"),
-        LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is leaving already"),
+        LeaveError::InProgress => Failure::new(Kind::Busy, "this daemon is already leaving"),
     }
 }

@@ -70,7 +70,7 @@ pub(crate) async fn commit(
 
 fn check_limits(ops: &[Op]) -> Result<(), Failure> {
     if ops.len() > BATCH_OPS_MAX {
-        let message = format!("{} operations in one request are too many", ops.len());
+        let message = format!("{} operations are too many for one request", ops.len());
         return Err(
             Failure::new(Kind::TooLarge, message).because(format!("a request has at most {BATCH_OPS_MAX}"))
         );
@@ -103,7 +103,7 @@ async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Fail
     }
     let have = if members == 1 { "1 member".into() } else { format!("{members} members") };
     Err(Failure::new(Kind::BadRequest, format!("cannot wait for {wanted} members: the overlay has {have}"))
-        .because("nothing is written")
+        .because("nothing was written")
         .hint("--wait all, or --wait majority"))
 }
 

@@ -172,7 +172,7 @@ pub fn failure_in_log(data: &Path, offset: u64, exit_code: Option<i32>) -> Failu
     });
     let lines: Vec<&str> = text.lines().collect();
     let Some(first) = lines.iter().rposition(|line| line.starts_with("error: ")) else {
-        let failure = Failure::new(kind, "the daemon ended at its start, without an error message");
+        let failure = Failure::new(kind, "the daemon exited during startup, without an error message");
         return lines.last().map_or(failure.clone(), |last| failure.because(*last));
     };
     let message = lines[first].trim_start_matches("error: ");

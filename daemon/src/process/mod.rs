@@ -24,9 +24,14 @@ use std::time::Duration;
 /// The timeout for blocking tasks at exit. The store is closed by then, so abandoning the tasks loses nothing.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// A member of a peer-to-peer overlay: agrees with the others on who is alive and on a shared, replicated state
+/// Run the chinwag daemon in the foreground
+///
+/// Flags apply to this run only. `chinwag up` starts the daemon in the background, and `chinwag config` saves settings.
 #[derive(Debug, Parser)]
-#[command(name = "chinwagd", version)]
+#[command(name = "chinwagd", version, max_term_width = 100)]
+#[command(after_help = "Examples:
+  chinwagd
+  chinwagd --data /var/lib/chinwag --listen 7171")]
 struct Args {
     #[command(flatten)]
     daemon: DaemonArgs,

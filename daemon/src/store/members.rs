@@ -57,8 +57,8 @@ pub(crate) fn write(path: &Path, overlay: OverlayId, members: &StoredMembers) ->
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<(OverlayId, StoredMembers), String> {
-    let rest = bytes.strip_prefix(HEADER).ok_or("it doesn't begin as a members file of this version")?;
-    let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is cut short")?;
+    let rest = bytes.strip_prefix(HEADER).ok_or("it is not a members file of this version")?;
+    let (sum, body) = rest.split_first_chunk::<4>().ok_or("it is truncated")?;
     if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
         return Err("its checksum is wrong".into());
     }

@@ -30,10 +30,10 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
     }
     // An empty journal is not reported: a full disk can cause that, and the file `store.end` shows whether rows were lost.
     if has_store && !journal.exists() {
-        lost.push((journal, "unless the daemon was stopped in order, its latest writes are gone; other members send those that they have"));
+        lost.push((journal, "unless the daemon was stopped cleanly, its latest writes are gone; other members send those that they have"));
     }
     if had_store && is_missing_or_empty(&records) {
-        lost.push((records, "the DHT records of this node are gone; their other owners send them again"));
+        lost.push((records, "the DHT records on this member are gone; their other owners send them again"));
     }
     if !is_member && data_dir.members_path().exists() {
         let why =
@@ -59,7 +59,7 @@ pub(crate) fn lost_file_while_running(data_dir: &DataDir, is_member: bool) -> Op
             "the DHT records are lost here",
             "chinwag restart    fetches them from their other owners",
         ),
-        (data_dir.path().join("identity.key"), "this node's identity is lost", RESTORE),
+        (data_dir.path().join("identity.key"), "this member's identity is lost", RESTORE),
     ];
     let credentials = [
         (data_dir.path().join("overlay.toml"), "the membership is lost", RESTORE),

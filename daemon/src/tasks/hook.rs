@@ -113,7 +113,7 @@ async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Dura
         Err(_) => {
             drop(group);
             let _ = child.wait().await;
-            Err(format!("it was ended, because it ran for more than {} s", time_limit.as_secs_f64()))
+            Err(format!("it was killed because it ran for more than {} s", time_limit.as_secs_f64()))
         }
     }
 }
@@ -230,7 +230,7 @@ mod tests {
         let file = dir.path().join("pid");
         let command = format!("sleep 1000 & echo $! > {}; wait", file.display());
         let why = run_command(&command, 500).await.unwrap_err();
-        assert!(why.starts_with("it was ended, because it ran for more than 0.5 s"), "{why}");
+        assert!(why.starts_with("it was killed because it ran for more than 0.5 s"), "{why}");
         assert_exits(&file).await;
     }
 

@@ -48,7 +48,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A usage error, after which a service is not restarted, if the node has left its overlay and one of these flags is set.
 pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), Failure> {
     let why = match (&config.init, &config.join) {
-        (Some(name), _) => format!("--init would found a new overlay that is also named {name}"),
+        (Some(name), _) => format!("--init would create a new overlay that is also named {name}"),
         (_, Some(InviteSource::File(path))) if !config.leave_on_terminate => {
             format!("--join would join again by the invite in {}", path.display())
         }
@@ -57,7 +57,7 @@ pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), 
     let (None, Some(archive)) = (data_dir.credentials()?, data_dir.find_archive()) else { return Ok(()) };
     Err(Failure::new(Kind::BadRequest, "this daemon has left its overlay")
         .because(why)
-        .hint(format!("if that is meant, move {} out of the data directory", archive.display())))
+        .hint(format!("if you intend that, move {} out of the data directory", archive.display())))
 }
 
 /// Founds the overlay `name`, unless the node already belongs to it.
@@ -221,7 +221,7 @@ fn parse_usable(text: &str, credentials: &Credentials) -> Result<Invite, Failure
     }
     // Two overlays may have one name.
     let other = if invite.overlay_name == credentials.name {
-        "another overlay of that name"
+        "a different overlay with the same name"
     } else {
         invite.overlay_name.as_str()
     };
@@ -229,7 +229,7 @@ fn parse_usable(text: &str, credentials: &Credentials) -> Result<Invite, Failure
         Kind::HasOverlay,
         format!("this daemon belongs to overlay {}, and the invite is to {other}", credentials.name),
     )
-    .hint("a daemon of its own for each overlay: --data DIR"))
+    .hint("run a separate daemon for each overlay: --data DIR"))
 }
 
 #[cfg(test)]

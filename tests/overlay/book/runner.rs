@@ -38,7 +38,8 @@ const WATCHER_STARTUP: Duration = Duration::from_secs(5);
 /// Ports for the machines. No system hands them out for port 0, so no other test takes one while its daemon is stopped.
 const PORTS: std::ops::Range<u32> = 20_000..32_000;
 /// The warning that `invite` prints because the daemons listen on loopback.
-const LOOPBACK_WARNING: &str = "This daemon listens on loopback only, so only this machine can join by it.";
+const LOOPBACK_WARNING: &str =
+    "This daemon listens on loopback only, so only this machine can use the invite.";
 /// Patterns of secrets in a command line: an invite, and a write token.
 static SECRETS: LazyLock<[Regex; 2]> = LazyLock::new(|| {
     [r"\bcw2[a-z0-9]+(-[0-9A-Z…]+){2,}", r"\b[0-9a-f]{40,200}\b"].map(|p| Regex::new(p).unwrap())

@@ -96,7 +96,7 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
             if put.hash != hash {
                 return Err(Failure::new(
                     Kind::Incompatible,
-                    "the daemon stored other bytes than it was sent",
+                    "the daemon stored different bytes than it was sent",
                 )
                 .because(format!("{} instead of {hash}", put.hash)));
             }

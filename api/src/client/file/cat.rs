@@ -96,7 +96,7 @@ impl<'a> ChunkIter<'a> {
         let Child { hash, len } = child;
         let blob = super::with_retries(|| self.client.dht_blob(hash, self.timeout_ms), true).await?;
         let foreign = |why: String| {
-            Failure::new(Kind::Incompatible, "the name is not that of a whole file").because(why)
+            Failure::new(Kind::Incompatible, "this hash does not name a whole file").because(why)
         };
         let manifest = Manifest::from_blob(&blob).map_err(|e| foreign(format!("blob {hash}: {e}")))?;
         if manifest.height() != height || manifest.len() != len {
@@ -115,7 +115,7 @@ impl ChunkFetch {
         ChunkFetch(tokio::spawn(async move {
             let bytes = super::with_retries(|| client.dht_blob(hash, timeout_ms), true).await?;
             if bytes.len() as u64 != len {
-                return Err(Failure::new(Kind::Incompatible, "the name is not that of a whole file")
+                return Err(Failure::new(Kind::Incompatible, "this hash does not name a whole file")
                     .because(format!(
                         "chunk {hash} has {} bytes, and its manifest says {len}",
                         bytes.len()

@@ -86,7 +86,7 @@ impl Manifest {
             return Err(ManifestError::Shape("it has too many children"));
         }
         if rest.iter().any(|child| child.len != full) || last.len == 0 || last.len > full {
-            return Err(ManifestError::Shape("a child has another length than it must have"));
+            return Err(ManifestError::Shape("a child has the wrong length"));
         }
         Ok(Manifest { height, len, children })
     }

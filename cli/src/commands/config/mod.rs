@@ -18,6 +18,9 @@ use std::path::{Path, PathBuf};
 ///
 /// Settings are saved in config.toml in the data directory. These commands also work while the daemon is stopped.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag config show
+  chinwag config set mdns off")]
 pub(crate) struct ConfigArgs {
     /// Use this data directory, and the daemon that runs on it if one does
     #[arg(long, global = true, value_name = "DIR", env = "CHINWAG_DATA")]

@@ -53,7 +53,7 @@ impl BatchArgs {
         let (ops, numbers) = self.read(&mut context.out)?;
         let reply = write::send(&client, &self.wait.request(ops.clone())).await;
         let reply = reply.map_err(|failure| match failure.op.and_then(|op| numbers.get(op)) {
-            Some(number) => at_line(*number, failure).because("nothing of the batch is written"),
+            Some(number) => at_line(*number, failure).because("nothing was written"),
             None => failure,
         })?;
         if !context.out.json(&reply)? {
@@ -81,19 +81,18 @@ impl BatchArgs {
             bytes_read += bytes.len();
             if ops.len() == BATCH_OPS_MAX || bytes_read > API_BODY_BYTES_MAX {
                 let why =
-                    format!("at most {BATCH_OPS_MAX} operations and {API_BODY_BYTES_MAX} bytes are taken");
+                    format!("at most {BATCH_OPS_MAX} operations and {API_BODY_BYTES_MAX} bytes are allowed");
                 let failure = Failure::new(Kind::TooLarge, "the batch is too large").because(why);
                 return Err(at_line(*number, failure));
             }
             let op = Operation::from_json(bytes).map_err(|why| {
-                line.parse_failure("this is not a valid operation", why)
-                    .because("nothing of the batch is written")
+                line.parse_failure("this is not a valid operation", why).because("nothing was written")
             })?;
             ops.push(op);
             numbers.push(*number);
         }
         if ops.is_empty() {
-            return Err(Failure::new(Kind::BadRequest, "the input has no operation")
+            return Err(Failure::new(Kind::BadRequest, "the input has no operations")
                 .hint(r#"echo '{"op":"set","key":"greeting","value":"hello"}' | chinwag data batch"#));
         }
         Ok((ops, numbers))

@@ -387,7 +387,7 @@ impl Import {
         let Some(of_line) = self.batch.get(part) else { return failure };
         let line = &of_line.line;
         if failure.kind == Kind::ConditionFailed {
-            failure.message = format!("{} exists already", of_line.key_path());
+            failure.message = format!("{} already exists", of_line.key_path());
             failure.because.truncate(1);
             failure.tries =
                 ["chinwag data import --existing skip", "chinwag data import --existing overwrite"]
@@ -402,7 +402,7 @@ impl Import {
         let (first, last) = (lines.clone().min().unwrap_or_default(), lines.max().unwrap_or_default());
         match first == last {
             true => failure,
-            false => failure.because(format!("nothing of lines {first} to {last} is written")),
+            false => failure.because(format!("lines {first} to {last} were not written")),
         }
     }
 
@@ -410,8 +410,8 @@ impl Import {
     fn with_progress(&self, failure: Failure) -> Failure {
         match self.done.imported {
             0 => failure,
-            1 => failure.because("1 key before this line is written"),
-            count => failure.because(format!("{} before this line are written", text::count(count, "key"))),
+            1 => failure.because("1 key before this line was written"),
+            count => failure.because(format!("{} before this line were written", text::count(count, "key"))),
         }
     }
 

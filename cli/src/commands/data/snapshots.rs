@@ -38,7 +38,7 @@ impl SnapshotsArgs {
             let taken = client.snapshot().await?;
             if !context.out.json(&taken)? {
                 let (name, keys) = (&taken.name, text::count(taken.keys, "key"));
-                let what = if taken.unchanged { "has the present state" } else { "taken" };
+                let what = if taken.unchanged { "is up to date" } else { "taken" };
                 context.out.done(&format!("snapshot {name} {what}: {keys}"))?;
             }
             return Ok(Exit::Yes);

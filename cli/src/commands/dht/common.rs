@@ -47,7 +47,7 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
     if !reply.met {
         let message = format!("saved, but {copies} ({} offline)", text::names(&reply.offline));
         let failure = Failure::new(Kind::WaitNotMet, message)
-            .because("--wait is not met; the write stands and keeps spreading, so don't repeat it");
+            .because("--wait is not met; the write is saved and keeps replicating, so don't repeat it");
         return Err(failure.hint("chinwag members").into());
     }
     warn_of_offline_owners(&mut context.out, &reply.offline)?;

@@ -109,10 +109,11 @@ fn find_daemon(context: &Context, data: Option<&Path>) -> Result<Option<Client>,
 fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     let unchecked = "network, members and clocks were not checked";
     let Some(overlay) = daemon::overlay_of(data) else {
-        let message = format!("no daemon runs, so {unchecked}");
+        let message = format!("no daemon is running, so {unchecked}");
         return Finding::unknown("daemon", message).hint("chinwag up");
     };
-    let message = format!("no daemon runs, so this machine is missing in overlay {overlay}; {unchecked}");
+    let message =
+        format!("no daemon is running, so this machine is offline in overlay {overlay}; {unchecked}");
     let of = if is_named { format!(" --data {}", data.display()) } else { String::new() };
     Finding::bad("daemon", message, format!("chinwag up{of}"))
 }
@@ -186,7 +187,10 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
             Ok(_) => answer.push(entry.name.to_string()),
             Err(failure) => findings.push(Finding::bad(
                 "daemon",
-                format!("{} (pid {}) runs and does not answer: {}", entry.name, entry.pid, failure.message),
+                format!(
+                    "{} (pid {}) is running but does not answer: {}",
+                    entry.name, entry.pid, failure.message
+                ),
                 format!("see its log; if it hangs: kill {}, then chinwag up", entry.pid),
             )),
         }

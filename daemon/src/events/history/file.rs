@@ -120,7 +120,7 @@ pub(crate) fn read(path: &Path, me: NodeId) -> Result<HistoryFileContent, String
     };
     match file.metadata() {
         Ok(metadata) if metadata.len() == FILE_BYTES as u64 => parse(BufReader::new(file), me),
-        Ok(_) => Err("it has another size".into()),
+        Ok(_) => Err("it has the wrong size".into()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -130,7 +130,7 @@ pub(super) fn parse(mut file: impl Read, me: NodeId) -> Result<HistoryFileConten
     let mut header = [0; HEADER_BYTES];
     file.read_exact(&mut header).map_err(failed)?;
     let header = verify_checksum(&header).ok_or("its checksum is wrong")?;
-    let header = header.strip_prefix(FORMAT).ok_or("it has another format")?;
+    let header = header.strip_prefix(FORMAT).ok_or("it has a different format")?;
     let (owner, header) = header.split_at(ID_BYTES);
     if owner != me.as_bytes() {
         return Err("it belongs to another daemon".into());

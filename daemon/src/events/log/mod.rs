@@ -62,7 +62,7 @@ static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 pub(crate) fn set_filter(filter: &str) -> Result<(), Failure> {
     let filter = parse(filter)?;
     let replaced = FILTER.get().and_then(|handle| handle.reload(filter).ok());
-    replaced.ok_or_else(|| Failure::new(Kind::Refused, "this program's log has a filter of its own"))
+    replaced.ok_or_else(|| Failure::new(Kind::Refused, "the embedding program sets the log filter"))
 }
 
 pub(crate) fn parse(filter: &str) -> Result<Targets, Failure> {

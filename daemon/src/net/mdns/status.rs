@@ -3,7 +3,7 @@
 use chinwag_base::{Moment, NodeId};
 use std::net::IpAddr;
 
-/// The mDNS sockets (links) of this node, and the peers that mDNS has found but that this node can't connect to.
+/// The mDNS sockets (links) of this node, and the peers that mDNS has found but that this daemon can't connect to.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MdnsStatus {
     links: Vec<LinkStatus>,

@@ -56,10 +56,10 @@ pub enum RefusalReason {
     #[error("it belongs to another overlay")]
     Foreign,
     /// The grant was a guest's temporary grant, and has expired.
-    #[error("the grant has ended")]
+    #[error("the grant has expired")]
     Expired,
     /// The node has been evicted, or an admin in its grant's chain of signers has been evicted.
-    #[error("the node was evicted from the overlay")]
+    #[error("the member was evicted from the overlay")]
     Revoked,
     /// The grant names another node, or its signature is not valid in this overlay.
     #[error("the grant is not valid for this node")]

@@ -198,7 +198,7 @@ async fn first_answer_from_addresses<'a, T>(
             let answer = async {
                 let (peer, muxer) =
                     connect(&transport, to_multiaddr(&address), opts)?.await.map_err(DialFailure::from)?;
-                let other_key = || DialFailure::Other("its key is of another kind".to_owned());
+                let other_key = || DialFailure::Other("its key has an unsupported type".to_owned());
                 let node = to_node(&peer).ok_or_else(other_key)?;
                 request(node, muxer).await
             };

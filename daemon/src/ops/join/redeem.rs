@@ -34,24 +34,24 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
         Some(host) => format!("{host} or {}", format_sockets(tried)),
         None => format_sockets(tried),
     };
-    let new_invite = "make a new invite on the machine that made this one: chinwag invite";
+    let new_invite = "create a new invite on the machine that created this one: chinwag invite";
     match error {
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteExpired)) => {
             Failure::new(Kind::InviteExpired, "the invite has expired").hint(new_invite)
         }
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUsed)) => {
-            Failure::new(Kind::InviteUsed, "the invite has been used already").hint(new_invite)
+            Failure::new(Kind::InviteUsed, "the invite has already been used").hint(new_invite)
         }
         RedeemError::Failed(DialFailure::Denied(RefusalReason::InviteUnknown)) => {
             Failure::new(Kind::InviteUnknown, format!("the daemon at {places} does not know this invite"))
-                .because("it was made by another daemon, has expired long ago, or was revoked by an eviction")
+                .because("it was created by another daemon, expired long ago, or was revoked by an eviction")
                 .hint(new_invite)
         }
         RedeemError::Failed(DialFailure::Denied(reason)) => {
             Failure::new(Kind::InviteUnknown, "the inviter refused").because(reason.to_string())
         }
         RedeemError::Failed(DialFailure::WrongPeer(_)) | RedeemError::Invalid(_) => {
-            Failure::new(Kind::InviteForeign, format!("a node other than the inviter answers at {places}"))
+            Failure::new(Kind::InviteForeign, format!("a daemon other than the inviter answers at {places}"))
                 .because(error.to_string())
                 .hint(new_invite)
         }
@@ -69,7 +69,7 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
                     format_ports(tried, host)
                 ))
                 .hint("check that this machine is on a network that reaches it")
-                .hint("if its address has changed, make a new invite there: chinwag invite")
+                .hint("if its address has changed, create a new invite there: chinwag invite")
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
     let message = match &error {
         // Use the same message as a read of a missing key.
         WriteError::Op(OpError::NoSuchKey { key }) => format!("no such key: {key}"),
-        WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} does not hold"),
+        WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} is not met"),
         other => other.to_string(),
     };
     let kind = match &error {
@@ -44,7 +44,7 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
     failure.op = op;
     match (kind, error) {
         (Kind::Storage, _) => {
-            failure.hint("free space on the disk; the daemon then takes writes again without a restart")
+            failure.hint("free space on the disk; the daemon then accepts writes again without a restart")
         }
         (Kind::ConditionFailed, WriteError::Op(OpError::Unmet { key, found, version })) => {
             let failure = failure.because(describe_found(&found));

@@ -43,7 +43,7 @@ impl Credentials {
         let grant: Grant = codec::decode::<{ SMALL_FILE_BYTES_MAX as usize }, _>(&bytes)
             .map_err(|e| format!("the grant: {e}"))?;
         if grant.overlay().to_string() != file.id {
-            return Err("the grant is for another overlay than the one named".into());
+            return Err("the grant is for a different overlay than the one named".into());
         }
         Ok(Credentials { name: file.name, grant })
     }
@@ -120,7 +120,7 @@ impl DataDir {
                 Kind::HasOverlay,
                 format!("this daemon already belongs to overlay {}", credentials.name),
             )
-            .hint("found the new overlay in another directory: --data DIR"));
+            .hint("create the new overlay in another directory: --data DIR"));
         }
         let key = self.keypair(&mut entropy)?;
         if let Some(old) = self.read_key("root.key")? {

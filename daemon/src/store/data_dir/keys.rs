@@ -122,9 +122,9 @@ impl DataDir {
     /// The error of a daemon that was superseded by a newer process with the same key.
     pub(crate) fn superseded_failure(&self) -> Failure {
         let file = self.path().join(SUPERSEDED);
-        Failure::new(Kind::Superseded, "a newer process has taken over this node's key")
+        Failure::new(Kind::Superseded, "a newer process has taken over this member's identity")
             .because(format!("{} was copied, and the copy was started", self.path().display()))
-            .because("one key is one member, so this copy does not run any more")
+            .because("two daemons cannot share one identity, so this copy no longer starts")
             .hint("make this machine a member of its own: chinwag join TOKEN --data NEW_DIR")
             .hint(format!("if the other copy is gone permanently: rm {}", file.display()))
     }
@@ -150,14 +150,14 @@ impl DataDir {
                 Kind::Permission,
                 format!("{} can be read by others ({access})", path.display()),
             )
-            .because("a user who can read this key can impersonate this node")
+            .because("a user who can read this key can impersonate this member")
             .hint(access.restrict_command(&path)));
         }
         let secret =
             hex::decode(text.trim()).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).ok_or_else(|| {
                 Failure::new(Kind::Storage, format!("{} is not a key", path.display()))
                     .because("a key file holds 64 hexadecimal digits")
-                    .hint("restore it from a backup; with a new key this node is a new member")
+                    .hint("restore it from a backup; with a new key this machine is a new member")
             })?;
         Ok(Some(Keypair::from_secret(secret)))
     }

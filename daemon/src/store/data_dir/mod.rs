@@ -65,12 +65,12 @@ pub(crate) fn format_mismatch_failure(path: &Path, found: u64, ours: u64) -> Fai
         (
             "an older",
             "with the older programs run `chinwag data export > FILE`; then start this one with a new directory \
-             (--data DIR), found or join an overlay, and run `chinwag data import FILE`",
+             (--data DIR), create or join an overlay, and run `chinwag data import FILE`",
         )
     };
     Failure::new(Kind::Storage, format!("{} was written by {version} chinwagd", path.display()))
         .because(format!("its format is {found}, this build reads {ours}"))
-        .because("it has been left as it is")
+        .because("it was not changed")
         .hint(hint)
 }
 

@@ -91,7 +91,7 @@ async fn a_panic_in_the_writer_is_reported_as_fatal() {
     let mut harness = Harness::start(store);
     faults.panics.store(true, SeqCst);
     let stored = harness.commit(vec![blob_of(b"x")]).await;
-    assert!(matches!(&stored, RecordStorageEvent::Fatal(why) if why.contains("contradict")), "{stored:?}");
+    assert!(matches!(&stored, RecordStorageEvent::Fatal(why) if why.contains("inconsistent")), "{stored:?}");
     faults.panics.store(false, SeqCst);
     harness.close();
 }

@@ -137,6 +137,6 @@ fn read_catching_panic<T>(
     let read_once = || -> Result<T, redb::Error> { read(&db.begin_read()?) };
     // redb panics on corrupt pages. That affects only this transaction.
     catch_unwind(AssertUnwindSafe(read_once))
-        .map_err(|_| "the pages of the records contradict each other".to_owned())?
+        .map_err(|_| "the pages of the records are inconsistent".to_owned())?
         .map_err(|e| e.to_string())
 }

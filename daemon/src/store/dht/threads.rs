@@ -121,7 +121,7 @@ impl Writer {
             self.progress.begin(COMMIT_STUCK_MS);
             // redb panics on corrupt pages. If the panic ended this thread, all later requests would hang.
             let written = catch_unwind(AssertUnwindSafe(|| self.write(&changes)))
-                .unwrap_or_else(|_panic| Err("the pages of the records contradict each other".into()));
+                .unwrap_or_else(|_panic| Err("the pages of the records are inconsistent".into()));
             self.progress.end();
             let event = match written {
                 Ok(None) => RecordStorageEvent::Persisted(batch),

@@ -112,7 +112,7 @@ pub(crate) fn read_guarded<T>(
         Ok(Ok(found)) => return Ok(found),
         Ok(Err(ReadError::Disk(error))) => error.to_string(),
         Ok(Err(ReadError::Damaged(why))) => format!("it is damaged in two places at once: {why}"),
-        Err(_panic) => "its pages contradict each other".to_owned(),
+        Err(_panic) => "its pages are inconsistent".to_owned(),
     };
     Err(unusable_database_failure(path, &why))
 }
@@ -140,10 +140,10 @@ fn catch_quietly<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
 pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
     Failure::new(Kind::Storage, format!("the store {} cannot be used", path.display()))
         .because(why)
-        .because("it has been left as it is")
+        .because("it was not changed")
         .hint("if the disk is full, free some space and start again")
         .hint(format!(
-            "if it is damaged, move it aside: mv {0} {0}.damaged; the other members send this one what it held",
+            "if it is damaged, move it aside: mv {0} {0}.damaged; the other members will send the keys again",
             path.display()
         ))
 }

@@ -70,7 +70,7 @@ impl Faults {
 
 impl FaultyFile {
     fn check_writable(&self) -> io::Result<()> {
-        assert!(!self.faults.panics.load(SeqCst), "the pages contradict each other");
+        assert!(!self.faults.panics.load(SeqCst), "the pages are inconsistent");
         if self.faults.is_full.load(SeqCst) { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }

@@ -226,7 +226,7 @@ impl Content {
             self.mark_rows_lost_before(
                 &mark,
                 Vec::new(),
-                "the journal is missing, cut short or damaged at its end",
+                "the journal is missing, truncated or damaged at its end",
             );
             self.id = mark.id;
         }

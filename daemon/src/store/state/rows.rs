@@ -13,7 +13,7 @@ pub(crate) trait Checksummed: Serialize + DeserializeOwned {
 
     fn from_row(row: &[u8]) -> Result<Self, String> {
         let Some((sum, body)) = row.split_first_chunk::<4>() else {
-            return Err("the row is cut short".into());
+            return Err("the row is truncated".into());
         };
         if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
             return Err("the checksum is wrong".into());

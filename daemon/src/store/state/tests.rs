@@ -135,7 +135,7 @@ async fn a_bad_log_row_is_quarantined_and_the_rest_is_recovered() {
         opened.state.rows.iter().filter(|(_, row)| *row == LogRow::Lost).map(|(at, _)| *at).collect();
     assert_eq!(lost, [4, 5], "the gaps are explicit");
     let reasons: Vec<&str> = opened.bad_rows.iter().map(|b| b.why.as_str()).collect();
-    assert_eq!(reasons, ["the checksum is wrong", "the row is cut short"]);
+    assert_eq!(reasons, ["the checksum is wrong", "the row is truncated"]);
     drop(opened);
     let again = open(&path, NOW, 3).unwrap();
     assert!(again.bad_rows.is_empty(), "rows are reported once, and stay in the quarantine");
@@ -226,7 +226,7 @@ async fn a_redb_panic_during_a_write_is_reported_as_fatal() {
     // The batch is too large for the journal, so it is written to the database.
     storage.commit(BatchId(1), 1, rows(&entries(1_000)), Vec::new());
     let Some(StorageEvent::Fatal(why)) = stored.recv().await else { panic!("a fatal event") };
-    assert!(why.contains("contradict"), "{why}");
+    assert!(why.contains("inconsistent"), "{why}");
     thread.join().expect("the thread has not panicked");
 }
 

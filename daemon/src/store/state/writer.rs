@@ -64,7 +64,7 @@ impl Writer {
             // redb panics on corrupt pages. Damage in its list of free pages first shows during a write.
             self.progress.begin(COMMIT_STUCK_MS);
             let written = catch_unwind(AssertUnwindSafe(|| self.write(jobs, saved)))
-                .unwrap_or_else(|_panic| Err("the pages of the store contradict each other".into()));
+                .unwrap_or_else(|_panic| Err("the pages of the store are inconsistent".into()));
             self.progress.end();
             if let Err(error) = written {
                 let _ = self.events.send(StorageEvent::Fatal(error));

@@ -40,7 +40,7 @@ pub(super) fn read(first: Line, mut rest: Lines) -> Result<Export, Failure> {
     parse(&text).map_err(|error| {
         Failure::new(Kind::BadRequest, "the input is a JSON array, but not the output of `consul kv export`")
             .because(json::explain(&error))
-            .because("nothing is written")
+            .because("nothing was written")
             .hint("jq -c '.[]' FILE    if it is an array of chinwag's own lines")
     })
 }

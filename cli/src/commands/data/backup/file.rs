@@ -64,5 +64,5 @@ pub(crate) fn read(
 }
 
 fn damaged_export_failure(message: &str, damage: Damage) -> Failure {
-    Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing is written")
+    Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing was written")
 }

@@ -27,7 +27,7 @@ pub(crate) enum Reason {
 impl Reason {
     const fn text(self) -> &'static str {
         match self {
-            Reason::Ephemeral => "values that were bound to a running daemon",
+            Reason::Ephemeral => "values written with --ephemeral",
             Reason::Concurrent => "all but the first of concurrent values or types",
             Reason::TooLarge => "values beyond what one daemon can write to a key",
             Reason::Changed => "keys that another client has changed meanwhile",
