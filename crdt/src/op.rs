@@ -72,6 +72,11 @@ pub enum Op {
         /// The wrapped operation.
         op: Box<Op>,
     },
+    /// Performs a delete, remove or disable. If its target is absent, it writes nothing instead of failing its batch.
+    IfPresent {
+        /// The wrapped operation. Its conditions are checked in either case.
+        op: Box<Op>,
+    },
 }
 
 impl Op {
@@ -85,13 +90,21 @@ impl Op {
             | Op::Remove { key, .. }
             | Op::Enable { key }
             | Op::Disable { key } => key,
-            Op::If { op, .. } | Op::Leased { op, .. } => op.key(),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.key(),
         }
     }
 
     /// The operation without conditions and lease.
     pub fn bare(&self) -> &Op {
         self.split_conditions_and_lease().2
+    }
+
+    /// Whether an absent target is not an error.
+    pub(crate) fn allows_absent(&self) -> bool {
+        match self {
+            Op::If { op, .. } | Op::Leased { op, .. } => op.allows_absent(),
+            op => matches!(op, Op::IfPresent { .. }),
+        }
     }
 
     /// Splits the operation into its conditions, its lease duration and the innermost operation.
@@ -107,6 +120,7 @@ impl Op {
                     term.get_or_insert(*how_long);
                     op
                 }
+                Op::IfPresent { op } => op,
                 bare => return (conditions, term, bare),
             };
         }
@@ -120,7 +134,7 @@ impl Op {
             Op::Add { .. } | Op::Remove { .. } => Some(Kind::Set),
             Op::Enable { .. } | Op::Disable { .. } => Some(Kind::Flag),
             Op::Delete { .. } => None,
-            Op::Leased { op, .. } | Op::If { op, .. } => op.kind(),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.kind(),
         }
     }
 
@@ -161,7 +175,7 @@ impl Op {
                 Ok((Effect::Delete, seen))
             }
             Op::Delete { key, .. } => Err(OpError::NoSuchKey { key: key.clone() }),
-            Op::If { op, .. } | Op::Leased { op, .. } => op.plan(cell, dot),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.plan(cell, dot),
         }
     }
 
@@ -179,7 +193,7 @@ impl Op {
             }
             Op::Remove { .. } => Outcome::Elements { changed: true, len: len.saturating_sub(1) },
             Op::Set { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => Outcome::Done,
-            Op::If { op, .. } | Op::Leased { op, .. } => op.outcome(cell),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.outcome(cell),
         }
     }
 }
@@ -189,9 +203,11 @@ impl Op {
 pub enum Outcome {
     /// The operation has no further result.
     Done,
+    /// The target of an [`Op::IfPresent`] is absent, so the operation wrote nothing.
+    Absent,
     /// The counter has this sum.
     Count(i128),
-    /// The set has `len` elements. `changed` is false if an added element was in the set before.
+    /// The set has `len` elements. `changed` is false if an added element was in the set before, or a removed one wasn't.
     Elements {
         /// Whether the operation changed which elements there are.
         changed: bool,

@@ -59,6 +59,22 @@ impl<'a> Preview<'a> {
         dot: Dot,
         now: Hlc,
     ) -> Result<(Vec<(Key, Plan)>, Outcome), OpError> {
+        match self.plan_writes(op, dot, now) {
+            Err(error) if error.is_absent() && op.allows_absent() => {
+                let outcome = match op.bare() {
+                    Op::Remove { key, .. } => Outcome::Elements {
+                        changed: false,
+                        len: self.shown(key).set().map_or(0, |set| set.len()),
+                    },
+                    _ => Outcome::Absent,
+                };
+                Ok((Vec::new(), outcome))
+            }
+            planned => planned,
+        }
+    }
+
+    fn plan_writes(&mut self, op: &Op, dot: Dot, now: Hlc) -> Result<(Vec<(Key, Plan)>, Outcome), OpError> {
         let (conditions, term, bare) = op.split_conditions_and_lease();
         let key = bare.key();
         for condition in conditions {

@@ -122,12 +122,20 @@ impl Commits {
     /// Answers the clients of a durable batch, or lets them wait until other members have stored their writes. Then decides
     /// whether to delay the next batch for the answered clients' next writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
-        let mut answered = 0;
+        let (mut answered, mut has_wait_without_dots) = (0, false);
         for (write, staged) in batch.writes {
             if batch.cancelled.contains(&write.request) {
                 continue;
             }
-            answered += usize::from(self.waits.open(cx, state.members(), &write, staged));
+            has_wait_without_dots |= staged.0.is_empty() && write.wait != Wait::Local;
+            answered +=
+                usize::from(self.waits.open(cx, state.members(), &write, staged, state.replica().clock()));
+        }
+        if has_wait_without_dots {
+            // No acknowledgement follows such a write, so the clocks that are already known count.
+            for (id, peer) in state.peers().iter().filter(|(id, _)| state.members().get(**id).is_some()) {
+                self.waits.count_confirmations(cx, state.members(), *id, peer.known_clock());
+            }
         }
         let is_worth_it = answered > 1 && batch.submitted + COMMIT_DELAY_THRESHOLD <= cx.now();
         let writes = answered + self.queue.writes().len();

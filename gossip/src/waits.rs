@@ -3,6 +3,9 @@
 //! A wait counts all current members, online or not, and ends when enough have confirmed the write or at the client's
 //! timeout. Without a timeout, a wait that the online members can't satisfy ends once they have all confirmed, so that the
 //! answer names exactly the offline members.
+//!
+//! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this node has, because one
+//! of them made it unnecessary.
 
 use crate::context::Context;
 use crate::members::Members;
@@ -25,6 +28,8 @@ pub(crate) struct Waits {
 #[derive(Debug)]
 struct OpenWait {
     token: Vec<Dot>,
+    /// For a write without dots: the clock that a member must cover instead.
+    awaited: Option<Clock>,
     outcomes: Vec<Outcome>,
     wait: Wait,
     /// The other members that have confirmed the write.
@@ -64,9 +69,11 @@ impl Waits {
         members: &Members,
         write: &Write,
         staged: StagedWrite,
+        clock: &Clock,
     ) -> bool {
         let (token, outcomes) = staged;
         let wait = OpenWait {
+            awaited: token.is_empty().then(|| clock.clone()),
             token,
             outcomes,
             wait: write.wait,
@@ -190,6 +197,9 @@ impl OpenWait {
     }
 
     fn is_covered_by(&self, known: &Clock) -> bool {
+        if let Some(awaited) = &self.awaited {
+            return known.contains_all(awaited);
+        }
         // The dots of a write are consecutive, so it is usually enough to compare the last dot with the clock's gap-free prefix.
         let by_base = self.token.last().is_some_and(|dot| known.base(dot.replica) >= dot.counter);
         by_base || self.token.iter().all(|dot| known.covers(*dot))

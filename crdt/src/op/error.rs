@@ -150,6 +150,14 @@ impl OpError {
         if len > 1 { OpError::InBatch { index, error: Box::new(self) } } else { self }
     }
 
+    /// Whether the key, the kind or the element to remove doesn't exist.
+    pub(crate) fn is_absent(&self) -> bool {
+        matches!(
+            self,
+            OpError::NoSuchKey { .. } | OpError::KindNotLive { .. } | OpError::NoSuchElement { .. }
+        )
+    }
+
     /// Index and reason of the refused operation.
     pub fn parts(self) -> (usize, OpError) {
         match self {

@@ -53,6 +53,44 @@ fn only_the_first_of_two_adds_of_an_element_reports_a_change() {
     assert_eq!(outcomes, [elements(true, 1), elements(true, 2), elements(false, 2), elements(true, 1)]);
 }
 
+fn if_present(op: Op) -> Op {
+    Op::IfPresent { op: Box::new(op) }
+}
+
+#[test]
+fn removing_an_absent_target_writes_nothing_and_does_not_fail_its_batch() {
+    let mut world = World::new(1, 48);
+    let ops = vec![add("s", "a"), if_present(delete("k")), if_present(remove("s", "b"))];
+    let request = world.write(0, ops);
+    let condition = Condition::Value(Value::new(&b"v"[..]).unwrap());
+    let unmet = world.write(0, vec![Op::If { condition, op: Box::new(if_present(delete("k"))) }]);
+    world.run(50 * MS);
+    let written = world.written(request);
+    assert_eq!(written.outcomes[1..], [Outcome::Absent, Outcome::Elements { changed: false, len: 1 }]);
+    assert_eq!(written.token.len(), 1);
+    assert!(matches!(world.reply(unmet), Some(Err(WriteError::Op(OpError::Unmet { .. })))));
+}
+
+#[test]
+fn a_repeated_delete_waits_until_the_members_have_the_first_one() {
+    let mut world = World::new(3, 49);
+    world.write(1, vec![set("k", "v")]);
+    world.run(1_000 * MS);
+    world.partition(&[0, 1]);
+    world.write(1, vec![delete("k")]);
+    world.run(1_000 * MS);
+    let retry = |world: &mut World| {
+        let request = world.write_and_wait(0, vec![if_present(delete("k"))], Wait::All, None);
+        world.run(11_000 * MS);
+        let written = world.written(request);
+        (written.met, written.holders, written.token.len())
+    };
+    assert_eq!(retry(&mut world), (false, 2, 0));
+    world.connect_all();
+    assert_eq!(retry(&mut world), (true, 3, 0), "the wait ends when the third member has caught up");
+    assert_eq!(retry(&mut world), (true, 3, 0), "and needs no acknowledgement if all have");
+}
+
 #[test]
 fn an_invalid_write_does_not_fail_other_writes_in_its_batch() {
     let mut world = World::new(1, 42);
