@@ -1,22 +1,40 @@
-//! Glob patterns for keys: `*` is any run of characters, slashes too, and `?` is any one character.
+//! Patterns that select keys. Every command and endpoint that takes a pattern uses this rule:
 //!
-//! Nothing else is special, so that a key with brackets needs no escape. Matching takes at most pattern times key
-//! steps and no memory, whatever a client sends: on a mismatch it goes back to the last star only, because an
-//! earlier star cannot match more than the last one can make up for.
+//! - A pattern matches whole keys. `*` is any run of characters, slashes too, and `?` is any one character.
+//! - A pattern that ends with a slash matches all keys that begin with it: `cfg/` is `cfg/*`.
+//! - `\*` and `\?` are the characters themselves. Nothing else is special, so that a key with brackets or backslashes needs no
+//!   escape.
+//!
+//! Matching takes at most pattern times key steps and no memory, whatever a client sends: on a mismatch it goes back to the last
+//! star only, because an earlier star cannot match more than the last one can make up for.
 
 use crate::limits::KEY_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
+/// The longest pattern: the longest key with every character escaped, and a star.
+const PATTERN_BYTES_MAX: usize = 2 * KEY_BYTES_MAX + 1;
+
 /// A pattern for whole keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct Pattern(String);
+pub struct Pattern {
+    text: String,
+    parts: Vec<Part>,
+    prefix: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Part {
+    Literal(char),
+    AnyChar,
+    AnyText,
+}
 
 /// The pattern is too long.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a pattern has at most {KEY_BYTES_MAX} bytes, this one has {len}")]
+#[error("a pattern has at most {PATTERN_BYTES_MAX} bytes, this one has {len}")]
 pub struct PatternError {
     /// The pattern's length in bytes.
     pub len: usize,
@@ -25,40 +43,64 @@ pub struct PatternError {
 impl Pattern {
     /// The pattern of all keys.
     pub fn all() -> Self {
-        Pattern("*".into())
+        Pattern::compile("*")
+    }
+
+    fn compile(text: &str) -> Self {
+        let (mut chars, mut parts) = (text.chars().peekable(), Vec::new());
+        while let Some(c) = chars.next() {
+            parts.push(match c {
+                '*' => Part::AnyText,
+                '?' => Part::AnyChar,
+                '\\' => Part::Literal(chars.next_if(|next| matches!(next, '*' | '?')).unwrap_or(c)),
+                _ => Part::Literal(c),
+            });
+        }
+        let prefix = parts.iter().map_while(|part| if let Part::Literal(c) = part { Some(c) } else { None });
+        Pattern { text: text.to_owned(), prefix: prefix.collect(), parts }
+    }
+
+    /// Escapes the wildcards in `key`, so that a pattern takes them literally.
+    pub fn escape(key: &str) -> String {
+        key.replace('*', r"\*").replace('?', r"\?")
     }
 
     /// The pattern as text.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.text
     }
 
     /// The literal prefix of all matching keys, where a scan of a sorted map starts.
     pub fn prefix(&self) -> &str {
-        self.0.split(['*', '?']).next().unwrap_or_default()
+        &self.prefix
     }
 
-    /// Whether the whole key matches.
+    /// The key that the pattern spells; `None` if the pattern has a wildcard.
+    pub fn literal(&self) -> Option<&str> {
+        self.parts.iter().all(|part| matches!(part, Part::Literal(_))).then_some(&self.prefix)
+    }
+
+    /// Whether the key matches.
     pub fn matches(&self, key: &str) -> bool {
-        let (mut pattern, mut text) = (self.0.as_str(), key);
+        let (mut pattern, mut text) = (self.parts.as_slice(), key);
         // The backtracking point: the pattern after the last star, and the text that this star has not consumed yet.
-        let mut retry: Option<(&str, &str)> = None;
+        let mut retry: Option<(&[Part], &str)> = None;
         loop {
-            let mut rest = pattern.chars();
-            match rest.next() {
-                Some('*') => {
-                    pattern = rest.as_str();
+            match pattern.split_first() {
+                Some((Part::AnyText, rest)) => {
+                    pattern = rest;
                     retry = Some((pattern, text));
                     continue;
                 }
-                Some(wanted) => {
+                Some((wanted, rest)) => {
                     let mut left = text.chars();
-                    if left.next().is_some_and(|found| wanted == '?' || wanted == found) {
-                        (pattern, text) = (rest.as_str(), left.as_str());
+                    if left.next().is_some_and(|found| [Part::AnyChar, Part::Literal(found)].contains(wanted))
+                    {
+                        (pattern, text) = (rest, left.as_str());
                         continue;
                     }
                 }
-                None if text.is_empty() => return true,
+                None if text.is_empty() || self.text.ends_with('/') => return true,
                 None => {}
             }
             // A mismatch: let the last star take one character more.
@@ -76,16 +118,16 @@ impl Pattern {
 impl FromStr for Pattern {
     type Err = PatternError;
     fn from_str(s: &str) -> Result<Self, PatternError> {
-        if s.len() > KEY_BYTES_MAX {
+        if s.len() > PATTERN_BYTES_MAX {
             return Err(PatternError { len: s.len() });
         }
-        Ok(Pattern(s.to_owned()))
+        Ok(Pattern::compile(s))
     }
 }
 
 impl From<Pattern> for String {
     fn from(pattern: Pattern) -> Self {
-        pattern.0
+        pattern.text
     }
 }
 
@@ -98,7 +140,7 @@ impl TryFrom<String> for Pattern {
 
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
+        f.pad(&self.text)
     }
 }
 
@@ -143,7 +185,21 @@ mod tests {
     fn a_patterns_prefix_ends_at_its_first_wildcard() {
         assert_eq!("app/*".parse::<Pattern>().unwrap().prefix(), "app/");
         assert_eq!("a?b".parse::<Pattern>().unwrap().prefix(), "a");
-        assert!("x".repeat(KEY_BYTES_MAX + 1).parse::<Pattern>().is_err());
+        assert!("x".repeat(PATTERN_BYTES_MAX + 1).parse::<Pattern>().is_err());
+    }
+
+    #[test]
+    fn only_a_final_slash_makes_a_pattern_a_prefix() {
+        assert!(matches("cfg/", "cfg/") && matches("cfg/", "cfg/a/b") && matches("*/b/", "a/b/c"));
+        assert!(!matches("cfg/", "cfg") && !matches("cfg", "cfg/a") && !matches("cfg", "cfg2"));
+        assert_eq!("cfg/".parse::<Pattern>().unwrap().literal(), Some("cfg/"));
+        assert_eq!("cfg/*".parse::<Pattern>().unwrap().literal(), None);
+    }
+
+    #[test]
+    fn a_backslash_escapes_only_wildcards() {
+        assert!(matches(r"what\?", "what?") && !matches(r"what\?", "whats"));
+        assert!(matches(r"\\host\dir", r"\\host\dir"));
     }
 
     #[test]
@@ -154,6 +210,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn an_escaped_key_is_a_literal_pattern(key in r"[a*?\\/]{1,8}") {
+            let pattern: Pattern = Pattern::escape(&key).parse().unwrap();
+            prop_assert_eq!(pattern.literal(), Some(key.as_str()));
+            prop_assert!(pattern.matches(&key));
+        }
+
         #[test]
         fn pattern_matching_agrees_with_a_naive_implementation(pattern in "[ab*?]{0,8}", key in "[ab]{0,8}") {
             let (p, k): (Vec<char>, Vec<char>) = (pattern.chars().collect(), key.chars().collect());

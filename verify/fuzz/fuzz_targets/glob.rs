@@ -18,16 +18,20 @@ fn matches_by_definition(pattern: &str, key: &str) -> bool {
     let key: Vec<char> = key.chars().collect();
     let mut matched = vec![false; key.len() + 1];
     matched[0] = true;
-    for wanted in pattern.chars() {
+    let pattern = if pattern.ends_with('/') { format!("{pattern}*") } else { pattern.to_owned() };
+    let mut pattern = pattern.chars().peekable();
+    while let Some(first) = pattern.next() {
+        let escaped = pattern.next_if(|next| first == '\\' && matches!(next, '*' | '?'));
+        let wanted = escaped.unwrap_or(first);
         let mut next = vec![false; key.len() + 1];
-        if wanted == '*' {
+        if first == '*' {
             next[0] = matched[0];
             for n in 0..key.len() {
                 next[n + 1] = next[n] || matched[n + 1];
             }
         } else {
             for n in 0..key.len() {
-                next[n + 1] = matched[n] && (wanted == '?' || wanted == key[n]);
+                next[n + 1] = matched[n] && (first == '?' || wanted == key[n]);
             }
         }
         matched = next;
