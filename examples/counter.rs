@@ -1,9 +1,7 @@
-//! Concurrent increments during a partition: two members count independently, and the sum is exact.
+//! Increments during a partition: two members count independently, and the sum is exact.
 //!
-//! Shows what an acknowledgement means, and what a counter is. Ada accepts increments while bob is away, and bob accepts
-//! others while ada is away. Each increment is acknowledged once it is durable on the member that accepted it. When the
-//! two reconnect, every acknowledged increment counts once. In a register, one value would have overwritten the other; a
-//! *counter* keeps one sum per run of each writer and adds them up.
+//! Ada accepts increments while bob is away, and bob accepts others while ada is away. When the two meet again, every increment
+//! counts once. With `set`, one value would have overwritten the other; a *counter* keeps one sum for each writer and adds them up.
 //!
 //! ```console
 //! $ cargo run --example counter
@@ -11,79 +9,51 @@
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-mod common;
-
-use chinwag_base::Key;
-use chinwag_daemon::{Handle, KeyContent, Op, Wait};
-use std::error::Error;
-use std::time::{Duration, Instant};
-
-type Outcome<T> = Result<T, Box<dyn Error>>;
+use chinwag::Node;
+use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::main]
-async fn main() -> Outcome<()> {
-    let dir = tempfile::tempdir()?;
-    let dir = dir.path();
-    let visits: Key = "visits".parse()?;
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let dir = std::env::temp_dir().join(format!("chinwag-counter-{}", std::process::id()));
+    let member = |name: &str| Node::builder(dir.join(name)).name(name).listen("127.0.0.1:0");
 
-    let ada = common::start(dir, "ada", None).await?;
-    let bob = common::start(dir, "bob", Some(&ada)).await?;
-    increment(&ada, &visits, 10).await?;
-    increment(&bob, &visits, 10).await?;
-    wait_for_sum_on_both(&ada, &bob, &visits, 20).await?;
-    println!("together: 20 increments, and both count 20");
+    let ada = member("ada").create("demo").start().await?;
+    let bob = member("bob").join(ada.invite().await?).start().await?;
+    visit(&ada, 10).await?;
+    visit(&bob, 10).await?;
+    bob.wait_until_in_sync(TIMEOUT).await?;
+    println!("together: ada counts {}, and bob {}", visits(&ada).await?, visits(&bob).await?);
 
     // The partition: ada and bob never run at the same time, so they can't exchange writes.
     bob.stop().await;
-    increment(&ada, &visits, 300).await?;
-    println!("bob is away: ada acknowledges 300, and counts {}", read_counter(&ada, &visits).await?);
+    visit(&ada, 30).await?;
+    println!("bob is away: ada adds 30, and counts {}", visits(&ada).await?);
     ada.stop().await;
-    let bob = common::start(dir, "bob", None).await?;
-    increment(&bob, &visits, 200).await?;
-    println!("ada is away: bob acknowledges 200, and counts {}", read_counter(&bob, &visits).await?);
+    let bob = member("bob").start().await?;
+    visit(&bob, 20).await?;
+    println!("ada is away: bob adds 20, and counts {}", visits(&bob).await?);
 
-    // End the partition: restart ada, so that both members run.
-    let begun = Instant::now();
-    let ada = common::start(dir, "ada", None).await?;
-    wait_for_sum_on_both(&ada, &bob, &visits, 520).await?;
-    println!("they meet: both count 520");
-    println!("(it took {} ms, with the start of ada's daemon)", begun.elapsed().as_millis());
+    // Both have restarted on new ports, so an invite tells bob where ada is. Members with a fixed port reconnect by themselves.
+    let ada = member("ada").start().await?;
+    bob.join(ada.invite().await?).await?;
+    ada.wait_until_in_sync(TIMEOUT).await?;
+    println!("they meet: ada counts {}, and bob {}", visits(&ada).await?, visits(&bob).await?);
 
     bob.stop().await;
     ada.stop().await;
-    Ok(())
+    Ok(std::fs::remove_dir_all(dir)?)
 }
 
-/// Increments `times` times, waiting for each acknowledgement.
-async fn increment(member: &Handle, key: &Key, times: usize) -> Outcome<()> {
+/// Increments the counter `times` times. Each increment is durable on this member when it returns.
+async fn visit(member: &Node, times: usize) -> chinwag::Result<()> {
     for _ in 0..times {
-        // Wait for this member only, because the other member may be away.
-        member.write(vec![Op::Increment { key: key.clone(), by: 1 }], Wait::Local, TIMEOUT).await?;
+        member.incr("visits", 1).await?;
     }
     Ok(())
 }
 
-async fn read_counter(member: &Handle, key: &Key) -> Outcome<i128> {
-    match member.get(key).await? {
-        Some(KeyContent::Counter(sum)) => Ok(sum),
-        None => Ok(0),
-        other => Err(format!("{key} holds {other:?}").into()),
-    }
-}
-
-/// Waits until the counter is `sum` on both members, and checks that it never exceeds `sum` on either.
-async fn wait_for_sum_on_both(ada: &Handle, bob: &Handle, key: &Key, sum: i128) -> Outcome<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let counts = (read_counter(ada, key).await?, read_counter(bob, key).await?);
-        if counts == (sum, sum) {
-            return Ok(());
-        }
-        if counts.0 > sum || counts.1 > sum || Instant::now() > deadline {
-            return Err(format!("they count {counts:?}, and {sum} were acknowledged").into());
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+async fn visits(member: &Node) -> chinwag::Result<i128> {
+    Ok(member.get("visits").await?.and_then(|visits| visits.count()).unwrap_or(0))
 }

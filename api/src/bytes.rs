@@ -73,6 +73,18 @@ impl From<&str> for Bytes {
     }
 }
 
+impl From<String> for Bytes {
+    fn from(text: String) -> Self {
+        Bytes(text.into_bytes())
+    }
+}
+
+impl From<&[u8]> for Bytes {
+    fn from(bytes: &[u8]) -> Self {
+        Bytes(bytes.to_vec())
+    }
+}
+
 impl From<&Value> for Bytes {
     fn from(value: &Value) -> Self {
         Bytes(value.as_bytes().to_vec())

@@ -16,8 +16,8 @@ pub struct CellQuery {
     pub siblings: bool,
     /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<Token>,
-    /// How long to wait for the writes in `after` to become visible.
+    pub token: Option<Token>,
+    /// How long to wait for the writes in `token` to become visible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -152,6 +152,26 @@ pub enum Content {
 }
 
 impl Content {
+    /// A register's value; `None` for another type.
+    pub fn value(&self) -> Option<&Bytes> {
+        if let Content::Register { value, .. } = self { Some(value) } else { None }
+    }
+
+    /// A register's value as text; `None` for another type, or if the value is not UTF-8.
+    pub fn text(&self) -> Option<&str> {
+        self.value()?.as_text()
+    }
+
+    /// A counter's sum; `None` for another type.
+    pub fn count(&self) -> Option<i128> {
+        if let Content::Counter { count } = self { Some(count.0) } else { None }
+    }
+
+    /// A set's elements, sorted; `None` for another type.
+    pub fn elements(&self) -> Option<&[Bytes]> {
+        if let Content::Set { elements } = self { Some(elements) } else { None }
+    }
+
     /// The total size in bytes of the content's values, elements and field names.
     pub fn bytes(&self) -> usize {
         match self {
@@ -231,6 +251,18 @@ impl<'de> Deserialize<'de> for Count {
     }
 }
 
+/// The query of `GET /v1/keys/KEY`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyQuery {
+    /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<Token>,
+    /// How long to wait for the writes in `token` to become visible.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+}
+
 /// The query of `GET /v1/keys`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -244,13 +276,13 @@ pub struct KeysQuery {
     /// The page size, capped at [`KEYS_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// Only keys that sort after this key. Pass the `next` of the previous page.
+    /// Where the page starts. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<String>,
+    pub cursor: Option<String>,
     /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after_write: Option<Token>,
-    /// How long to wait for the writes in `after_write` to become visible.
+    pub token: Option<Token>,
+    /// How long to wait for the writes in `token` to become visible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -263,7 +295,7 @@ pub const KEYS_PAGE_MAX: u32 = 1_000;
 pub struct Keys {
     /// The keys.
     pub keys: Vec<KeyRow>,
-    /// The value to pass as `after` to get the next page; null on the last page.
+    /// The value to pass as `cursor` to get the next page; null on the last page.
     pub next: Option<String>,
 }
 
@@ -271,22 +303,25 @@ pub struct Keys {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CellsQuery {
-    /// Only keys with this prefix; all keys if absent.
+    /// A [`Pattern`](crate::Pattern) that selects keys; all keys if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub prefix: Option<String>,
+    pub pattern: Option<String>,
+    /// Only keys with concurrent values or types, as for [`KeysQuery`].
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub conflicts: bool,
     /// Include the `siblings` of registers even if they have only one value.
     #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
     pub siblings: bool,
     /// The page size, capped by [`CELLS_PAGE_MAX`] and [`CELLS_PAGE_BYTES_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// Only keys that sort after this key. Pass the `next` of the previous page.
+    /// Where the page starts. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<String>,
+    pub cursor: Option<String>,
     /// Reply only once these writes are visible on the daemon: tokens from write replies, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after_write: Option<Token>,
-    /// How long to wait for the writes in `after_write` to become visible.
+    pub token: Option<Token>,
+    /// How long to wait for the writes in `token` to become visible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
 }
@@ -302,7 +337,7 @@ pub const CELLS_PAGE_BYTES_MAX: usize = 256 * 1024;
 pub struct Cells {
     /// The cells.
     pub cells: Vec<Cell>,
-    /// The value to pass as `after` to get the next page; null on the last page.
+    /// The value to pass as `cursor` to get the next page; null on the last page.
     pub next: Option<String>,
 }
 

@@ -98,6 +98,8 @@ impl DhtWrite {
 pub struct DhtWritten {
     /// The cell's key.
     pub key: String,
+    /// False if the key or element to remove was absent, so that nothing was written.
+    pub changed: bool,
     /// The number of members that have confirmed storing the write durably.
     pub holders: u64,
     /// The number of owners that the record has while every member is online.
@@ -283,15 +285,15 @@ pub const DHT_PAGE_MAX: u32 = 256;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DhtRecordsQuery {
-    /// Only records whose key or hash has this prefix.
+    /// A [`Pattern`](crate::Pattern) that selects records by key or hash; all records if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub prefix: Option<String>,
+    pub pattern: Option<String>,
     /// The page size, capped at [`DHT_PAGE_MAX`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
     /// Where the page starts. Pass the `next` of the previous page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<String>,
+    pub cursor: Option<String>,
 }
 
 /// The reply to `GET /v1/dht/records`: one page of this daemon's own records, in the order of their Kademlia ids. A page can be
@@ -300,7 +302,7 @@ pub struct DhtRecordsQuery {
 pub struct DhtRecords {
     /// The records.
     pub records: Vec<DhtRow>,
-    /// The value to pass as `after` to get the next page; null on the last page.
+    /// The value to pass as `cursor` to get the next page; null on the last page.
     pub next: Option<String>,
     /// The names of the members that are offline or leaving, and may have records that no owner has received.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

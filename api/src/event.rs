@@ -1,6 +1,7 @@
 //! Changes to keys and log events as they happen, over server-sent events.
 //!
-//! A stream starts with an event `ready`, once the subscription is active. `GET /v1/watch` then sends `change` events, each
+//! A stream starts with an event `ready`, once the subscription is active; with `?current`, a `cell` for each key comes before
+//! it. `GET /v1/watch` then sends `change` events, each
 //! with its [`Position`]. A client that reconnects with a position receives the changes after that position. If those
 //! changes are no longer kept, or if the client has fallen too far behind, the client gets `reset`, then a `cell` with the
 //! current content of each key, then `ready` again. `GET /v1/events` sends `event`; past events, if requested, come before
@@ -21,7 +22,10 @@ pub struct WatchQuery {
     /// Resume after this position in the change stream: that of the last change received. The header `Last-Event-ID`, which
     /// browsers send on reconnecting, has the same effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<Position>,
+    pub position: Option<Position>,
+    /// Begin with a [`Cell`] for each matching key. A watch that resumes at a position ignores this flag.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub current: bool,
 }
 
 /// The query of `GET /v1/events`.
@@ -61,7 +65,7 @@ pub enum WatchItem {
     Change(Change),
     /// Changes were dropped. The client must discard its state; the current cells follow, and then `ready`.
     Reset(Reset),
-    /// The current content of a key, after a reset.
+    /// The current content of a key, at the start of a watch with `current`, or after a reset.
     Cell(Cell),
 }
 
@@ -109,7 +113,7 @@ pub struct Change {
     /// Concurrently written types that the key or field still has. Content of any other type is deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_kinds: Vec<Kind>,
-    /// The position in the change stream after which a watch can resume. Absent between the cells that follow a reset.
+    /// The position in the change stream after which a watch can resume. Absent between the current cells.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
 }

@@ -48,8 +48,6 @@ impl Exit {
 pub enum Kind {
     /// The key has no cell.
     NoSuchKey,
-    /// The set has no such element.
-    NoSuchElement,
     /// A record or element of the DHT was not found, but members that may have it could not be asked.
     Inconclusive,
     /// No member has this name or id.
@@ -136,7 +134,6 @@ impl Kind {
     /// The exit code and the HTTP status of each kind, in the order in which the kinds are declared.
     pub const TABLE: [(Kind, Exit, u16); Kind::Unknown as usize + 1] = [
         (Kind::NoSuchKey, Exit::No, 404),
-        (Kind::NoSuchElement, Exit::No, 404),
         (Kind::Inconclusive, Exit::Inconclusive, 503),
         (Kind::NoSuchMember, Exit::No, 404),
         (Kind::WaitNotMet, Exit::No, 409),

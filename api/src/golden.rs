@@ -35,7 +35,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.cell/1","key":"k","kind":"counter","count":"-9223372036854775809"}
 {"schema":"chinwag.cells/1","cells":[{"key":"k","kind":"counter","count":1}],"next":"k"}
 {"schema":"chinwag.keys/1","keys":[{"key":"k","kind":"set"}],"next":null}
-{"schema":"chinwag.write/1","token":"t","holders":2,"of":3,"met":false,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1"},{"op":"del","key":"a"},{"op":"incr","key":"n","by":2,"count":9},{"op":"sadd","key":"s","added":1,"size":4},{"op":"srem","key":"s","removed":0,"size":4},{"op":"enable","key":"f"},{"op":"disable","key":"f"}]}
+{"schema":"chinwag.write/1","token":"t","holders":2,"of":3,"met":false,"after_ms":1.5,"results":[{"op":"set","key":"a","value":"1"},{"op":"del","key":"a","changed":true},{"op":"incr","key":"n","by":2,"count":9},{"op":"sadd","key":"s","added":1,"size":4},{"op":"srem","key":"s","removed":0,"size":4},{"op":"enable","key":"f"},{"op":"disable","key":"f","changed":false}]}
 {"schema":"chinwag.ready/1","name":"alpha","position":"00000000000000a7.9"}
 {"schema":"chinwag.ready/1","name":"alpha"}
 {"schema":"chinwag.change/1","at_unix_ms":9,"key":"k","what":"merge","value":"hi","origin":"gamma","age_ms":63,"was":["hello"],"concurrent":true}
@@ -54,7 +54,7 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.leave/1","name":"ada","pid":7,"confirmed":true,"lost_writes":0,"lost_records":0,"archive":"/d/left-q7Vf"}
 {"schema":"chinwag.handoff/1","writes":2,"records":0,"is_last_admin":false}
 {"schema":"chinwag.stop/1","name":"ada","pid":7}
-{"schema":"chinwag.dht_write/1","key":"k","holders":2,"owners":3,"met":true,"offline":["cy"],"took_ms":1.5,"expires_unix_ms":9,"trace":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
+{"schema":"chinwag.dht_write/1","key":"k","changed":true,"holders":2,"owners":3,"met":true,"offline":["cy"],"took_ms":1.5,"expires_unix_ms":9,"trace":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_cell/1","key":"k","kind":"register","value":"v","expires_unix_ms":null,"took_ms":1.5}
 {"schema":"chinwag.dht_find/1","record":"/chinwag/cell/k","owners":3,"holders":1,"took_ms":1.5,"asked":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_blob/1","hash":"abababababababababababababababababababababababababababababababab","holders":3,"owners":5,"took_ms":1.5}

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct HistoryQuery {
     /// The last second that the client has, in Unix seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<u64>,
+    pub since_unix_s: Option<u64>,
     /// The `rows_rev` (revision of the list of members) of the client's copy. If the daemon's `rows_rev` differs, the reply is
     /// the full history.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -13,7 +13,7 @@ pub struct Index {
 /// A method and a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// `GET` or `POST`.
+    /// `GET`, `POST`, `PUT` or `DELETE`.
     pub method: String,
     /// The path. A word in capitals is a placeholder for a percent-encoded name, in which a slash is `%2F`.
     pub path: String,
@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, base path, path suffix and description.
-const ENDPOINTS: [(&str, &str, &str, &str); 45] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 48] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -33,6 +33,9 @@ const ENDPOINTS: [(&str, &str, &str, &str); 45] = [
     ("GET", paths::HISTORY, "", "the state of each member, by second and by minute"),
     ("GET", paths::WRITES, "", "the latest writes, and which members have them"),
     ("GET", paths::KEYS, "", "the keys, in pages"),
+    ("GET", paths::KEYS, "/KEY", "the plain value of a key"),
+    ("PUT", paths::KEYS, "/KEY", "sets a key to the request's body"),
+    ("DELETE", paths::KEYS, "/KEY", "deletes a key"),
     ("GET", paths::CELLS, "", "the keys with their values, in pages"),
     ("GET", paths::CELLS, "/KEY", "the value of a key"),
     ("GET", paths::CELLS, "/KEY/FIELD", "the value of a field"),

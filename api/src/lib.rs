@@ -20,13 +20,15 @@
 //! | `GET /v1/members` | [`Members`] |
 //! | `GET /v1/explain/NAME`, with a member's name, id, or a unique prefix | [`Explanation`] |
 //! | `GET /v1/reach` | [`Reach`] |
-//! | `GET /v1/history?after=SECOND&rows=REV` | [`History`] |
+//! | `GET /v1/history?since_unix_s=&rows=REV` | [`History`] |
 //! | `GET /v1/writes?limit=` | [`Writes`] |
-//! | `GET /v1/cells/KEY?siblings&after=TOKEN` | [`Cell`] |
-//! | `GET /v1/cells?prefix=&siblings&limit=&after=&after_write=TOKEN` | [`Cells`] |
-//! | `GET /v1/keys?pattern=&conflicts&limit=&after=&after_write=TOKEN` | [`Keys`] |
+//! | `GET /v1/cells/KEY?siblings&token=` | [`Cell`] |
+//! | `GET /v1/cells?pattern=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
+//! | `GET /v1/keys?pattern=&conflicts&limit=&cursor=&token=` | [`Keys`] |
+//! | `GET /v1/keys/KEY?token=` | the plain value |
+//! | `PUT /v1/keys/KEY?wait=&ttl_ms=`, the value as its body; `DELETE /v1/keys/KEY?wait=` | [`WriteReply`] |
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
-//! | `GET /v1/watch?pattern=&after=POSITION` | server-sent [`WatchItem`] |
+//! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
 //! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
@@ -50,7 +52,7 @@
 //! | `GET /v1/dht/find/cell/KEY`, `GET /v1/dht/find/blob/HASH` | [`DhtFound`] |
 //! | `POST /v1/dht/blobs?ttl_ms=&wait=&timeout_ms=`, the blob as its body | [`DhtBlob`] |
 //! | `GET /v1/dht/blobs/HASH?timeout_ms=` | the blob, as `application/octet-stream` |
-//! | `GET /v1/dht/records?prefix=&limit=&after=` | [`DhtRecords`] |
+//! | `GET /v1/dht/records?pattern=&limit=&cursor=` | [`DhtRecords`] |
 //! | `POST /v1/lab/cut` [`LabCut`] | [`LabCut`] |
 //! | `GET /metrics` | OpenMetrics text |
 //! | `GET /healthz`, `GET /readyz` | 200 or 503, with [`Health`] |
@@ -94,8 +96,8 @@ mod golden;
 
 pub use bytes::{Base64, Bytes};
 pub use cell::{
-    Cell, CellQuery, Cells, CellsQuery, Content, Count, Expiry, KeyRow, Keys, KeysQuery, Kind as CellKind,
-    Sibling,
+    Cell, CellQuery, Cells, CellsQuery, Content, Count, Expiry, KeyQuery, KeyRow, Keys, KeysQuery,
+    Kind as CellKind, Sibling,
 };
 pub use check::{Check, CheckQuery, CheckedRecords, CheckedStore};
 pub use chinwag_base::{BlobHash, Digest, Pattern};
@@ -134,4 +136,6 @@ pub use status::{
     SyncCount, Version,
 };
 pub use trace::{Trace, TraceMember, TracePath};
-pub use write::{Condition, Operation, Outcome, Token, Wait, WriteOp, WriteReply, WriteRequest};
+pub use write::{
+    Condition, KeyWriteQuery, Operation, Outcome, Token, Wait, WriteOp, WriteReply, WriteRequest,
+};

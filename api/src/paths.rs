@@ -27,7 +27,8 @@ pub const HISTORY: &str = "/v1/history";
 pub const WRITES: &str = "/v1/writes";
 /// `GET`: [`Cells`](crate::Cells). Followed by a slash and the escaped key: [`Cell`](crate::Cell).
 pub const CELLS: &str = "/v1/cells";
-/// `GET`: [`Keys`](crate::Keys).
+/// `GET`: [`Keys`](crate::Keys). Followed by a slash and the key: the plain value for `GET`, and
+/// [`WriteReply`](crate::WriteReply) for `PUT` and `DELETE`.
 pub const KEYS: &str = "/v1/keys";
 /// `POST`: [`WriteReply`](crate::WriteReply).
 pub const WRITE: &str = "/v1/write";
@@ -186,8 +187,8 @@ mod tests {
     fn a_query_omits_absent_fields() {
         let mut fields = CellQuery::default();
         assert_eq!(query(&fields), "");
-        (fields.siblings, fields.after) = (true, Some(Token("a&b".into())));
-        assert_eq!(query(&fields), "?siblings&after=a%26b");
+        (fields.siblings, fields.token) = (true, Some(Token("a&b".into())));
+        assert_eq!(query(&fields), "?siblings&token=a%26b");
     }
 
     proptest! {

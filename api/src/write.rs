@@ -41,6 +41,29 @@ impl WriteRequest {
     }
 }
 
+/// The query of `PUT /v1/keys/KEY` and `DELETE /v1/keys/KEY`.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KeyWriteQuery {
+    /// As in [`WriteRequest`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait: Option<Wait>,
+    /// As in [`WriteRequest`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+    /// For `PUT`: the ttl of the value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+}
+
+impl KeyWriteQuery {
+    /// The request that applies `op` with these options.
+    pub fn into_request(self, op: WriteOp) -> WriteRequest {
+        let operation = Operation { ttl_ms: self.ttl_ms, ..op.into() };
+        WriteRequest { ops: vec![operation], wait: self.wait, timeout_ms: self.timeout_ms }
+    }
+}
+
 /// One write operation, tagged by `"op"` in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
@@ -53,7 +76,7 @@ pub enum WriteOp {
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// Deletes the key or field.
+    /// Deletes the key or field, if it exists.
     Del {
         /// The key.
         key: String,
@@ -76,7 +99,7 @@ pub enum WriteOp {
         /// The elements.
         elements: Vec<Bytes>,
     },
-    /// Removes elements from a set.
+    /// Removes elements from a set, and ignores absent ones.
     #[serde(rename = "srem")]
     Rm {
         /// The key.
@@ -331,7 +354,7 @@ impl fmt::Display for Token {
 /// members confirmed it (status 200) or not (202).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WriteReply {
-    /// The write's token, for `?after=`.
+    /// The write's token, for `?token=`.
     pub token: Token,
     /// The number of members known to store the write durably.
     pub holders: u64,
@@ -348,6 +371,20 @@ pub struct WriteReply {
     pub results: Vec<Outcome>,
 }
 
+impl WriteReply {
+    /// Whether any operation wrote anything. Only the removal of something absent doesn't.
+    pub fn changed(&self) -> bool {
+        self.results.iter().any(Outcome::is_written)
+    }
+
+    /// The counter's sum after the last increment of this write; `None` if the write has no increment.
+    pub fn count(&self) -> Option<i128> {
+        let count =
+            |result: &Outcome| if let Outcome::Incr { count, .. } = result { Some(count.0) } else { None };
+        self.results.iter().rev().find_map(count)
+    }
+}
+
 /// The outcome of one operation: the state of the cell directly after that operation, before any later operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
@@ -360,10 +397,12 @@ pub enum Outcome {
         #[serde(flatten, with = "bytes::field")]
         value: Bytes,
     },
-    /// A cell was deleted.
+    /// A cell was deleted, or was absent.
     Del {
         /// The key.
         key: String,
+        /// False if the cell was absent.
+        changed: bool,
     },
     /// A counter was incremented.
     Incr {
@@ -403,7 +442,20 @@ pub enum Outcome {
     Disable {
         /// The key.
         key: String,
+        /// False if the flag was off already.
+        changed: bool,
     },
+}
+
+impl Outcome {
+    /// Whether the operation wrote anything. Only the removal of something absent doesn't.
+    pub const fn is_written(&self) -> bool {
+        match self {
+            Outcome::Del { changed, .. } | Outcome::Disable { changed, .. } => *changed,
+            Outcome::Rm { removed, .. } => *removed > 0,
+            Outcome::Set { .. } | Outcome::Incr { .. } | Outcome::Add { .. } | Outcome::Enable { .. } => true,
+        }
+    }
 }
 
 #[cfg(test)]

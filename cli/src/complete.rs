@@ -63,9 +63,8 @@ async fn fetch_key_candidates(
     line: Vec<String>,
     typed: String,
 ) -> Result<Vec<DescribedCandidate>, Failure> {
-    // A typed `*` or `?` matches too many keys here; `offer` filters them by prefix.
     let query = KeysQuery {
-        pattern: Some(format!("{typed}*")),
+        pattern: Some(format!("{}*", chinwag_api::Pattern::escape(&typed))),
         limit: Some(KEYS_OFFERED_MAX),
         ..KeysQuery::default()
     };

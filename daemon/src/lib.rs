@@ -1,7 +1,6 @@
 //! Runs a chinwag node with real sockets, a disk, a clock and tokio.
 //!
-//! [`Daemon::start`] takes a [`Config`] and returns a [`Handle`]. `chinwagd`, `chinwag up` and programs that embed a daemon all
-//! start it this way; see `examples/embed.rs`.
+//! [`main`] is the program `chinwagd`. [`library`] runs the same daemon inside another program, and the crate `chinwag` exports it.
 //!
 //! # Layers
 //!
@@ -18,12 +17,15 @@
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
 //! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics |
-//! | `handle` | the library's interface to `ops`: [`Daemon`] and [`Handle`] |
+//! | `handle` | starting and stopping a daemon |
+//! | `library` | the interface to `ops` for other programs: [`library::Node`] |
 //! | `process` | the program `chinwagd`: signals, detaching, the service manager |
 
 // Only the complete build shows which code is unused.
 #![cfg_attr(not(all(feature = "port-mapping", feature = "rendezvous")), allow(dead_code))]
 
+#[doc(hidden)]
+pub mod bench;
 pub mod config;
 pub mod doctor;
 mod engine;
@@ -32,27 +34,18 @@ mod events;
 pub mod fuzzing;
 mod handle;
 mod http;
+pub mod library;
 mod net;
 mod ops;
 mod process;
 mod store;
 mod tasks;
 
-// For programs that embed a daemon.
-pub use chinwag_api::{Failure, Kind as FailureKind};
-pub use chinwag_crdt::{KeyContent, Op};
-pub use chinwag_gossip::{Wait, Written};
-pub use config::Config;
-pub use engine::StopMode;
-pub use events::bus::{EncodedEvent, Missed, Subscription};
-pub use handle::{Daemon, Handle};
-pub use process::init_overlay;
-
 // For `chinwagd`, and for the commands of `chinwag` that start a daemon or read its data directory.
-pub use config::DaemonArgs;
+pub use config::{Config, DaemonArgs};
 pub use events::log;
 pub use ops::snapshots;
-pub use process::{Background, command, failure_in_log, log_file, main, program, run};
+pub use process::{Background, command, failure_in_log, init_overlay, log_file, main, program, run};
 pub use store::data_dir;
 
 // For the benchmark that plays a hostile member. Not a stable interface.

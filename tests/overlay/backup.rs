@@ -33,8 +33,8 @@ async fn comparable_cells(daemon: &Daemon) -> Vec<Cell> {
             cell.expiries.iter_mut().for_each(|expiry| in_hours(&mut expiry.expires_unix_ms));
             all.push(Cell { version: None, ..cell });
         }
-        query.after = page.next;
-        if query.after.is_none() {
+        query.cursor = page.next;
+        if query.cursor.is_none() {
             return all;
         }
     }
@@ -66,7 +66,7 @@ async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
         };
         let ops = vec![Operation { field, ttl_ms, ..op.into() }];
         if let Err(failure) = daemon.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await {
-            let expected = [Kind::WrongKind, Kind::NoSuchKey, Kind::NoSuchElement, Kind::Overflow];
+            let expected = [Kind::WrongKind, Kind::Overflow];
             assert!(expected.contains(&failure.kind), "{failure}");
         }
     }

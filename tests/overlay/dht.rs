@@ -36,7 +36,7 @@ async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
         let page = daemon.client.dht_records(&query).await.unwrap();
         rows.extend(page.records);
         match page.next {
-            Some(next) => query.after = Some(next),
+            Some(next) => query.cursor = Some(next),
             None => return rows,
         }
     }
@@ -116,7 +116,8 @@ async fn record_put_on_one_member_is_readable_on_all() {
         assert_eq!(get(daemon, "app/config").await, Err(Kind::NoSuchKey), "{}", daemon.name);
     }
     env.run("-n alpha dht find app/config").await.exits(1);
-    env.run("-n alpha dht del app/config").await.exits(1);
+    let repeated = env.run("-n alpha dht del app/config").await.exits(0);
+    assert_eq!(repeated.out, "app/config does not exist · nothing changed\n");
     env.run("-n alpha dht get from/alpa")
         .await
         .exits(1)

@@ -2,10 +2,7 @@
 
 use crate::support::{Daemon, TestEnv, del, ensure, eventually, register, set, wait_converged};
 use chinwag_api::{EvictRequest, JoinRequest, Kind, MemberState};
-use chinwag_daemon::config::{InviteSource, parse_invite};
-use chinwag_daemon::{Config, Op, Wait};
 use std::fs;
-use std::time::Duration;
 
 fn evict_request(member: &str) -> EvictRequest {
     EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
@@ -286,23 +283,18 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
 async fn an_evicted_embedded_daemon_refuses_reads_and_writes() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
-    let config = Config {
-        listen: vec!["127.0.0.1:0".parse().unwrap()],
-        join: Some(InviteSource::Invite(parse_invite(&alpha.invite().await).unwrap())),
-        ..Config::new(env.data_dir("beta"), "beta".parse().unwrap())
-    };
-    let beta = chinwag_daemon::Daemon::start(config).await.unwrap();
+    let beta = chinwag::Node::builder(env.data_dir("beta")).name("beta").listen("127.0.0.1:0");
+    let beta = beta.join(alpha.invite().await).start().await.unwrap();
     eventually("beta is evicted", async || {
         alpha.client.evict(&evict_request("beta")).await.map_err(|e| e.to_string())
     })
     .await;
-    let key = "greeting".parse().unwrap();
     eventually("beta refuses reads", async || {
-        let read = beta.get(&key).await;
+        let read = beta.get("greeting").await;
         ensure(read.as_ref().is_err_and(|e| e.kind == Kind::NotMember), || format!("{read:?}"))
     })
     .await;
-    let written = beta.write(vec![Op::Delete { key, kind: None }], Wait::Local, Duration::ZERO).await;
+    let written = beta.del("greeting").await;
     assert_eq!(written.unwrap_err().kind, Kind::NotMember);
     assert_eq!(beta.members().await.unwrap_err().kind, Kind::NotMember);
     beta.stop().await;

@@ -5,6 +5,8 @@ use crate::support::settings::{is_ci, skip};
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
 
 /// Time limit for an example.
 const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,16 +20,23 @@ async fn lab_check_succeeds() {
     output.exits(0);
 }
 
-/// Runs an example and returns its output; `None` if it isn't built.
-async fn run(name: &str, args: &[&str]) -> Option<Vec<String>> {
+/// The command that runs an example; `None` if it isn't built.
+fn command(name: &str) -> Option<Command> {
     // Examples are next to the binaries. Cargo builds them for `cargo test`, but not for `--test overlay`.
     let program = Path::new(env!("CARGO_BIN_EXE_chinwag")).with_file_name("examples").join(name);
+    let program = program.with_extension(std::env::consts::EXE_EXTENSION);
     if !program.exists() {
         skip(&format!("{} is not built", program.display()), is_ci());
         return None;
     }
-    let mut example = tokio::process::Command::new(&program);
-    example.args(args).stdin(Stdio::null()).kill_on_drop(true);
+    let mut example = Command::new(&program);
+    example.stdin(Stdio::null()).kill_on_drop(true);
+    Some(example)
+}
+
+/// Runs an example and returns its output; `None` if it isn't built.
+async fn run(name: &str) -> Option<Vec<String>> {
+    let mut example = command(name)?;
     let output = tokio::time::timeout(EXAMPLE_TIMEOUT, example.output()).await;
     let output = output.unwrap_or_else(|_| panic!("{name} runs for longer than a minute")).unwrap();
     let out = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -38,59 +47,89 @@ async fn run(name: &str, args: &[&str]) -> Option<Vec<String>> {
 
 #[tokio::test]
 async fn embed_example_runs_two_members_in_one_program() {
-    let Some(lines) = run("embed", &[]).await else { return };
+    let Some(lines) = run("embed").await else { return };
     assert!(lines[0].starts_with("greeting is on 2 of 2 members after "), "{lines:?}");
-    assert_eq!(lines[1..], ["bob reads \"hello\"", "ada counts 2 visits"]);
+    assert_eq!(
+        lines[1..],
+        [r#"bob reads "hello""#, "ada counts 2 visits", r#"the keys are ["greeting", "visits"]"#]
+    );
+}
+
+/// A running `chat` example.
+struct Chat {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Chat {
+    fn start(data: &Path, invite: Option<&str>) -> Option<Chat> {
+        std::fs::create_dir(data).unwrap();
+        std::fs::write(data.join("config.toml"), "listen = [\"127.0.0.1:0\"]\n").unwrap();
+        let mut chat = command("chat")?;
+        let mut child =
+            chat.arg(data).args(invite).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        Some(Chat { lines: BufReader::new(child.stdout.take().unwrap()).lines(), child })
+    }
+
+    async fn send(&mut self, line: &str) {
+        self.child.stdin.as_mut().unwrap().write_all(format!("{line}\n").as_bytes()).await.unwrap();
+    }
+
+    async fn line(&mut self) -> String {
+        tokio::time::timeout(EXAMPLE_TIMEOUT, self.lines.next_line()).await.unwrap().unwrap().unwrap()
+    }
 }
 
 #[tokio::test]
-async fn chat_example_keeps_concurrent_messages() {
-    let Some(mut lines) = run("chat", &["--demo"]).await else { return };
-    // Simultaneous messages may arrive in either order.
-    lines[3..5].sort();
-    assert_eq!(
-        lines,
-        [
-            "ada: is anybody here?",
-            "bob: I am",
-            "(both speak at once)",
-            "ada: lunch?",
-            "bob: lunch?",
-            "ada and bob hold the same room: true"
-        ]
-    );
+async fn chat_example_shows_the_history_and_keeps_concurrent_messages() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(mut ada) = Chat::start(&dir.path().join("ada"), None) else { return };
+    let greeting = ada.line().await;
+    let invite = greeting.trim_end_matches(')').rsplit(' ').next();
+    ada.send("is anybody here?").await;
+    assert_eq!(ada.line().await, "ada: is anybody here?");
+
+    let mut bob = Chat::start(&dir.path().join("bob"), invite).unwrap();
+    assert_eq!(bob.line().await, "ada: is anybody here?");
+    tokio::join!(ada.send("lunch?"), bob.send("lunch?"));
+    for chat in [&mut ada, &mut bob] {
+        let mut lines = [chat.line().await, chat.line().await];
+        lines.sort();
+        assert_eq!(lines, ["ada: lunch?", "bob: lunch?"]);
+    }
+    for mut chat in [ada, bob] {
+        // Waiting closes standard input, which ends the chat.
+        assert!(tokio::time::timeout(EXAMPLE_TIMEOUT, chat.child.wait()).await.unwrap().unwrap().success());
+    }
 }
 
 #[tokio::test]
 async fn presence_entry_disappears_with_its_process() {
-    let Some(lines) = run("presence", &[]).await else { return };
-    let shown: Vec<&str> = lines.iter().map(String::as_str).filter(|l| !l.starts_with("(")).collect();
+    let Some(mut lines) = run("presence").await else { return };
+    lines.retain(|line| !line.starts_with("(after "));
     assert_eq!(
-        shown,
+        lines,
         [
-            "cleo finds:",
-            "  ada offers web :8080",
-            "  bob offers db :5432",
-            "  cleo offers mail :25",
+            "ada finds:",
+            "  services/db at bob:5432",
+            "  services/mail at cleo:25",
+            "  services/web at ada:8080",
             "bob crashes",
-            "  ada offers web :8080",
-            "  cleo offers mail :25",
-            "cleo leaves",
-            "  ada offers web :8080"
+            "  services/db is gone",
+            "cleo stops",
+            "  services/mail is gone"
         ]
     );
-    assert_eq!(lines.len(), shown.len() + 2, "{lines:?}");
 }
 
 #[tokio::test]
 async fn a_file_is_shared_by_its_hash() {
-    let Some(lines) = run("file", &[]).await else { return };
+    let Some(lines) = run("file").await else { return };
     assert_eq!(
         lines,
         [
-            "ada adds 1000000 bytes as 4 blobs and 1 that lists them",
             // The same bytes have the same name in every run, and on every machine.
-            "its name is ed9c85b137ab63366eab07b22bdb7524a5767b6389f527c3ed0f41c879084584",
+            "ada adds 1000000 bytes, and their name is ed9c85b137ab63366eab07b22bdb7524a5767b6389f527c3ed0f41c879084584",
             "ada stops",
             "bob reads 1000000 bytes by that name, and they are ada's: true",
             "cleo adds the same bytes, and the name is the same: true",
@@ -101,14 +140,14 @@ async fn a_file_is_shared_by_its_hash() {
 
 #[tokio::test]
 async fn counter_example_counts_exactly_through_a_partition() {
-    let Some(lines) = run("counter", &[]).await else { return };
+    let Some(lines) = run("counter").await else { return };
     assert_eq!(
-        lines[..4],
+        lines,
         [
-            "together: 20 increments, and both count 20",
-            "bob is away: ada acknowledges 300, and counts 320",
-            "ada is away: bob acknowledges 200, and counts 220",
-            "they meet: both count 520"
+            "together: ada counts 20, and bob 20",
+            "bob is away: ada adds 30, and counts 50",
+            "ada is away: bob adds 20, and counts 40",
+            "they meet: ada counts 70, and bob 70"
         ]
     );
 }

@@ -23,6 +23,7 @@ mod book;
 mod browser;
 mod clocks;
 mod configuration;
+mod deleting;
 mod dht;
 mod dns;
 mod doctor;

@@ -81,12 +81,14 @@ async fn restore_reverts_keys_to_a_snapshot() {
         ✓ snapshot [..] is up to date: 4 keys
         $ chinwag del cfg/mail
         cfg/mail deleted · on 1 of 1 member after [..]
+        ! undo: chinwag data import [..]
         $ chinwag set cfg/theme dark
         cfg/theme = "dark" · on 1 of 1 member after [..]
         $ chinwag set cfg/new 1
         cfg/new = "1" · on 1 of 1 member after [..]
         $ chinwag del other
         other deleted · on 1 of 1 member after [..]
+        ! undo: chinwag data import [..]
         $ chinwag data restore latest 'cfg/*' --dry-run
         cfg/mail: deleted → "smtp.example.org"
         cfg/theme: "dark" → "light"

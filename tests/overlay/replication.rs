@@ -57,7 +57,7 @@ async fn concurrent_register_writes_are_siblings_until_overwritten() {
         for daemon in [&alpha, &beta, &gamma] {
             for token in [&a.token, &b.token] {
                 let timeout_ms = Some(TIMEOUT.as_millis() as u64);
-                let query = CellQuery { siblings: true, after: Some(token.clone()), timeout_ms };
+                let query = CellQuery { siblings: true, token: Some(token.clone()), timeout_ms };
                 seen.push(daemon.client.cell(&key, &query).await.unwrap().content);
             }
         }

@@ -83,12 +83,8 @@ async fn invalid_writes_are_refused_with_a_reason() {
     env.run("sadd n x").await.exits(4).assert_stderr("counter");
     env.run("incr n 9223372036854775808").await.exits(2);
     env.run("incr n x").await.exits(2);
-    env.run("srem nowhere x").await.exits(1).assert_stderr("no such key: nowhere");
-    env.run("del nmae")
-        .await
-        .exits(1)
-        .assert_stderr("no such key: nmae")
-        .assert_stderr("try: chinwag get name");
+    env.run("srem nowhere x").await.exits(0);
+    env.run("del nmae").await.exits(0).assert_stderr("try: chinwag get name");
 
     // Terminal control characters in a key, a value and a name.
     for key in ["a\u{1b}[2Jb", "a\nb", "a\u{202e}b", "\u{9b}31m", "\u{7}"] {
@@ -183,7 +179,8 @@ async fn watch_reset_completes_under_concurrent_writes() {
         alpha.write((from..from + 50).map(|n| set(format!("k{n:04}"), &value)).collect()).await.unwrap();
     }
     let elsewhere = Position("0000000000000001.0".into());
-    let mut watch = alpha.client.watch_after(None, Some(&elsewhere)).await.unwrap();
+    let query = chinwag_api::WatchQuery { position: Some(elsewhere), ..Default::default() };
+    let mut watch = alpha.client.watch_with_query(&query).await.unwrap();
     let (mut cells, mut resets, mut last) = (0, 0, Count(0));
     let position = loop {
         match tokio::time::timeout(TIMEOUT, watch.next())

@@ -33,11 +33,7 @@ async fn batch_is_atomic() {
             "{good}\n{{\"op\":\"add\",\"key\":\"tags\",\"elements\":[\"a\",\"b\"]}}\n{{\"op\":\"incr\",\"key\":\"title\",\"by\":1}}\n"
         ),
     );
-    write_file(
-        &env,
-        "gone",
-        "{\"op\":\"incr\",\"key\":\"m\",\"by\":1}\n{\"op\":\"del\",\"key\":\"tilte\"}\n",
-    );
+    write_file(&env, "gone", "{\"op\":\"disable\",\"key\":\"m\"}\n{\"op\":\"del\",\"key\":\"tilte\"}\n");
     assert_transcript(
         &env,
         r#"
@@ -48,10 +44,9 @@ async fn batch_is_atomic() {
         !   try: use another key for the counter
         ? 4
         $ chinwag data batch gone
-        ! error: line 2: no such key: tilte
-        !   nothing was written
-        !   try: chinwag get title
-        ? 1
+        m is off already
+        tilte does not exist
+        2 operations · nothing changed
         $ chinwag keys
         n
         title
@@ -438,13 +433,13 @@ async fn a_client_with_a_token_reads_its_own_writes_through_any_daemon() {
         let (here, there) = (&daemons[n % 3], &daemons[(n + 1) % 3]);
         let (key, value) = (format!("session/{n:02}"), n.to_string());
         let token = here.write(vec![set(&key, &value)]).await.unwrap().token;
-        let query = CellQuery { after: Some(token.clone()), ..CellQuery::default() };
+        let query = CellQuery { token: Some(token.clone()), ..CellQuery::default() };
         assert_eq!(there.client.cell(&key, &query).await.unwrap().content, register(&value));
         tokens.push(token.0);
     }
     // The other kinds of read accept tokens too, even several at once.
-    let after_write = Some(Token(tokens.join(",")));
-    let query = KeysQuery { after_write: after_write.clone(), ..KeysQuery::default() };
+    let all_tokens = Some(Token(tokens.join(",")));
+    let query = KeysQuery { token: all_tokens.clone(), ..KeysQuery::default() };
     assert_eq!(daemons[1].client.keys(&query).await.unwrap().keys.len(), 60);
     let token = daemons[0].write(vec![set("session/last", "x")]).await.unwrap().token.0;
     let output = env.run(&format!("-n gamma keys session/l* --after {token} --after {}", tokens[7])).await;
@@ -543,7 +538,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     for n in 0..50 {
         alpha.write(vec![set("w/1", &n.to_string()), set("other", "y")]).await.unwrap();
     }
-    let mut watch = alpha.client.watch_after(Some("w/*"), position.as_ref()).await.unwrap();
+    let mut watch = alpha.client.watch_with_query(&resume_at(position.clone())).await.unwrap();
     let (values, last) = changes(&take(&mut watch, 51).await);
     assert_eq!(values, (0..50).map(|n| n.to_string()).collect::<Vec<_>>());
     alpha.write(vec![set("w/1", "c")]).await.unwrap();
@@ -564,17 +559,17 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     // After a restart the past changes are lost, so the watch sends the current values.
     alpha.kill_9();
     alpha.restart().await;
-    let mut watch = alpha.client.watch_after(Some("w/*"), last.as_ref()).await.unwrap();
+    let mut watch = alpha.client.watch_with_query(&resume_at(last.clone())).await.unwrap();
     let items = take(&mut watch, 4).await;
     let [WatchItem::Reset(reset), WatchItem::Cell(one), WatchItem::Cell(two), WatchItem::Ready(_)] =
         &items[..]
     else {
         panic!("{items:?}")
     };
-    assert!(reset.message.contains("another run"), "{reset:?}");
+    assert!(reset.message.contains("has restarted"), "{reset:?}");
     assert_eq!((one.key.as_str(), &one.content), ("w/1", &register("c")));
     assert_eq!((two.key.as_str(), &two.content), ("w/2", &register("b")));
-    let output = env.run("watch w/* --after nonsense").await.exits(2);
+    let output = env.run("watch w/* --position nonsense").await.exits(2);
     output.assert_stderr("that is not a valid watch position");
 }
 
@@ -664,9 +659,9 @@ async fn key_listing_fills_each_page_even_if_few_keys_match() {
         for expected in matching.chunks(limit as usize) {
             let page = alpha.client.keys(&query).await.unwrap();
             assert_eq!(page.keys.iter().map(|row| &row.key).collect::<Vec<_>>(), expected);
-            query.after = page.next;
+            query.cursor = page.next;
         }
-        assert_eq!(query.after, None);
+        assert_eq!(query.cursor, None);
     }
 }
 
@@ -691,7 +686,7 @@ async fn a_watch_reports_an_ephemeral_value_as_removed_while_its_writer_is_down(
     let env = TestEnv::new();
     // With a third member, beta is declared down within moments instead of half a minute.
     let [alpha, mut beta, _gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
-    let mut watch = alpha.client.watch_after(None, None).await.unwrap();
+    let mut watch = alpha.client.watch(None).await.unwrap();
     assert!(matches!(watch.next().await.unwrap(), WatchItem::Ready(_)));
     let mut next = async || match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
         WatchItem::Change(change) => change.what,
@@ -701,4 +696,8 @@ async fn a_watch_reports_an_ephemeral_value_as_removed_while_its_writer_is_down(
     assert_eq!(next().await, AppliedOp::Set { value: "yes".into() });
     beta.kill_9();
     assert_eq!(next().await, AppliedOp::Del {});
+}
+
+fn resume_at(position: Option<chinwag_api::Position>) -> chinwag_api::WatchQuery {
+    chinwag_api::WatchQuery { pattern: Some("w/*".into()), position, current: false }
 }

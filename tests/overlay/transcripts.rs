@@ -43,8 +43,7 @@ async fn standalone_text_output_matches_its_transcript() {
         $ chinwag srem hosts a
         hosts - "a" · 1 removed, 3 elements · on 1 of 1 member after [..]
         $ chinwag srem hosts zz
-        ! error: `hosts` has no element "zz"
-        ? 1
+        hosts - "zz" · 0 removed, 3 elements · nothing changed
         $ chinwag get hosts
         b
         c
@@ -69,11 +68,11 @@ async fn standalone_text_output_matches_its_transcript() {
         !   try: use another key for the register
         ? 4
         $ chinwag del greetin
-        ! error: no such key: greetin
-        !   try: chinwag get greeting
-        ? 1
+        greetin does not exist · nothing changed
+        ! try: chinwag get greeting
         $ chinwag del greeting
         greeting deleted · on 1 of 1 member after [..]
+        ! undo: chinwag data import [..]
         $ chinwag get greeting
         ! error: no such key: greeting
         !   try: chinwag keys
@@ -125,10 +124,9 @@ async fn standalone_json_output_matches_its_transcript() {
         {"schema":"chinwag.keys/1","keys":[{"key":"greeting","kind":"register"},{"key":"hosts","kind":"set"},{"key":"visits","kind":"counter"}],"next":null}
 
         $ chinwag --json del greeting
-        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"del","key":"greeting"}]}
+        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"del","key":"greeting","changed":true}],"undo":"chinwag data import [..]"}
         $ chinwag --json del greeting
-        ! {"schema":"chinwag.error/1","kind":"no_such_key","message":"no such key: greeting","because":[],"try":["chinwag keys"],"exit":1}
-        ? 1
+        {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"del","key":"greeting","changed":false}]}
         $ chinwag --json incr hosts
         ! {"schema":"chinwag.error/1","kind":"wrong_kind","message":"`hosts` is a set, not a counter","because":["`chinwag sadd` makes a set, `chinwag incr` a counter"],"try":["use another key for the counter"],"exit":4}
         ? 4

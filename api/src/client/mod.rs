@@ -118,14 +118,14 @@ impl Client {
         self.get(paths::REACH, self.timeout).await
     }
 
-    /// Returns the recorded states of the members. `after` is the last Unix second and the `rows_rev` of the caller's copy; the
+    /// Returns the recorded states of the members. `since` is the last Unix second and the `rows_rev` of the caller's copy; the
     /// reply then has only the newer seconds, unless the list of members has changed.
     ///
     /// # Errors
     /// An error reply, or a transport error.
-    pub async fn history(&self, after: Option<(u64, u64)>) -> Result<History, Failure> {
-        let (after, rows) = after.unzip();
-        let query = paths::query(&HistoryQuery { after, rows });
+    pub async fn history(&self, since: Option<(u64, u64)>) -> Result<History, Failure> {
+        let (since_unix_s, rows) = since.unzip();
+        let query = paths::query(&HistoryQuery { since_unix_s, rows });
         self.get(&(paths::HISTORY.to_owned() + &query), self.timeout).await
     }
 
@@ -141,7 +141,7 @@ impl Client {
     /// Reads a key.
     ///
     /// # Errors
-    /// `no_such_key`, `timeout` if `after` does not become visible in time, or a transport error.
+    /// `no_such_key`, `timeout` if `token` does not become visible in time, or a transport error.
     pub async fn cell(&self, key: &str, query: &CellQuery) -> Result<Cell, Failure> {
         self.field(key, &[], query).await
     }
@@ -158,19 +158,19 @@ impl Client {
     /// Reads one page of cells.
     ///
     /// # Errors
-    /// `timeout` if `after_write` does not become visible in time, or a transport error.
+    /// `timeout` if `token` does not become visible in time, or a transport error.
     pub async fn cells(&self, query: &CellsQuery) -> Result<Cells, Failure> {
         let path = paths::CELLS.to_owned() + &paths::query(query);
-        self.get_cells(&path, self.timeout_for(query.after_write.as_ref().and(query.timeout_ms))).await
+        self.get_cells(&path, self.timeout_for(query.token.as_ref().and(query.timeout_ms))).await
     }
 
     /// Lists one page of keys.
     ///
     /// # Errors
-    /// `timeout` if `after_write` does not become visible in time, or a transport error.
+    /// `timeout` if `token` does not become visible in time, or a transport error.
     pub async fn keys(&self, query: &KeysQuery) -> Result<Keys, Failure> {
         let path = paths::KEYS.to_owned() + &paths::query(query);
-        self.get(&path, self.timeout_for(query.after_write.as_ref().and(query.timeout_ms))).await
+        self.get(&path, self.timeout_for(query.token.as_ref().and(query.timeout_ms))).await
     }
 
     /// Applies a write. If too few members confirm in time, the write is still durable locally, and the reply has `met: false`.

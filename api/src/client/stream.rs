@@ -3,7 +3,7 @@
 use super::request::{connection_lost, parse};
 use super::{Client, sse};
 use crate::cell::Cell;
-use crate::event::{self, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchItem, WatchQuery};
+use crate::event::{self, Change, EventsQuery, NodeEvent, Ready, Reset, WatchItem, WatchQuery};
 use crate::failure::{Failure, Kind};
 use crate::paths;
 use http_body_util::BodyExt as _;
@@ -74,21 +74,16 @@ impl Client {
     /// # Errors
     /// An error reply, or a transport error.
     pub async fn watch(&self, pattern: Option<&str>) -> Result<Watch, Failure> {
-        self.watch_after(pattern, None).await
+        self.watch_with_query(&WatchQuery { pattern: pattern.map(str::to_owned), ..WatchQuery::default() })
+            .await
     }
 
-    /// Like [`Client::watch`], resuming after a position in the change stream. The stream begins with the missed changes, or with
-    /// a reset.
+    /// Like [`Client::watch`], but `query` can resume at a position, or begin with the current values.
     ///
     /// # Errors
     /// An error reply, or a transport error.
-    pub async fn watch_after(
-        &self,
-        pattern: Option<&str>,
-        after: Option<&Position>,
-    ) -> Result<Watch, Failure> {
-        let query = WatchQuery { pattern: pattern.map(str::to_owned), after: after.cloned() };
-        let path = paths::WATCH.to_owned() + &paths::query(&query);
+    pub async fn watch_with_query(&self, query: &WatchQuery) -> Result<Watch, Failure> {
+        let path = paths::WATCH.to_owned() + &paths::query(query);
         Ok(Stream::of(self.open(&path).await?))
     }
 

@@ -40,9 +40,9 @@ async fn a_read_escapes_the_key_in_its_path() {
     let cell = Cell::new("a/b c", Content::Counter { count: Count(42) });
     let reply = cell.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&reply));
-    let query = CellQuery { siblings: true, after: Some(Token("t+1".into())), timeout_ms: Some(50) };
+    let query = CellQuery { siblings: true, token: Some(Token("t+1".into())), timeout_ms: Some(50) };
     assert_eq!(Client::new(&socket).cell("a/b c", &query).await, Ok(cell));
-    assert_eq!(fake.requests()[0].path, "/v1/cells/a%2Fb%20c?siblings&after=t%2B1&timeout_ms=50");
+    assert_eq!(fake.requests()[0].path, "/v1/cells/a%2Fb%20c?siblings&token=t%2B1&timeout_ms=50");
 }
 
 #[tokio::test]
@@ -136,10 +136,15 @@ async fn a_watch_resumes_after_a_position() {
     let text = format!("{}{}", sse("reset", &reset), sse("cell", &cell));
     let fake = Fake::listen(&socket, move |_| FakeResponse::Stream(text.clone()));
     let client = Client::new(&socket);
-    let mut watch = client.watch_after(Some("k"), Some(&Position("7.1".into()))).await.unwrap();
+    let query = crate::WatchQuery {
+        pattern: Some("k".into()),
+        position: Some(Position("7.1".into())),
+        current: false,
+    };
+    let mut watch = client.watch_with_query(&query).await.unwrap();
     assert_eq!(watch.next().await, Ok(WatchItem::Reset(reset)));
     assert_eq!(watch.next().await, Ok(WatchItem::Cell(cell)));
-    assert_eq!(fake.requests()[0].path, "/v1/watch?pattern=k&after=7.1");
+    assert_eq!(fake.requests()[0].path, "/v1/watch?pattern=k&position=7.1");
 }
 
 #[tokio::test]
@@ -158,13 +163,14 @@ async fn a_cells_request_encodes_its_paging_query() {
     let page = Cells { cells: vec![cell], next: Some("a".into()) };
     let response = page.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));
-    let after = Some("a/b".into());
-    let (after_write, timeout_ms) = (Some(Token("t,u".into())), Some(9));
-    let prefix = Some("a/".into());
-    let query = CellsQuery { prefix, siblings: true, limit: Some(1), after, after_write, timeout_ms };
+    let cursor = Some("a/b".into());
+    let (token, timeout_ms) = (Some(Token("t,u".into())), Some(9));
+    let pattern = Some("a/".into());
+    let query =
+        CellsQuery { pattern, conflicts: false, siblings: true, limit: Some(1), cursor, token, timeout_ms };
     assert_eq!(Client::new(&socket).cells(&query).await, Ok(page));
     assert_eq!(
         fake.requests()[0].path,
-        "/v1/cells?prefix=a%2F&siblings&limit=1&after=a%2Fb&after_write=t%2Cu&timeout_ms=9"
+        "/v1/cells?pattern=a%2F&siblings&limit=1&cursor=a%2Fb&token=t%2Cu&timeout_ms=9"
     );
 }

@@ -1,16 +1,56 @@
-use super::write::{self, IfArgs, TargetArgs, WaitArgs};
+mod selection;
+mod undo;
+
+use super::pattern::RULE;
+use super::write::{self, FieldArgs, IfArgs, WaitArgs};
+use crate::complete;
 use crate::context::Context;
 use crate::exit::Abort;
-use chinwag_api::{CellKind, Exit, WriteOp};
+use crate::render::text;
+use crate::render::value::{brief, key_path};
+use chinwag_api::{
+    CellKind, Client, Condition, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema, WriteOp,
+    WriteReply,
+};
+use chinwag_base::key::printable;
+use clap::ValueEnum as _;
+use selection::Selection;
+use serde::Serialize;
+use undo::Undo;
 
-/// Delete a key
+/// The most operations in one request.
+const BATCH_OPS: usize = 256;
+/// The most deleted keys that are listed on a terminal.
+const LISTED_KEYS_MAX: usize = 20;
+
+/// Delete keys
+///
+/// Saves the values first, and prints the command that undoes the delete. Up to 10 keys are saved in a file in the data
+/// directory, which keeps the last 100 such files for 30 days. Before more keys are deleted, the daemon takes a snapshot.
+///
+/// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the same command
+/// continues.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag del greeting
+  chinwag del lunch dinner --wait all
+  chinwag del 'cache/*' --dry-run  # lists the keys, and deletes nothing
+  chinwag del user/7 --field address")]
 pub(crate) struct DelArgs {
+    #[arg(required = true, value_name = "KEY", add = complete::keys())]
+    #[arg(help = format!("Keys, or patterns with * or ? in quotes. {RULE}; to delete those, write 'cfg/*'"))]
+    keys: Vec<Pattern>,
     #[command(flatten)]
-    target: TargetArgs,
-    /// Delete only this type, where several were written concurrently
+    field: FieldArgs,
+    /// Delete only this type, if several were written concurrently
     #[arg(long, value_enum, value_name = "TYPE")]
     kind: Option<Type>,
+    /// List the keys that would be deleted, and delete nothing
+    #[arg(long, conflicts_with_all = ["field", "kind", "condition"])]
+    dry_run: bool,
+    /// Don't save the values, for example because they are secrets
+    #[arg(long)]
+    no_undo: bool,
     #[command(flatten)]
     condition: IfArgs,
     #[command(flatten)]
@@ -27,16 +67,198 @@ enum Type {
     Map,
 }
 
-impl DelArgs {
-    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let kind = self.kind.map(|kind| match kind {
+impl From<Type> for CellKind {
+    fn from(kind: Type) -> Self {
+        match kind {
             Type::Register => CellKind::Register,
             Type::Counter => CellKind::Counter,
             Type::Set => CellKind::Set,
             Type::Flag => CellKind::Flag,
             Type::Map => CellKind::Map,
-        });
-        let operation = self.condition.apply(self.target.write(|key| WriteOp::Del { key, kind }));
-        write::run_one(context, operation, &self.wait).await
+        }
     }
+}
+
+/// The output of `del --json`: the replies to all writes as one, and the command that undoes them.
+#[derive(Debug, Serialize)]
+struct Deleted<'a> {
+    #[serde(flatten)]
+    reply: &'a WriteReply,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undo: Option<&'a str>,
+}
+
+impl Schema for Deleted<'_> {
+    const SCHEMA: &'static str = WriteReply::SCHEMA;
+}
+
+impl DelArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let is_partial = !self.field.field.is_empty() || self.kind.is_some();
+        if (is_partial || self.condition.is_set()) && !self.is_one_key() {
+            let message = "--field, --kind and --if apply to one key, not to several or to a pattern";
+            return Err(Failure::new(Kind::BadRequest, message).into());
+        }
+        let client = context.client()?;
+        let selection = Selection::resolve(&client, &self.keys).await?;
+        if self.dry_run {
+            return selection.print_existing(context, &client).await;
+        }
+        let undo = if self.no_undo {
+            Undo::default()
+        } else {
+            let prepared = Undo::prepare(&client, &selection, &self.keys, is_partial).await;
+            prepared.map_err(|failure| match failure.kind {
+                Kind::Storage => {
+                    failure.because("nothing was deleted").hint("add --no-undo to delete without saving")
+                }
+                _ => failure,
+            })?
+        };
+
+        let mut done = None;
+        let result = self.send(&client, self.operations(&selection), &mut done).await;
+        // Without a reply, the daemon may have applied the write.
+        let is_unsure = result.as_ref().is_err_and(|failure| {
+            matches!(failure.kind, Kind::Gone | Kind::Timeout | Kind::Interrupted | Kind::Leaving)
+        });
+        let is_changed = is_unsure || done.as_ref().is_some_and(WriteReply::changed);
+        let command = undo.finish(&context.out, is_changed);
+        if let Some(reply) = &done
+            && !context.out.json(&Deleted { reply, undo: command.as_deref() })?
+        {
+            self.print(context, reply, &selection, &undo)?;
+        }
+        if let Some(command) = command {
+            context.out.note(&format!("undo: {command}"))?;
+        }
+        result?;
+        done.iter().try_for_each(|reply| self.wait.check_met(reply))?;
+        Ok(Exit::Yes)
+    }
+
+    fn is_one_key(&self) -> bool {
+        matches!(&self.keys[..], [key] if key.literal().is_some())
+    }
+
+    fn operations(&self, selection: &Selection) -> Vec<Operation> {
+        let del = |key: &str, kind: Option<Type>| Operation {
+            field: self.field.field.clone(),
+            ..WriteOp::Del { key: key.to_owned(), kind: kind.map(CellKind::from) }.into()
+        };
+        let mut ops = Vec::new();
+        for (key, kind) in selection.keys() {
+            if kind == Some(CellKind::Conflict) {
+                // A pattern deletes all types of a key. For a named key, the daemon asks for `--kind`.
+                ops.extend(Type::value_variants().iter().map(|kind| del(key, Some(*kind))));
+            } else {
+                ops.push(self.condition.clone().apply(del(key, self.kind)));
+            }
+        }
+        if ops.is_empty() {
+            // A write that can't change anything. With `--wait`, it waits until the members have the earlier deletes.
+            ops.push(Operation { condition: Some(Condition::Absent), ..del(self.keys[0].as_str(), None) });
+        }
+        ops
+    }
+
+    /// Sends `ops` in batches, and merges their replies into `done`.
+    async fn send(
+        &self,
+        client: &Client,
+        ops: Vec<Operation>,
+        done: &mut Option<WriteReply>,
+    ) -> Result<(), Failure> {
+        let (mut left, mut size) = (&ops[..], BATCH_OPS);
+        while !left.is_empty() {
+            let (batch, rest) = left.split_at(size.min(left.len()));
+            let mut request = self.wait.request(batch.to_vec());
+            // One unmet wait decides the exit code, so the remaining batches needn't time out too.
+            request.wait.take_if(|_| done.as_ref().is_some_and(|done| !done.met));
+            match write::send(client, &request).await {
+                Ok(reply) => {
+                    *done = Some(merge(done.take(), reply));
+                    left = rest;
+                }
+                // Each field of a map counts towards the size of a write.
+                Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,
+                Err(failure) if ops.len() > 1 => {
+                    let left = text::count(left.len() as u64, "key");
+                    return Err(failure.because(format!("{left} may be left")));
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(())
+    }
+
+    fn print(
+        &self,
+        context: &mut Context,
+        reply: &WriteReply,
+        selection: &Selection,
+        undo: &Undo,
+    ) -> Result<(), Abort> {
+        let out = &mut context.out;
+        let mut deleted: Vec<&str> = (reply.results.iter())
+            .filter_map(|result| {
+                if let Outcome::Del { key, changed: true } = result { Some(key.as_str()) } else { None }
+            })
+            .collect();
+        deleted.dedup();
+        let is_terminal = out.is_terminal();
+        let describe = |key: &str| {
+            let was = undo.content(key, &self.field.field).filter(|_| is_terminal && self.kind.is_none());
+            let was = was.map_or_else(String::new, |was| format!(" (was {})", brief(was)));
+            format!("{} deleted{was}", key_path(key, &self.field.field))
+        };
+        let summary = if self.is_one_key() {
+            let key = self.keys[0].prefix();
+            match (deleted.is_empty(), self.kind) {
+                (false, _) => describe(key),
+                (true, None) => format!("{} does not exist", key_path(key, &self.field.field)),
+                (true, Some(kind)) => {
+                    format!("{} has no {}", key_path(key, &self.field.field), CellKind::from(kind))
+                }
+            }
+        } else {
+            if is_terminal {
+                deleted.iter().take(LISTED_KEYS_MAX).try_for_each(|key| out.line(&describe(key)))?;
+                if deleted.len() > LISTED_KEYS_MAX {
+                    out.line(&format!(
+                        "and {} more",
+                        text::thousands((deleted.len() - LISTED_KEYS_MAX) as u64)
+                    ))?;
+                }
+            }
+            for pattern in selection.unmatched() {
+                out.line(&format!("no key matches {}", printable(pattern.as_str())))?;
+            }
+            for result in &reply.results {
+                if let Outcome::Del { key, changed: false } = result
+                    && selection.is_named(key)
+                {
+                    out.line(&format!("{} does not exist", printable(key)))?;
+                }
+            }
+            format!("{} deleted", text::count(deleted.len() as u64, "key"))
+        };
+        out.line(&format!("{summary} · {}", write::format_replication(reply)))?;
+        for hint in undo.similar_keys() {
+            out.note(&format!("try: {}", out.localize_hint(hint)))?;
+        }
+        Ok(())
+    }
+}
+
+/// Combines the replies to two batches. The batch that the fewest members have decides the counts.
+fn merge(earlier: Option<WriteReply>, reply: WriteReply) -> WriteReply {
+    let Some(mut all) = earlier else { return reply };
+    if all.met && (!reply.met || reply.holders < all.holders) {
+        (all.met, all.holders, all.of, all.lacking) = (reply.met, reply.holders, reply.of, reply.lacking);
+    }
+    all.token.0 += &format!(",{}", reply.token);
+    all.after_ms += reply.after_ms;
+    all.results.extend(reply.results);
+    all
 }

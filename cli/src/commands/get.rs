@@ -38,8 +38,8 @@ pub(crate) struct GetArgs {
 impl GetArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let (after, timeout_ms) = self.after.query();
-        let query = CellQuery { siblings: self.siblings, after, timeout_ms };
+        let (token, timeout_ms) = self.after.query();
+        let query = CellQuery { siblings: self.siblings, token, timeout_ms };
         let cell = client
             .field(&self.key, &self.field.field, &query)
             .await

@@ -1,23 +1,30 @@
 use super::after::AfterArgs;
-use crate::complete;
+use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
-use chinwag_api::{Exit, Keys, KeysQuery};
+use crate::render::value::brief;
+use chinwag_api::{Cell, Cells, CellsQuery, Exit, Failure, KeyRow, Keys, KeysQuery};
 use chinwag_base::key::printable;
+
+/// The widest that the column of keys gets. A longer key overflows it.
+const KEY_WIDTH_MAX: usize = 40;
 
 /// List keys, sorted
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag keys
+  chinwag keys -l cfg/  # all keys below cfg/, with their values
+  chinwag keys '*/port'")]
 pub(crate) struct KeysArgs {
-    /// Only keys that match: * is any text, ? any character [default: all]
-    #[arg(add = complete::keys())]
-    pattern: Option<String>,
+    #[command(flatten)]
+    pattern: PatternArg,
+    /// Also show each key's type and value
+    #[arg(long, short)]
+    long: bool,
     /// Only keys on which concurrent writes have left several values or types
     #[arg(long)]
     conflicts: bool,
-    /// Show each key's type before it
-    #[arg(long, short)]
-    long: bool,
-    /// Show at most this many
+    /// Show at most this many keys
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
     #[command(flatten)]
@@ -27,37 +34,61 @@ pub(crate) struct KeysArgs {
 impl KeysArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let mut left = self.limit;
-        let (after_write, timeout_ms) = self.after.query();
-        let (pattern, conflicts) = (self.pattern.clone(), self.conflicts);
-        let mut query = KeysQuery { pattern, conflicts, after_write, timeout_ms, ..KeysQuery::default() };
-        let mut all = Keys { keys: Vec::new(), next: None };
-        loop {
-            query.limit = left;
-            let mut page = client.keys(&query).await?;
-            if let Some(left) = &mut left {
-                page.keys.truncate(*left as usize);
-                *left -= page.keys.len() as u32;
-            }
-            let is_stuck = page.keys.is_empty();
-            if context.out.is_json() {
-                all.keys.append(&mut page.keys);
-            } else {
-                for row in &page.keys {
-                    let key = printable(&row.key);
-                    let line = if self.long { format!("{:<8}  {key}", row.kind) } else { key.into_owned() };
-                    context.out.line(&line)?;
-                }
-            }
-            match page.next {
-                Some(next) if left != Some(0) && !is_stuck => query.after = Some(next),
-                next => {
-                    all.next = next;
-                    break;
-                }
-            }
+        let (token, timeout_ms) = self.after.query();
+        let (pattern, conflicts) = (self.pattern.pattern.clone(), self.conflicts);
+        if self.long {
+            let query = CellsQuery { pattern, conflicts, token, timeout_ms, ..CellsQuery::default() };
+            let fetch = async |cursor, limit| {
+                let page = client.cells(&CellsQuery { cursor, limit, ..query.clone() }).await?;
+                Ok((page.cells, page.next))
+            };
+            let (cells, next) = self.list(context, fetch, long_lines).await?;
+            context.out.json(&Cells { cells, next })?;
+        } else {
+            let query = KeysQuery { pattern, conflicts, token, timeout_ms, ..KeysQuery::default() };
+            let fetch = async |cursor, limit| {
+                let page = client.keys(&KeysQuery { cursor, limit, ..query.clone() }).await?;
+                Ok((page.keys, page.next))
+            };
+            let lines = |rows: &[KeyRow]| rows.iter().map(|row| printable(&row.key).into_owned()).collect();
+            let (keys, next) = self.list(context, fetch, lines).await?;
+            context.out.json(&Keys { keys, next })?;
         }
-        context.out.json(&all)?;
         Ok(Exit::Yes)
     }
+
+    /// Prints page after page up to `--limit`. With `--json` it returns the rows and the last cursor instead.
+    async fn list<T>(
+        &self,
+        context: &mut Context,
+        fetch: impl AsyncFn(Option<String>, Option<u32>) -> Result<(Vec<T>, Option<String>), Failure>,
+        lines: impl Fn(&[T]) -> Vec<String>,
+    ) -> Result<(Vec<T>, Option<String>), Abort> {
+        let (mut all, mut cursor, mut left) = (Vec::new(), None, self.limit);
+        loop {
+            let (mut rows, next) = fetch(cursor, left).await?;
+            if let Some(left) = &mut left {
+                rows.truncate(*left as usize);
+                *left -= rows.len() as u32;
+            }
+            let is_last = next.is_none() || left == Some(0) || rows.is_empty();
+            if context.out.is_json() {
+                all.append(&mut rows);
+            }
+            lines(&rows).iter().try_for_each(|line| context.out.line(line))?;
+            if is_last {
+                return Ok((all, next));
+            }
+            cursor = next;
+        }
+    }
+}
+
+/// One line for each cell: its type, key and value.
+fn long_lines(cells: &[Cell]) -> Vec<String> {
+    let width = cells.iter().map(|cell| cell.key.chars().count()).max().unwrap_or(0).min(KEY_WIDTH_MAX);
+    let line = |cell: &Cell| {
+        format!("{:<8}  {:<width$}  {}", cell.content.kind(), printable(&cell.key), brief(&cell.content))
+    };
+    cells.iter().map(line).collect()
 }

@@ -22,6 +22,7 @@ pub(crate) mod leave;
 pub(crate) mod logs;
 pub(crate) mod man;
 pub(crate) mod members;
+mod pattern;
 pub(crate) mod restart;
 pub(crate) mod sadd;
 pub(crate) mod set;

@@ -1,32 +1,38 @@
-use crate::complete;
+use super::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
-use chinwag_api::{AppliedOp, Change, Exit, Kind, Position, WatchItem};
+use chinwag_api::{AppliedOp, Change, Exit, Kind, Position, WatchItem, WatchQuery};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
-/// Watch changes as they become visible
+/// Print changes to keys as they happen
 ///
 /// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it was visible
 /// here. If the daemon stops, the watch ends with exit code 3.
 ///
-/// With --json each change has a `position`, and --after continues from it without a gap. A daemon keeps the last 4,096
+/// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps the last 4,096
 /// changes since its start. If these do not reach back far enough, the watch says so and shows the current value of
 /// each key (`now`).
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  chinwag watch
+  chinwag watch cfg/ --current  # the values below cfg/, then their changes
+  chinwag watch greeting --count 1  # waits for the next change")]
 pub(crate) struct WatchArgs {
-    /// Only keys that match: * is any text, ? any character [default: all]
-    #[arg(add = complete::keys())]
-    pattern: Option<String>,
+    #[command(flatten)]
+    pattern: PatternArg,
+    /// Begin with the current value of each key, and miss no change in between
+    #[arg(long, conflicts_with = "position")]
+    current: bool,
     /// End after this many changes
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Continue after this position, which a watch with --json has shown
     #[arg(long, value_name = "POSITION")]
-    after: Option<String>,
+    position: Option<String>,
     /// If the daemon stops, wait until it is back, and continue
     #[arg(long)]
     reconnect: bool,
@@ -39,7 +45,7 @@ impl WatchArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let mut printer = WatchPrinter {
             left: self.count,
-            after: self.after.clone().map(Position),
+            position: self.position.clone().map(Position),
             widths: ColumnWidths::default(),
             has_begun: false,
         };
@@ -66,7 +72,9 @@ impl WatchArgs {
     /// Prints changes until `--count` changes are printed or the daemon stops.
     async fn watch(&self, context: &mut Context, printer: &mut WatchPrinter) -> Result<(), Abort> {
         let client = context.client()?;
-        let mut watch = client.watch_after(self.pattern.as_deref(), printer.after.as_ref()).await?;
+        let (pattern, position) = (self.pattern.pattern.clone(), printer.position.clone());
+        let mut watch =
+            client.watch_with_query(&WatchQuery { pattern, position, current: self.current }).await?;
         while printer.left != Some(0) {
             printer.show(context, watch.next().await?)?;
         }
@@ -79,7 +87,7 @@ struct WatchPrinter {
     /// The number of changes left to print; `None` without `--count`.
     left: Option<u64>,
     /// The position in the daemon's stream of changes from which a reconnected watch continues.
-    after: Option<Position>,
+    position: Option<Position>,
     /// The column widths. They only grow, so that the columns of a long watch stay aligned.
     widths: ColumnWidths,
     has_begun: bool,
@@ -91,7 +99,7 @@ impl WatchPrinter {
         match &item {
             WatchItem::Ready(ready) => {
                 self.has_begun = true;
-                self.after = ready.position.clone();
+                self.position = ready.position.clone();
                 out.json(ready)?;
             }
             WatchItem::Change(change) => {
@@ -100,10 +108,11 @@ impl WatchPrinter {
                     out.line(&line)?;
                 }
                 // While the daemon resends all current cells (a reset), changes have no stream position; keep the last.
-                self.after = change.position.clone().or(self.after.take());
+                self.position = change.position.clone().or(self.position.take());
                 self.left = self.left.map(|n| n - 1);
             }
             WatchItem::Cell(cell) => {
+                self.has_begun = true;
                 if !out.json(cell)? {
                     let (key, value) = (printable(&cell.key), summary(&cell.content));
                     out.line(&format!("{:12}  now    {key}  {value}", ""))?;

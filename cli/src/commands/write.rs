@@ -47,6 +47,11 @@ pub(crate) struct IfArgs {
 }
 
 impl IfArgs {
+    /// Whether `--if` was given.
+    pub(crate) fn is_set(&self) -> bool {
+        self.condition.is_some()
+    }
+
     /// Adds the condition of `--if` to `operation`.
     pub(crate) fn apply(self, operation: Operation) -> Operation {
         Operation { condition: self.condition, ..operation }
@@ -180,7 +185,7 @@ pub(crate) async fn run_one(
     let operation = op.into();
     let request = wait.request(vec![operation.clone()]);
     let client = context.client()?;
-    let reply = send(&client, &request).await.map_err(|e| with_key_hint(e, "chinwag keys"))?;
+    let reply = send(&client, &request).await?;
     if !context.out.json(&reply)? {
         for result in &reply.results {
             context.out.line(&format!(
@@ -239,6 +244,9 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
 
 /// Formats how many members have a write: `on 3 of 3 members after 94 ms`.
 pub(crate) fn format_replication(reply: &WriteReply) -> String {
+    if !reply.changed() {
+        return "nothing changed".to_owned();
+    }
     let (members, took) = (text::count(reply.of, "member"), human::duration_ms(reply.after_ms));
     format!("on {} of {members} after {took}", reply.holders)
 }
@@ -253,7 +261,8 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String
     };
     let text = match outcome {
         Outcome::Set { value, .. } => format!("{key} = {}", quoted_value(value)),
-        Outcome::Del { .. } => format!("{key} deleted"),
+        Outcome::Del { changed: true, .. } => format!("{key} deleted"),
+        Outcome::Del { changed: false, .. } => format!("{key} does not exist"),
         Outcome::Incr { count, .. } => format!("{key} = {count}"),
         Outcome::Add { added, size, .. } => {
             format!("{key} + {} · {added} added, {}", elements(op), text::count(*size, "element"))
@@ -262,7 +271,8 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String
             format!("{key} - {} · {removed} removed, {}", elements(op), text::count(*size, "element"))
         }
         Outcome::Enable { .. } => format!("{key} on"),
-        Outcome::Disable { .. } => format!("{key} off"),
+        Outcome::Disable { changed: true, .. } => format!("{key} off"),
+        Outcome::Disable { changed: false, .. } => format!("{key} is off already"),
     };
     match (operation.ttl_ms, operation.ephemeral) {
         (Some(ms), _) => format!("{text} for {}", human::duration_ms(ms as f64)),

@@ -398,7 +398,7 @@ async fn read_after(writes: &Client, reads: &Client, op: WriteOp) -> Result<Opti
     let key = op.key().to_owned();
     let reply = writes.write(&WriteRequest { ops: vec![op.into()], ..WriteRequest::default() }).await?;
     let timeout_ms = Some(STEP_TIMEOUT.as_millis() as u64);
-    let query = CellQuery { after: Some(reply.token), timeout_ms, ..CellQuery::default() };
+    let query = CellQuery { token: Some(reply.token), timeout_ms, ..CellQuery::default() };
     match reads.cell(&key, &query).await {
         Ok(cell) => Ok(Some(cell.content)),
         Err(failure) if failure.kind == Kind::NoSuchKey => Ok(None),

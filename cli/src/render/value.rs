@@ -35,6 +35,22 @@ pub(crate) fn summary(content: &Content) -> String {
     }
 }
 
+/// Like [`summary`], but a large set is cut after its first elements.
+pub(crate) fn brief(content: &Content) -> String {
+    const ELEMENTS_MAX: usize = 8;
+    match content {
+        Content::Set { elements } => {
+            let first: Vec<String> = elements.iter().take(ELEMENTS_MAX).map(quoted_value).collect();
+            match elements.len().saturating_sub(ELEMENTS_MAX) {
+                0 => first.join(" "),
+                more => format!("{} and {} more", first.join(" "), text::thousands(more as u64)),
+            }
+        }
+        Content::Conflict { contents } => contents.iter().map(brief).collect::<Vec<_>>().join(" or "),
+        other => summary(other),
+    }
+}
+
 /// Formats the value of a key after a change.
 pub(crate) fn change_value(what: &AppliedOp) -> String {
     let value = |value: &Bytes| quoted_value(value);

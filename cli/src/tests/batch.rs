@@ -21,7 +21,10 @@ async fn a_batch_is_one_write_and_prints_each_outcome() {
             Outcome::Incr { key: "visits".into(), by: 2, count: Count(9) },
         ];
         let met = request.body.contains("majority");
-        FakeResponse::ok(&WriteReply { results, ..write_reply(met, Outcome::Del { key: String::new() }) })
+        FakeResponse::ok(&WriteReply {
+            results,
+            ..write_reply(met, Outcome::Del { key: String::new(), changed: true })
+        })
     });
     let file = write_batch_file(&env, OPS);
     let out = "greeting = \"hello\"\nvisits = 9\n2 operations · on 2 of 3 members after 94 ms\n";
@@ -80,7 +83,10 @@ async fn write_conditions_are_sent_and_a_failed_condition_exits_with_6() {
     let expected =
         "error: the condition on lock is not met\n  it is \"bob\"\n  try: chinwag get lock --siblings\n";
     assert_eq!(env.chinwag(&["set", "lock", "ada", "--if", "absent"]).await, output(6, "", expected));
-    assert_eq!(env.chinwag(&["del", "lock", "--if", "value=ada"]).await, output(6, "", expected));
+    assert_eq!(
+        env.chinwag(&["del", "lock", "--no-undo", "--if", "value=ada"]).await,
+        output(6, "", expected)
+    );
     let version = "9c1fa07e000000000000000000000000";
     env.chinwag(&["set", "lock", "ada", "--if", &format!("version={version}")]).await;
     let line = r#"{"op":"del","key":"lock","if":{"value":"ada"}}"#;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 fn dht_write_reply(key: &str) -> DhtWritten {
     DhtWritten {
         key: key.into(),
+        changed: true,
         holders: 2,
         owners: 3,
         met: true,
@@ -39,10 +40,8 @@ async fn a_put_prints_the_number_of_owners_that_stored_it() {
 #[tokio::test]
 async fn a_missing_record_suggests_a_read_only_command() {
     let env = TestEnv::with_daemon(|_| FakeResponse::error(&Failure::new(Kind::NoSuchKey, "no such record")));
-    for verb in ["get", "del"] {
-        let result = env.chinwag(&["dht", verb, "weather"]).await;
-        assert_eq!(result, output(1, "", "error: no such record\n  try: chinwag dht find weather --trace\n"));
-    }
+    let result = env.chinwag(&["dht", "get", "weather"]).await;
+    assert_eq!(result, output(1, "", "error: no such record\n  try: chinwag dht find weather --trace\n"));
 }
 
 #[tokio::test]

@@ -18,11 +18,11 @@ fn sibling(value: &str) -> Sibling {
 #[tokio::test]
 async fn export_prints_one_line_per_key_across_pages() {
     let env = TestEnv::with_daemon(|request| match request.path.as_str() {
-        "/v1/cells?prefix=a" => FakeResponse::ok(&Cells {
+        "/v1/cells?pattern=a%2F" => FakeResponse::ok(&Cells {
             cells: vec![cell("a/1", value("\u{9b}x\u{202e}"))],
             next: Some("a/1".into()),
         }),
-        "/v1/cells?prefix=a&after=a%2F1" => {
+        "/v1/cells?pattern=a%2F&cursor=a%2F1" => {
             let siblings = vec![sibling("x"), sibling("y")];
             let two = Content::Register { value: "x".into(), siblings };
             FakeResponse::ok(&Cells { cells: vec![cell("a/2", two)], next: None })
@@ -35,8 +35,8 @@ async fn export_prints_one_line_per_key_across_pages() {
     let out = format!(
         "{head}\"a/1\",\"kind\":\"register\",\"value\":\"\\u009bx\\u202e\",{version},\"checksum\":\"02069f28\"}}\n{head}\"a/2\",\"kind\":\"register\",\"value\":\"x\",\"siblings\":{siblings},{version},\"lines\":2,\"checksum\":\"41b15b0e\"}}\n"
     );
-    assert_eq!(env.chinwag(&["data", "export", "a"]).await, output(0, &out, "2 keys exported\n"));
-    assert_eq!(env.chinwag(&["data", "export", "a", "--json"]).await, output(0, &out, ""));
+    assert_eq!(env.chinwag(&["data", "export", "a/"]).await, output(0, &out, "2 keys exported\n"));
+    assert_eq!(env.chinwag(&["data", "export", "a/", "--json"]).await, output(0, &out, ""));
 
     // An empty page ends the export, even if it has a `next` cursor.
     let env = TestEnv::with_daemon(|_| FakeResponse::ok(&Cells { cells: vec![], next: Some("z".into()) }));
@@ -66,7 +66,7 @@ fn daemon_with_keys(stored: &'static [StoredKey]) -> TestEnv {
             Some(op) => {
                 FakeResponse::error(&Failure::new(Kind::ConditionFailed, "no").because("it is there").at(op))
             }
-            None => FakeResponse::ok(&write_reply(true, Outcome::Del { key: String::new() })),
+            None => FakeResponse::ok(&write_reply(true, Outcome::Del { key: String::new(), changed: true })),
         }
     })
 }
@@ -163,7 +163,7 @@ async fn import_skips_all_batches_of_a_large_set_whose_key_exists() {
 async fn an_import_whose_wait_times_out_reports_the_keys_already_written() {
     let env = TestEnv::with_daemon(|request| {
         let met = request.body.contains("\"k0\"");
-        FakeResponse::ok(&write_reply(met, Outcome::Del { key: String::new() }))
+        FakeResponse::ok(&write_reply(met, Outcome::Del { key: String::new(), changed: true }))
     });
     let lines: Vec<Cell> = (0..300).map(|n| cell(&format!("k{n}"), value("v"))).collect();
     let result = env.chinwag(&["data", "import", &write_export_file(&env, &lines), "--wait", "all"]).await;

@@ -11,15 +11,13 @@ fn register(value: impl Into<Bytes>) -> Cell {
 async fn a_missing_key_suggests_a_read_only_command() {
     let env = TestEnv::with_daemon(|request| {
         let failure = Failure::new(Kind::NoSuchKey, "no such key");
-        let is_similar = request.path.contains("greting") || request.body.contains("greting");
+        let is_similar = request.path.contains("greting");
         FakeResponse::error(&if is_similar { failure.hint("chinwag get greeting") } else { failure })
     });
-    for verb in ["get", "del"] {
-        let expected = "error: no such key\n  try: chinwag get greeting\n";
-        assert_eq!(env.chinwag(&[verb, "greting"]).await, output(1, "", expected));
-        let expected = "error: no such key\n  try: chinwag keys\n";
-        assert_eq!(env.chinwag(&[verb, "weather"]).await, output(1, "", expected));
-    }
+    let expected = "error: no such key\n  try: chinwag get greeting\n";
+    assert_eq!(env.chinwag(&["get", "greting"]).await, output(1, "", expected));
+    let expected = "error: no such key\n  try: chinwag keys\n";
+    assert_eq!(env.chinwag(&["get", "weather"]).await, output(1, "", expected));
 }
 
 #[tokio::test]
@@ -109,15 +107,12 @@ VALUE    ORIGIN         WRITTEN  DOT
 
 #[tokio::test]
 async fn the_keys_command_fetches_all_pages() {
-    let env = TestEnv::with_daemon(|request| match request.path.contains("after=b") {
+    let env = TestEnv::with_daemon(|request| match request.path.contains("cursor=b") {
         true => FakeResponse::ok(&keys(&["c"])),
         false => FakeResponse::ok(&Keys { next: Some("b".into()), ..keys(&["a", "b"]) }),
     });
     assert_eq!(env.chinwag(&["keys", "*"]).await, output(0, "a\nb\nc\n", ""));
-    assert_eq!(
-        env.chinwag(&["keys", "--limit", "2", "-l"]).await,
-        output(0, "register  a\nregister  b\n", "")
-    );
+    assert_eq!(env.chinwag(&["keys", "--limit", "2"]).await, output(0, "a\nb\n", ""));
     let json = env.chinwag(&["keys", "--json"]).await;
     let row = |k: &str| format!(r#"{{"key":"{k}","kind":"register"}}"#);
     let all = format!(

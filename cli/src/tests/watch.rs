@@ -43,7 +43,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
             3 => FakeResponse::Stream(second.clone()),
             4 => FakeResponse::Stream(third.clone()),
             _ => {
-                assert_eq!(request.path, "/v1/watch?pattern=k&after=00000000000000a7.9");
+                assert_eq!(request.path, "/v1/watch?pattern=k&position=00000000000000a7.9");
                 FakeResponse::Stream(sse_event("change", to_json(&change("c", 10))))
             }
         }

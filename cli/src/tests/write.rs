@@ -29,7 +29,7 @@ async fn set_and_counter_writes_print_their_outcome() {
                 body if body.contains("incr") => Outcome::Incr { key: key(), by: -3, count: Count(4) },
                 body if body.contains(r#""sadd""#) => Outcome::Add { key: key(), added: 1, size: 2 },
                 body if body.contains(r#""srem""#) => Outcome::Rm { key: key(), removed: 1, size: 1 },
-                _ => Outcome::Del { key: key() },
+                _ => Outcome::Del { key: key(), changed: true },
             },
         ))
     });
@@ -38,7 +38,25 @@ async fn set_and_counter_writes_print_their_outcome() {
     assert_eq!(env.chinwag(&["incr", "k", "-3"]).await, out("k = 4"));
     assert_eq!(env.chinwag(&["sadd", "k", "a", "b"]).await, out("k + \"a\" \"b\" · 1 added, 2 elements"));
     assert_eq!(env.chinwag(&["srem", "k", "a"]).await, out("k - \"a\" · 1 removed, 1 element"));
-    assert_eq!(env.chinwag(&["del", "k", "--kind", "counter"]).await, out("k deleted"));
+    assert_eq!(env.chinwag(&["del", "k", "--kind", "counter", "--no-undo"]).await, out("k deleted"));
     let last = env.fakes[0].requests().pop().unwrap().body;
     assert_eq!(last, r#"{"ops":[{"op":"del","key":"k","kind":"counter"}]}"#);
+}
+
+#[tokio::test]
+async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_is_too_large() {
+    let env = TestEnv::with_daemon(|request| {
+        if request.path.starts_with("/v1/keys") {
+            return FakeResponse::ok(&keys(&["a1", "a2"]));
+        }
+        match &WriteRequest::from_json(request.body.as_bytes()).unwrap().ops[..] {
+            [only] => FakeResponse::ok(&write_reply(
+                true,
+                Outcome::Del { key: only.op.key().into(), changed: true },
+            )),
+            _ => FakeResponse::error(&Failure::new(Kind::TooLarge, "too many fields")),
+        }
+    });
+    let expected = "a1 deleted\na2 deleted\n2 keys deleted · on 2 of 3 members after 188 ms\n";
+    assert_eq!(env.chinwag(&["del", "a*", "--no-undo"]).await, output(0, expected, ""));
 }

@@ -34,7 +34,7 @@ const UNATTENDED: &str = "Unattended start";
 /// The heading in `chinwagd --help` of the settings that few daemons need.
 const TUNING: &str = "Tuning";
 
-/// The configuration of a daemon. A program that embeds one starts from [`Config::new`].
+/// The configuration of a daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default = "args::defaults", deny_unknown_fields)]
 #[group(skip)]

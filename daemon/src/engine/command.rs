@@ -43,7 +43,7 @@ pub(crate) type Query = Box<dyn FnOnce(&Node, &Reporter, Moment) + Send>;
 
 /// The kind of a requested shutdown. In each case the daemon notifies its peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum StopMode {
+pub(crate) enum StopMode {
     /// The node stays a member. Other members see it as stopped, and keep the writes that it misses.
     #[default]
     Stop,

@@ -15,8 +15,7 @@ mod registration;
 mod state;
 mod supervisor;
 
-pub use command::StopMode;
-pub(crate) use command::{Command, EngineError, ReplicaSummary, StopReason, stopping};
+pub(crate) use command::{Command, EngineError, ReplicaSummary, StopMode, StopReason, stopping};
 pub(crate) use state::{ExistingStore, State};
 pub(crate) use supervisor::Supervisor;
 

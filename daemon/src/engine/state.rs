@@ -305,7 +305,10 @@ impl State {
             addresses,
         });
         match (published, port) {
-            (Ok(true), Some(port)) => self.data_dir.save_port(port),
+            // A daemon without a runtime directory writes no entry, but needs its port at the next start too.
+            (Ok(is_written), Some(port)) if is_written || self.config.runtime_dir.is_none() => {
+                self.data_dir.save_port(port)
+            }
             (Ok(_), _) => {}
             (Err(why), _) => {
                 self.events.emit(LogEvent::new(Level::Warn, "runtime.unwritable").with("why", why))

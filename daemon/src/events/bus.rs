@@ -13,6 +13,7 @@ use chinwag_api::{Change, Failure, Kind, NodeEvent, from_json};
 use chinwag_base::limits::{EVENTS_KEPT_BYTES_MAX, EVENTS_KEPT_MAX, WATCH_KEPT_BYTES_MAX, WATCH_KEPT_MAX};
 use chinwag_os::lock;
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
@@ -25,7 +26,7 @@ pub(crate) fn encode<T: Schema>(name: &str, data: &T, id: Option<&Position>) -> 
 
 /// A change or an event, encoded as a server-sent event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EncodedEvent {
+pub(crate) struct EncodedEvent {
     subject: Arc<str>,
     frame: Bytes,
 }
@@ -36,12 +37,12 @@ impl EncodedEvent {
     }
 
     /// The key of a change, or the name of an event.
-    pub fn subject(&self) -> &str {
+    pub(crate) fn subject(&self) -> &str {
         &self.subject
     }
 
     /// The JSON object: a [`Change`] or a [`NodeEvent`].
-    pub fn json(&self) -> &str {
+    pub(crate) fn json(&self) -> &str {
         let text = std::str::from_utf8(&self.frame).unwrap_or_default();
         text.lines().find_map(|line| line.strip_prefix("data: ")).unwrap_or_default()
     }
@@ -115,7 +116,7 @@ struct Buffer {
 
 /// A stream of changes or events. A slow subscriber misses items, and never delays the daemon.
 #[derive(Debug)]
-pub struct Subscription {
+pub(crate) struct Subscription {
     buffer: Arc<Mutex<Buffer>>,
     wakeup: watch::Receiver<()>,
     next: u64,
@@ -123,7 +124,13 @@ pub struct Subscription {
 
 /// The number of items that were dropped before the subscriber read them. Reading continues at the oldest remaining item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Missed(pub u64);
+pub(crate) struct Missed(pub(crate) u64);
+
+impl fmt::Display for Missed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "this client reads too slowly, and has missed {} events", self.0)
+    }
+}
 
 impl Ring {
     fn new(items_max: usize, bytes_max: usize) -> Self {
@@ -177,7 +184,7 @@ impl Buffer {
 
 impl Subscription {
     /// Waits for the next item; `None` after the daemon has stopped. Cancel safe.
-    pub async fn next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
+    pub(crate) async fn next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         loop {
             self.wakeup.mark_unchanged();
             if let Some(next) = self.try_next() {
@@ -190,7 +197,7 @@ impl Subscription {
     }
 
     /// Returns the next item without waiting.
-    pub fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
+    pub(crate) fn try_next(&mut self) -> Option<Result<EncodedEvent, Missed>> {
         let buffer = lock(&self.buffer);
         let oldest = buffer.oldest_offset();
         if self.next < oldest {
@@ -433,7 +440,7 @@ mod tests {
         publish_set(&bus, "a");
         for foreign in ["0000000000000008.1", "0000000000000007.2", "0000000000000007.18446744073709551615"] {
             assert!(
-                values_after(&bus, &Position(foreign.into())).unwrap_err().contains("another run"),
+                values_after(&bus, &Position(foreign.into())).unwrap_err().contains("has restarted"),
                 "{foreign}"
             );
         }

@@ -21,8 +21,8 @@ use axum::routing::{get, post};
 use chinwag_api::event::Level;
 use chinwag_api::json::parse;
 use chinwag_api::{
-    CellQuery, CellsQuery, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, Kind,
-    LeaveRequest, WriteRequest, paths,
+    CellQuery, CellsQuery, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, KeyQuery,
+    KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
 };
 use chinwag_base::key::printable;
 
@@ -82,6 +82,7 @@ fn key_routes() -> Router<Api> {
         .route(paths::CELLS, get(cells))
         .route(&format!("{}/{{*key}}", paths::CELLS), get(cell))
         .route(paths::KEYS, get(async |d: Daemon, Query(q)| json(read::keys(&d, q).await)))
+        .route(&format!("{}/{{*key}}", paths::KEYS), get(get_key).put(put_key).delete(delete_key))
         .route(paths::WATCH, get(sse::watch))
         .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
         .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
@@ -117,7 +118,31 @@ async fn write(daemon: Daemon, body: Body) -> ApiResult {
     // The closure returns the body, so that the body counts against the budget until the write has finished.
     let (batch, _body) =
         offload(is_large, || (WriteRequest::from_json(&body).and_then(Batch::new), body)).await?;
-    let reply = ops::write::write(&daemon, batch?).await?;
+    commit(&daemon, batch?).await
+}
+
+async fn get_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<KeyQuery>) -> ApiResult {
+    let value = read::plain_value(&daemon, key, query).await?;
+    let content_type =
+        if value.as_text().is_some() { "text/plain; charset=utf-8" } else { "application/octet-stream" };
+    Ok(([(header::CONTENT_TYPE, content_type)], value.as_bytes().to_vec()).into_response())
+}
+
+async fn put_key(
+    daemon: Daemon,
+    Segment(key): Segment,
+    Query(query): Query<KeyWriteQuery>,
+    body: Body,
+) -> ApiResult {
+    commit(&daemon, Batch::new(query.into_request(WriteOp::Set { key, value: body.to_vec().into() }))?).await
+}
+
+async fn delete_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<KeyWriteQuery>) -> ApiResult {
+    commit(&daemon, Batch::new(query.into_request(WriteOp::Del { key, kind: None }))?).await
+}
+
+async fn commit(daemon: &Daemon, batch: Batch) -> ApiResult {
+    let reply = ops::write::write(daemon, batch).await?;
     Ok((if reply.met { StatusCode::OK } else { StatusCode::ACCEPTED }, Json(reply)).into_response())
 }
 

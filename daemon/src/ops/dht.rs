@@ -45,9 +45,16 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let owners = Owners::of(&engine, RecordKey::Cell(key.clone())).await?;
     let ask = RecordOp::Put { key: key.clone(), edit, expires, quorum: owners.quorum(request.wait)? };
     let replies = ask_owners(&engine, ask, RecordKey::Cell(key), request.timeout_ms).await?;
-    let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
+    let (changed, holders) = match replies.outcome() {
+        Ok(Outcome::Stored { holders, .. }) => (true, holders),
+        Ok(_) => unreachable!("a put is stored"),
+        // The key or element to remove is absent, and all members that may hold it were asked.
+        Err(failure) if failure.kind == Kind::NoSuchKey => (false, 0),
+        Err(failure) => return Err(failure),
+    };
     Ok(DhtWritten {
         key: request.key,
+        changed,
         holders: holders as u64,
         owners: owners.full_count(),
         met: owners.can_meet(request.wait),

@@ -10,8 +10,10 @@ use chinwag_node::Node;
 /// Returns the samples that the client lacks, or the full history if they can't be sent as a delta.
 pub(crate) async fn history(state: &State, query: HistoryQuery) -> Result<History, Failure> {
     let engine = state.member_engine().await?;
-    let delta =
-        query.after.zip(query.rows).and_then(|(after, rows)| state.history().ring().since(after, rows));
+    let delta = query
+        .since_unix_s
+        .zip(query.rows)
+        .and_then(|(second, rows)| state.history().ring().since(second, rows));
     if let Some(delta) = delta {
         return Ok(History::Since(delta));
     }

@@ -118,7 +118,7 @@ impl Join<'_> {
         }
     }
 
-    /// Waits for the first sync with the inviter, and builds the reply. A slow sync doesn't fail the join.
+    /// Waits for the inviter's keys and list of members, and builds the reply. A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
         let deadline = Instant::now() + SYNC_TIMEOUT;
         while Instant::now() < deadline && !self.is_in_sync_with(inviter).await? {
@@ -139,7 +139,11 @@ impl Join<'_> {
 
     async fn is_in_sync_with(&self, peer: NodeId) -> Result<bool, Failure> {
         let engine = self.state.member_engine().await?;
-        Ok(engine.query(move |node, _, _| node.gossip().peers().any(|p| p.peer == peer && p.in_sync)).await?)
+        let is_in_sync = engine.query(move |node, _, _| {
+            node.membership().knows_all_members()
+                && node.gossip().peers().any(|p| p.peer == peer && p.in_sync)
+        });
+        Ok(is_in_sync.await?)
     }
 }
 

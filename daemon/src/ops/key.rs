@@ -20,7 +20,7 @@ pub(super) fn parse_field(key: &str, field: &[String]) -> Result<Key, Failure> {
     field.iter().try_fold(parse_key(key)?, |key, name| key.field(name).map_err(key_failure))
 }
 
-/// Parses a glob pattern. `None` matches all keys.
+/// Parses a pattern. `None` matches all keys.
 pub(crate) fn parse_pattern(text: Option<&str>) -> Result<Pattern, Failure> {
     let Some(text) = text else { return Ok(Pattern::all()) };
     text.parse().map_err(|e: PatternError| Failure::new(Kind::BadRequest, e.to_string()))

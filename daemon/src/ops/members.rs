@@ -1,13 +1,12 @@
 //! Lists the members and their states.
 
-use super::status::NodeStats;
 use crate::engine::State;
 use crate::events::Reporter;
 use crate::net::transport::Path;
 use chinwag_api::human;
 use chinwag_api::{
-    Counts, Failure, FormerMember, Member, MemberState, Members, MembersQuery, Problem, ReachMember,
-    RemovalReason, Via,
+    Failure, FormerMember, Member, MemberState, Members, MembersQuery, Problem, ReachMember, RemovalReason,
+    Via,
 };
 use chinwag_base::{Address, Moment, NodeId, address, tag};
 use chinwag_gossip::PeerView;
@@ -35,11 +34,6 @@ pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, 
         Members { members, former, problems, probe_loss: Some(node.membership().loss()) }
     };
     Ok(engine.query(list).await?)
-}
-
-/// Counts the members by state, including this node.
-pub(crate) async fn counts(state: &State) -> Result<Counts, Failure> {
-    Ok(NodeStats::query(&*state.member_engine().await?).await?.members)
 }
 
 /// Returns the replication state of each connected peer.

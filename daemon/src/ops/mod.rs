@@ -34,4 +34,5 @@ pub(crate) mod status;
 pub(crate) mod store;
 pub(crate) mod token;
 pub(crate) mod trace;
+pub(crate) mod watch;
 pub(crate) mod write;

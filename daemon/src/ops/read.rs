@@ -1,14 +1,14 @@
-//! Reads from the local replica: one cell (the value of a key or field), pages of cells or keys, and changes.
+//! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
-use super::key::{most_similar, parse_field, parse_pattern, suggestion_candidates};
+use super::key::{most_similar, parse_field, parse_key, parse_pattern, suggestion_candidates};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
-use crate::events::bus::Subscription;
 use crate::store::convert::{cell_kind, content, to_api_cell};
 use chinwag_api::cell::{CELLS_PAGE_BYTES_MAX, CELLS_PAGE_MAX, KEYS_PAGE_MAX};
 use chinwag_api::{
-    Cell, CellKind, CellQuery, Cells, CellsQuery, Failure, KeyRow, Keys, KeysQuery, Kind, paths,
+    Bytes, Cell, CellKind, CellQuery, Cells, CellsQuery, Content, Failure, KeyQuery, KeyRow, Keys, KeysQuery,
+    Kind, Pattern, paths,
 };
 use chinwag_base::Key;
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
@@ -25,10 +25,27 @@ pub(crate) struct CellRequest {
     pub(crate) may_be_unescaped: bool,
 }
 
-/// Returns the value of `key` in the replica's own types.
-pub(crate) async fn get(state: &State, key: Key) -> Result<Option<KeyContent>, Failure> {
+/// Returns the cell of `key`; `None` if the key doesn't exist.
+pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failure> {
     let engine = state.member_engine().await?;
-    Ok(engine.query(move |node, _, _| node.gossip().replica().get(&key)).await?)
+    let key = parse_key(key)?;
+    let find = move |node: &Node, reporter: &Reporter, _| {
+        node.gossip().replica().get(&key).map(|read| to_cell(node, reporter, &key, &read, false))
+    };
+    Ok(engine.query(find).await?)
+}
+
+/// Returns a register's value, or a counter's sum in decimal digits.
+pub(crate) async fn plain_value(state: &State, key: String, query: KeyQuery) -> Result<Bytes, Failure> {
+    let query = CellQuery { siblings: false, token: query.token, timeout_ms: query.timeout_ms };
+    let cell = cell(state, CellRequest { key, field: Vec::new(), query, may_be_unescaped: false }).await?;
+    match cell.content {
+        Content::Register { value, .. } => Ok(value),
+        Content::Counter { count } => Ok(count.to_string().into()),
+        other => Err(Failure::new(Kind::WrongKind, format!("`{}` is a {}", cell.key, other.kind()))
+            .because("only a register or a counter has a plain value")
+            .hint(format!("GET {}", paths::cell(&cell.key, &[])))),
+    }
 }
 
 /// Returns a key or field in the API's types. A missing key is an error, which suggests a similar one.
@@ -36,7 +53,7 @@ pub(crate) async fn cell(state: &State, request: CellRequest) -> Result<Cell, Fa
     let CellRequest { key, field, query, may_be_unescaped } = request;
     let engine = state.member_engine().await?;
     let key = parse_field(&key, &field)?;
-    wait_until_visible(&engine, query.after.as_ref(), query.timeout_ms).await?;
+    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
     let wanted = key.clone();
     let found = engine.query(move |node, reporter, _| match node.gossip().replica().get(&wanted) {
         Some(read) => Ok(to_cell(node, reporter, &wanted, &read, query.siblings)),
@@ -85,21 +102,27 @@ pub(crate) async fn cells(state: &State, query: CellsQuery) -> Result<Cells, Fai
 }
 
 /// Like [`cells`], but reads from the given engine, so that a caller gets all pages from the same engine.
-pub(super) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
-    let CellsQuery { prefix, siblings, limit, after, after_write, timeout_ms } = query;
-    wait_until_visible(engine, after_write.as_ref(), timeout_ms).await?;
+pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells, Failure> {
+    let CellsQuery { pattern, conflicts, siblings, limit, cursor, token, timeout_ms } = query;
+    let pattern = parse_pattern(pattern.as_deref())?;
+    wait_until_visible(engine, token.as_ref(), timeout_ms).await?;
     let limit = limit.unwrap_or(CELLS_PAGE_MAX).clamp(1, CELLS_PAGE_MAX) as usize;
     let is_full = move |page: &Cells, bytes| page.cells.len() == limit || bytes >= CELLS_PAGE_BYTES_MAX;
-    let (mut page, mut bytes) = (Cells { cells: Vec::new(), next: after }, 0);
-    // A page of large maps or sets takes several queries, so that the driver can serve other requests in between.
+    let (mut page, mut bytes) = (Cells { cells: Vec::new(), next: cursor }, 0);
+    // A page of large maps or sets, or of few matching keys, takes several queries, so that the driver can serve other requests in between.
     loop {
-        let prefix = prefix.clone().unwrap_or_default();
+        let pattern = pattern.clone();
         let fill = move |node: &Node, reporter: &Reporter, _| {
-            let (after, mut values) = (page.next.take().unwrap_or_default(), 0);
-            for key in node.gossip().replica().keys_after(&prefix, &after) {
+            let (after, mut values, mut scanned) = (page.next.take().unwrap_or_default(), 0, None::<Key>);
+            for key in candidates(node, &pattern, conflicts, &after) {
                 if is_full(&page, bytes) || values >= QUERY_STEP_VALUES_MAX {
-                    page.next = page.cells.last().map(|cell| cell.key.clone());
+                    page.next = scanned.map(|key| key.to_string());
                     break;
+                }
+                scanned = Some(key.clone());
+                if !pattern.matches(key.as_str()) {
+                    values += 1;
+                    continue;
                 }
                 let Some(read) = node.gossip().replica().get(&key) else { continue };
                 let cell = to_cell(node, reporter, &key, &read, siblings);
@@ -123,18 +146,15 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     let engine = state.member_engine().await?;
     let pattern = parse_pattern(query.pattern.as_deref())?;
     let limit = query.limit.unwrap_or(KEYS_PAGE_MAX).clamp(1, KEYS_PAGE_MAX) as usize;
-    wait_until_visible(&engine, query.after_write.as_ref(), query.timeout_ms).await?;
-    let (mut keys, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
+    wait_until_visible(&engine, query.token.as_ref(), query.timeout_ms).await?;
+    let (mut keys, mut next) = (Vec::new(), Some(query.cursor.unwrap_or_default()));
     // A pattern may match few of many keys, so each query scans a bounded number.
     while let Some(after) = next.take().filter(|_| keys.len() <= limit) {
         let pattern = pattern.clone();
         let scan = move |node: &Node, _: &Reporter, _| {
             let replica = node.gossip().replica();
-            let scanned: Vec<Key> = if query.conflicts {
-                replica.conflicts_after(&after).take(QUERY_STEP_VALUES_MAX).collect()
-            } else {
-                replica.keys_after(pattern.prefix(), &after).take(QUERY_STEP_VALUES_MAX).collect()
-            };
+            let scanned: Vec<Key> =
+                candidates(node, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
             let matching = scanned.iter().filter(|key| pattern.matches(key.as_str()));
             keys.extend(
                 matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
@@ -149,15 +169,24 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
     Ok(Keys { keys, next })
 }
 
+/// The keys after `after` that may match `pattern`; with `conflicts`, only those with concurrent values or types.
+fn candidates<'a>(
+    node: &'a Node,
+    pattern: &'a Pattern,
+    conflicts: bool,
+    after: &'a str,
+) -> Box<dyn Iterator<Item = Key> + 'a> {
+    let replica = node.gossip().replica();
+    if conflicts {
+        Box::new(replica.conflicts_after(after))
+    } else {
+        Box::new(replica.keys_after(pattern.prefix(), after))
+    }
+}
+
 fn kind_of(kinds: &[chinwag_crdt::Kind]) -> CellKind {
     match kinds {
         [kind] => cell_kind(*kind),
         _ => CellKind::Conflict,
     }
-}
-
-/// Subscribes to the changes that this node applies from now on.
-pub(crate) async fn changes(state: &State) -> Result<Subscription, Failure> {
-    state.member_engine().await?;
-    Ok(state.bus().changes())
 }

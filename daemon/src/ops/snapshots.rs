@@ -160,7 +160,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
     let file = chinwag_os::fs::open_private(temp).map_err(failed)?;
     file.set_len(0).map_err(failed)?;
     let mut lines = BufWriter::new(file);
-    let (mut encoder, mut keys, mut bytes, mut after) = (Encoder::default(), 0, 0, None);
+    let (mut encoder, mut keys, mut bytes, mut cursor) = (Encoder::default(), 0, 0, None);
     loop {
         let free = free_bytes(dir).unwrap_or(u64::MAX);
         if free < SNAPSHOT_FREE_BYTES_MIN {
@@ -169,7 +169,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
                 chinwag_api::human::size(free)
             )));
         }
-        let page = read::cells(state, CellsQuery { after, ..CellsQuery::default() }).await?;
+        let page = read::cells(state, CellsQuery { cursor, ..CellsQuery::default() }).await?;
         let mut text = encoder.push(&page.cells);
         if page.next.is_none() {
             text += &std::mem::take(&mut encoder).finish();
@@ -183,8 +183,8 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
                 SNAPSHOTS_BYTES_MAX >> 20
             )));
         }
-        after = page.next;
-        if after.is_none() {
+        cursor = page.next;
+        if cursor.is_none() {
             break;
         }
         sleep(PAGE_DELAY).await;

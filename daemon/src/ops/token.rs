@@ -57,7 +57,7 @@ fn dots_of(&(replica, first, last): &DotRange) -> impl Iterator<Item = Dot> + us
 }
 
 /// Waits until this node has applied the writes in `token`.
-pub(super) async fn wait_until_visible(
+pub(crate) async fn wait_until_visible(
     engine: &Engine,
     token: Option<&Token>,
     timeout_ms: Option<u64>,

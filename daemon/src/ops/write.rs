@@ -5,13 +5,12 @@ mod failure;
 
 pub(crate) use batch::Batch;
 
-use super::key::{most_similar, suggestion_candidates};
 use super::members::summarize;
 use super::token;
 use crate::engine::{Engine, State};
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
+use chinwag_base::NodeId;
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
-use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{LeaseDuration, Op};
 use chinwag_gossip::{self as gossip, Wait, Written};
 use chinwag_node::Reply;
@@ -19,7 +18,10 @@ use chinwag_os::clock;
 use failure::write_failure;
 use std::time::Duration;
 
-/// Runs [`commit`] for a client of the API.
+/// Writes `batch` atomically and durably, then waits until the members in its `wait` have it too.
+///
+/// # Errors
+/// If the write is refused; nothing is written then. A wait that times out is not an error: see [`WriteReply::met`].
 pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
     let Batch { ops, wait, timeout, requested } = batch;
     let written = commit(state, ops, wait, timeout).await.map_err(|mut failure| {
@@ -37,11 +39,7 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
     })
 }
 
-/// Writes `ops` atomically and durably, then waits until the members in `wait` have them too.
-///
-/// # Errors
-/// If the write is refused; nothing is written then. A wait that times out is not an error: see [`Written::met`].
-pub(crate) async fn commit(
+async fn commit(
     state: &State,
     ops: Vec<Op>,
     wait: Wait,
@@ -52,20 +50,12 @@ pub(crate) async fn commit(
     if let Wait::Count(members) = wait {
         check_enough_members(&engine, members).await?;
     }
-    let keys: Vec<Key> = ops.iter().map(|op| op.key().clone()).collect();
     let wait_until = timeout.map(|timeout| clock::now() + timeout);
     let input = move |request| gossip::Input::Write { request, ops, wait, wait_until };
     let Reply::Gossip(gossip::Reply::Written(result)) = engine.call(input).await? else {
         unreachable!("`Write` is answered by `Written`")
     };
-    match result.map_err(write_failure) {
-        Ok(written) => Ok(written),
-        Err(failure) if matches!(failure.kind, Kind::NoSuchKey | Kind::NoSuchElement) => {
-            let key = &keys[failure.op.unwrap_or_default()];
-            Err(suggest_key(&engine, failure, key).await?)
-        }
-        Err(failure) => Err(failure),
-    }
+    result.map_err(write_failure)
 }
 
 fn check_limits(ops: &[Op]) -> Result<(), Failure> {
@@ -105,21 +95,6 @@ async fn check_enough_members(engine: &Engine, wanted: usize) -> Result<(), Fail
     Err(Failure::new(Kind::BadRequest, format!("cannot wait for {wanted} members: the overlay has {have}"))
         .because("nothing was written")
         .hint("--wait all, or --wait majority"))
-}
-
-/// Replaces `failure` by `no_such_key` if `key` doesn't exist. The hint suggests reading a similar key, never changing it.
-async fn suggest_key(engine: &Engine, failure: Failure, key: &Key) -> Result<Failure, Failure> {
-    let wanted = key.clone();
-    let candidates = engine.query(move |node, _, _| {
-        node.gossip().replica().get(&wanted).is_none().then(|| suggestion_candidates(node))
-    });
-    let Some(candidates) = candidates.await? else { return Ok(failure) };
-    let mut no_such_key = Failure::new(Kind::NoSuchKey, format!("no such key: {key}"));
-    no_such_key.op = failure.op;
-    Ok(match most_similar(key.root_str(), &candidates) {
-        Some(similar) => no_such_key.hint(format!("chinwag get {similar}")),
-        None => no_such_key,
-    })
 }
 
 /// Returns the members' names and states, sorted by name. The write is already durable, so an error yields an empty list.

@@ -200,7 +200,7 @@ async fn read_with_a_token_waits_until_the_cut_heals() {
     let token = daemons[0].write(vec![set("k", "from beyond")]).await.unwrap().token;
     let read = async |timeout_ms| {
         let query =
-            CellQuery { after: Some(token.clone()), timeout_ms: Some(timeout_ms), ..CellQuery::default() };
+            CellQuery { token: Some(token.clone()), timeout_ms: Some(timeout_ms), ..CellQuery::default() };
         daemons[3].client.cell("k", &query).await
     };
     let late = read(200).await.unwrap_err();

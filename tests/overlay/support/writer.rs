@@ -151,6 +151,8 @@ impl Writer {
         let started = Instant::now();
         let refused = loop {
             match self.client.write(&request).await {
+                // The key or element to remove was absent, so nothing is written.
+                Ok(reply) if !reply.changed() => break Answer::Refused,
                 Ok(reply) => return (Answer::Acknowledged, reply.holders as usize),
                 // The daemon has ended and won't return.
                 Err(Failure { kind: Kind::Unreachable, .. }) if self.stop.load(Ordering::Relaxed) => {
@@ -162,7 +164,6 @@ impl Writer {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
                 Err(Failure { kind: Kind::Gone | Kind::Timeout, .. }) => break Answer::None,
-                Err(Failure { kind: Kind::NoSuchKey | Kind::NoSuchElement, .. }) => break Answer::Refused,
                 Err(other) => panic!("{} may not write: {other}", self.name),
             }
         };
@@ -189,7 +190,7 @@ pub(crate) async fn state_filtered(
             state.insert(row.key, content);
         }
         match page.next {
-            Some(next) => query.after = Some(next),
+            Some(next) => query.cursor = Some(next),
             None => return state,
         }
     }

@@ -1,16 +1,16 @@
 //! chinwag: an overlay of daemons in this process, and operations on it.
 //!
-//! These are complete daemons, each with its own store, log and failure detector, started with `Daemon::start`. They
+//! These are complete daemons, each with its own store, log and failure detector, as the library starts them. They
 //! use TCP only, because stock Kademlia is measured over TCP.
 
 use crate::hung::Member;
 use crate::scratch::{self, Store};
 use anyhow::{Context as _, Result, ensure};
-use chinwag_api::{Bytes, DhtCellQuery, DhtOp, DhtWrite};
 use chinwag_base::address::Transport;
-use chinwag_base::{Address, Invite, Name, Value};
+use chinwag_base::{Address, Invite, Name};
 use chinwag_daemon::config::{InviteSource, Listen};
-use chinwag_daemon::{Config, Daemon, Handle};
+use chinwag_daemon::library::{MemberState, Node};
+use chinwag_daemon::{Config, bench};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -25,37 +25,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of daemons that join at the same time; more would only wait for each other on few cores.
 const CONCURRENT_JOINS_MAX: usize = 8;
 /// Timeout of one put or get.
-const REQUEST_TIMEOUT_MS: Option<u64> = Some(10_000);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Puts a record, and waits until a majority of its owners have stored it.
 ///
 /// # Errors
 /// The daemon's error.
-pub async fn put(daemon: &Handle, key: &str, value: &[u8]) -> Result<(), String> {
-    let op = DhtOp::Set { value: Bytes::from(&Value::new(value).map_err(|error| error.to_string())?) };
-    let request = DhtWrite {
-        key: key.to_owned(),
-        op,
-        ttl_ms: None,
-        wait: None,
-        timeout_ms: REQUEST_TIMEOUT_MS,
-        trace: false,
-    };
-    daemon.dht_write(request).await.map(drop).map_err(|error| error.to_string())
+pub async fn put(daemon: &Node, key: &str, value: &[u8]) -> Result<(), String> {
+    daemon.dht().timeout(REQUEST_TIMEOUT).set(key, value).await.map_err(|error| error.to_string())
 }
 
 /// Gets a record, with answers from a majority of its owners.
 ///
 /// # Errors
 /// The daemon's error, or that the record doesn't exist.
-pub async fn get(daemon: &Handle, key: &str) -> Result<(), String> {
-    let query = DhtCellQuery { timeout_ms: REQUEST_TIMEOUT_MS, ..DhtCellQuery::default() };
-    daemon.dht_get(key, query).await.map(drop).map_err(|error| error.to_string())
+pub async fn get(daemon: &Node, key: &str) -> Result<(), String> {
+    let found = daemon.dht().timeout(REQUEST_TIMEOUT).get(key).await.map_err(|error| error.to_string())?;
+    found.map(drop).ok_or_else(|| "not found".to_owned())
 }
 
 /// An overlay of daemons.
 pub struct Overlay {
-    daemons: Vec<Arc<Handle>>,
+    daemons: Vec<Arc<Node>>,
     hung: Vec<Member>,
     /// Must be dropped last.
     _dir: TempDir,
@@ -77,11 +68,11 @@ impl Overlay {
         let dir = scratch::directory(store, dir)?;
         let data = |number: usize| dir.path().join(daemon_name(number));
         chinwag_daemon::init_overlay(&data(0), "bench".parse()?, true)?;
-        let first = Daemon::start(config(ip, &data(0), &daemon_name(0))?).await?;
+        let first = bench::start(config(ip, &data(0), &daemon_name(0))?).await?;
         let mut daemons = vec![Arc::new(first)];
         let mut stopped = Vec::new();
         if nodes > 1 {
-            let invite = daemons[0].invite(u32::try_from(nodes - 1)?, Duration::from_secs(600)).await?;
+            let invite: Invite = daemons[0].invite().uses(u32::try_from(nodes - 1)?).await?.parse()?;
             let joining = (1..nodes - hung).map(|number| {
                 let (data, name, invite) = (data(number), daemon_name(number), invite.clone());
                 async move { join(ip, &data, &name, invite).await }
@@ -104,14 +95,14 @@ impl Overlay {
         let begun = Instant::now();
         for daemon in &self.daemons {
             loop {
-                let seen = daemon.members().await?;
-                if seen.alive == nodes {
+                let seen = alive_members(daemon).await?;
+                if seen == nodes {
                     break;
                 }
                 let name = daemon.name();
                 ensure!(
                     begun.elapsed() < CONVERGENCE_TIMEOUT,
-                    "{name} sees {seen:?} of {nodes} after {CONVERGENCE_TIMEOUT:?}"
+                    "{name} sees {seen} of {nodes} after {CONVERGENCE_TIMEOUT:?}"
                 );
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -120,7 +111,7 @@ impl Overlay {
     }
 
     /// The daemons of this process.
-    pub fn daemons(&self) -> &[Arc<Handle>] {
+    pub fn daemons(&self) -> &[Arc<Node>] {
         &self.daemons
     }
 
@@ -136,18 +127,26 @@ impl Overlay {
     pub async fn end(self) {
         let Overlay { daemons, hung, _dir } = self;
         drop(hung);
-        let stopping = daemons.into_iter().filter_map(Arc::into_inner).map(Handle::stop);
+        let stopping = daemons.into_iter().filter_map(Arc::into_inner).map(Node::stop);
         futures::future::join_all(stopping).await;
     }
+}
+
+/// The number of members that `daemon` sees alive, including itself.
+///
+/// # Errors
+/// The daemon's error.
+pub async fn alive_members(daemon: &Node) -> Result<u64> {
+    Ok(daemon.members().await?.iter().filter(|member| member.state == MemberState::Alive).count() as u64)
 }
 
 /// Starts a daemon that joins with an invite.
 ///
 /// # Errors
 /// If the daemon can't start or join.
-pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: Invite) -> Result<Handle> {
+pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: Invite) -> Result<Node> {
     let config = Config { join: Some(InviteSource::Invite(invite)), ..config(ip, data, name)? };
-    Ok(Daemon::start(config).await?)
+    Ok(bench::start(config).await?)
 }
 
 /// The configuration of a daemon that listens on TCP at `ip`.

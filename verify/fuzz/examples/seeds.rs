@@ -631,7 +631,7 @@ mod daemon {
             "config",
             "query",
             3,
-            b"pattern=gr*&limit=5&after=a%2Fb&siblings&trace=true&quorum=2&timeout_ms=9",
+            b"pattern=gr*&limit=5&cursor=a%2Fb&siblings&trace=true&quorum=2&timeout_ms=9",
         );
     }
 }

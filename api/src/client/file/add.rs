@@ -1,12 +1,10 @@
 //! Adds a file to the DHT.
 
 use super::manifest::{CHILDREN_MAX, Child, HEIGHT_MAX, Manifest};
-use super::{CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, task_panic_failure};
-use crate::client::Client;
+use super::{Blobs, CHUNK_BYTES, CHUNKS_IN_FLIGHT_MAX, task_panic_failure};
 use crate::dht::{DhtAdded, DhtBlobQuery};
 use crate::failure::{Failure, Kind};
 use chinwag_base::BlobHash;
-use hyper::body::Bytes;
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::JoinSet;
@@ -19,12 +17,12 @@ use tokio::task::JoinSet;
 /// # Errors
 /// If the file can't be read, or a blob is refused. Stored chunks stay until they expire; a second attempt reuses them.
 pub async fn add(
-    client: &Client,
+    blobs: &impl Blobs,
     reader: &mut (impl AsyncRead + Unpin),
     query: &DhtBlobQuery,
     progress: impl FnMut(u64),
 ) -> Result<DhtAdded, Failure> {
-    let mut upload = Upload::new(client, *query, progress);
+    let mut upload = Upload::new(blobs, *query, progress);
     loop {
         let chunk = next_chunk(reader).await?;
         // A short chunk is the last one: reading on would find more in a file that is growing.
@@ -53,8 +51,8 @@ async fn next_chunk(reader: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, Fa
 }
 
 /// An upload in progress.
-pub(super) struct Upload<'a, P> {
-    client: &'a Client,
+pub(super) struct Upload<'a, B, P> {
+    blobs: &'a B,
     query: DhtBlobQuery,
     /// The running blob uploads. Each returns its number of file bytes, and the blob's expiry.
     puts: JoinSet<Result<(u64, Option<u64>), Failure>>,
@@ -68,10 +66,10 @@ pub(super) struct Upload<'a, P> {
     started: Instant,
 }
 
-impl<'a, P: FnMut(u64)> Upload<'a, P> {
-    pub(super) fn new(client: &'a Client, query: DhtBlobQuery, progress: P) -> Self {
+impl<'a, B: Blobs, P: FnMut(u64)> Upload<'a, B, P> {
+    pub(super) fn new(blobs: &'a B, query: DhtBlobQuery, progress: P) -> Self {
         Upload {
-            client,
+            blobs,
             query,
             puts: JoinSet::new(),
             levels: vec![Vec::new()],
@@ -90,9 +88,9 @@ impl<'a, P: FnMut(u64)> Upload<'a, P> {
         while self.puts.len() >= CHUNKS_IN_FLIGHT_MAX {
             self.finish_one_put().await?;
         }
-        let (client, query, blob) = (self.client.clone(), self.query, Bytes::from(blob));
+        let (blobs, query) = (self.blobs.clone(), self.query);
         self.puts.spawn(async move {
-            let put = super::with_retries(|| client.dht_put_blob(blob.clone(), &query), false).await?;
+            let put = super::with_retries(|| blobs.put_blob(&blob, query), false).await?;
             if put.hash != hash {
                 return Err(Failure::new(
                     Kind::Incompatible,

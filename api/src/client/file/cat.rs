@@ -1,8 +1,7 @@
 //! Reads a file from the DHT.
 
 use super::manifest::{Child, Manifest};
-use super::{CHUNKS_IN_FLIGHT_MAX, task_panic_failure};
-use crate::client::Client;
+use super::{Blobs, CHUNKS_IN_FLIGHT_MAX, task_panic_failure};
 use crate::dht::DhtFetched;
 use crate::failure::{Failure, Kind};
 use chinwag_base::BlobHash;
@@ -20,7 +19,7 @@ use tokio::task::JoinHandle;
 /// `no_such_key` if the root blob or another blob of the file is not found, or `inconclusive` if an offline member may store that
 /// blob; errors of the daemon and of `writer`.
 pub async fn cat(
-    client: &Client,
+    blobs: &impl Blobs,
     hash: BlobHash,
     writer: &mut (impl AsyncWrite + Unpin),
     as_blob: bool,
@@ -29,7 +28,7 @@ pub async fn cat(
 ) -> Result<DhtFetched, Failure> {
     let started = Instant::now();
     let mut got = DhtFetched { hash, bytes: 0, chunks: 0, is_file: true, took_ms: 0.0 };
-    let blob = super::with_retries(|| client.dht_blob(hash, timeout_ms), false).await?;
+    let blob = super::with_retries(|| blobs.blob(hash, timeout_ms), false).await?;
     let root = if as_blob { None } else { Manifest::from_blob(&blob).ok() };
     let Some(root) = root else {
         writer.write_all(&blob).await.map_err(|e| output_failure(&e))?;
@@ -39,14 +38,14 @@ pub async fn cat(
     };
     drop(blob);
     let total = root.len();
-    let mut chunks = ChunkIter::new(client, timeout_ms, root);
+    let mut chunks = ChunkIter::new(blobs, timeout_ms, root);
     let mut fetches: VecDeque<ChunkFetch> = VecDeque::new();
     let mut more = true;
     progress(0, total);
     loop {
         while more && fetches.len() < CHUNKS_IN_FLIGHT_MAX {
             match chunks.next_chunk().await? {
-                Some(chunk) => fetches.push_back(ChunkFetch::begin(client.clone(), chunk, timeout_ms)),
+                Some(chunk) => fetches.push_back(ChunkFetch::begin(blobs.clone(), chunk, timeout_ms)),
                 None => more = false,
             }
         }
@@ -64,15 +63,15 @@ pub async fn cat(
 }
 
 /// A depth-first iterator over a file's chunks. `path` has the remaining children at each height.
-pub(super) struct ChunkIter<'a> {
-    client: &'a Client,
+pub(super) struct ChunkIter<'a, B> {
+    blobs: &'a B,
     timeout_ms: Option<u64>,
     path: Vec<(u8, std::vec::IntoIter<Child>)>,
 }
 
-impl<'a> ChunkIter<'a> {
-    pub(super) fn new(client: &'a Client, timeout_ms: Option<u64>, root: Manifest) -> Self {
-        ChunkIter { client, timeout_ms, path: vec![(root.height(), root.into_children().into_iter())] }
+impl<'a, B: Blobs> ChunkIter<'a, B> {
+    pub(super) fn new(blobs: &'a B, timeout_ms: Option<u64>, root: Manifest) -> Self {
+        ChunkIter { blobs, timeout_ms, path: vec![(root.height(), root.into_children().into_iter())] }
     }
 
     pub(super) async fn next_chunk(&mut self) -> Result<Option<Child>, Failure> {
@@ -94,7 +93,7 @@ impl<'a> ChunkIter<'a> {
 
     async fn manifest(&self, child: Child, height: u8) -> Result<Manifest, Failure> {
         let Child { hash, len } = child;
-        let blob = super::with_retries(|| self.client.dht_blob(hash, self.timeout_ms), true).await?;
+        let blob = super::with_retries(|| self.blobs.blob(hash, self.timeout_ms), true).await?;
         let foreign = |why: String| {
             Failure::new(Kind::Incompatible, "this hash does not name a whole file").because(why)
         };
@@ -110,10 +109,10 @@ impl<'a> ChunkIter<'a> {
 struct ChunkFetch(JoinHandle<Result<Vec<u8>, Failure>>);
 
 impl ChunkFetch {
-    fn begin(client: Client, chunk: Child, timeout_ms: Option<u64>) -> Self {
+    fn begin(blobs: impl Blobs, chunk: Child, timeout_ms: Option<u64>) -> Self {
         let Child { hash, len } = chunk;
         ChunkFetch(tokio::spawn(async move {
-            let bytes = super::with_retries(|| client.dht_blob(hash, timeout_ms), true).await?;
+            let bytes = super::with_retries(|| blobs.blob(hash, timeout_ms), true).await?;
             if bytes.len() as u64 != len {
                 return Err(Failure::new(Kind::Incompatible, "this hash does not name a whole file")
                     .because(format!(

@@ -20,7 +20,10 @@ mod tests;
 pub use add::add;
 pub use cat::cat;
 
+use super::Client;
+use crate::dht::{DhtBlob, DhtBlobQuery};
 use crate::failure::{Failure, Kind};
+use chinwag_base::BlobHash;
 use chinwag_base::limits::RECORD_BYTES_MAX;
 use std::time::Duration;
 
@@ -33,6 +36,33 @@ pub const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 const ATTEMPTS_MAX: u32 = 6;
 /// The delay after the first failed attempt. The delay doubles with each attempt, for three seconds in total.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Access to the blobs of the DHT: through a daemon's socket, or through a node in this process.
+pub trait Blobs: Clone + Send + Sync + 'static {
+    /// Stores a blob on a quorum of its owners.
+    fn put_blob(
+        &self,
+        bytes: &[u8],
+        query: DhtBlobQuery,
+    ) -> impl Future<Output = Result<DhtBlob, Failure>> + Send;
+
+    /// Fetches a blob, whose bytes match `hash`.
+    fn blob(
+        &self,
+        hash: BlobHash,
+        timeout_ms: Option<u64>,
+    ) -> impl Future<Output = Result<Vec<u8>, Failure>> + Send;
+}
+
+impl Blobs for Client {
+    async fn put_blob(&self, bytes: &[u8], query: DhtBlobQuery) -> Result<DhtBlob, Failure> {
+        self.dht_put_blob(bytes.to_vec(), &query).await
+    }
+
+    async fn blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<u8>, Failure> {
+        self.dht_blob(hash, timeout_ms).await
+    }
+}
 
 /// Retries a request for one blob after transient errors. With `retry_missing`, a blob that isn't found is retried too.
 async fn with_retries<T, F>(request: impl Fn() -> F, retry_missing: bool) -> Result<T, Failure>

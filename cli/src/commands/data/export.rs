@@ -1,5 +1,5 @@
 use crate::commands::after::AfterArgs;
-use crate::complete;
+use crate::commands::pattern::PatternArg;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
@@ -15,9 +15,8 @@ use chinwag_api::{Cell, Cells, CellsQuery, Client, Exit};
   chinwag data export > backup.jsonl
   chinwag data export 'app/*' | gzip > app.jsonl.gz")]
 pub(crate) struct ExportArgs {
-    /// Only keys that begin with this [default: all]
-    #[arg(add = complete::keys())]
-    prefix: Option<String>,
+    #[command(flatten)]
+    pattern: PatternArg,
     #[command(flatten)]
     after: AfterArgs,
 }
@@ -25,11 +24,9 @@ pub(crate) struct ExportArgs {
 impl ExportArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let (after_write, timeout_ms) = self.after.query();
-        // Accept a trailing `*`, which users know from the patterns of `keys` and `watch`.
-        let prefix = self.prefix.map(|prefix| prefix.trim_end_matches('*').to_owned());
-        let is_chosen = prefix.as_deref().is_some_and(|prefix| !prefix.is_empty());
-        let query = CellsQuery { prefix, after_write, timeout_ms, ..CellsQuery::default() };
+        let (token, timeout_ms) = self.after.query();
+        let is_chosen = self.pattern.pattern.as_deref().is_some_and(|pattern| pattern != "*");
+        let query = CellsQuery { pattern: self.pattern.pattern, token, timeout_ms, ..CellsQuery::default() };
         let (mut encoder, mut count) = (Encoder::default(), 0);
         pages(&client, query, |cells| {
             count += cells.len() as u64;
@@ -51,9 +48,9 @@ pub(crate) async fn pages(
 ) -> Result<(), Abort> {
     loop {
         let Cells { cells, next } = client.cells(&query).await?;
-        query.after = next.filter(|_| !cells.is_empty());
+        query.cursor = next.filter(|_| !cells.is_empty());
         take(cells)?;
-        if query.after.is_none() {
+        if query.cursor.is_none() {
             return Ok(());
         }
     }

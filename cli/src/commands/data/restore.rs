@@ -1,5 +1,6 @@
 use super::backup::{self, BatchSize, Completeness, Omitted, Plan, Reason};
 use super::snapshots::list_snapshots;
+use crate::commands::pattern::RULE;
 use crate::commands::write::WaitArgs;
 use crate::complete;
 use crate::context::Context;
@@ -42,9 +43,9 @@ const KEYS_IN_FLIGHT_MAX: usize = 64;
 pub(crate) struct RestoreArgs {
     /// `latest`, `yesterday`, or the start of a name from `chinwag data snapshots`, such as 2026-12-23
     snapshot: String,
-    /// The keys to restore, in quotes: * is any text, ? any character
-    #[arg(add = complete::keys())]
-    pattern: Pattern,
+    #[arg(required = true, value_name = "PATTERN", add = complete::keys())]
+    #[arg(help = format!("The keys to restore, such as cfg/mail or 'cfg/*'. {RULE}"))]
+    patterns: Vec<Pattern>,
     /// Show what would be restored, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -77,7 +78,7 @@ impl RestoreArgs {
         let data = client.status().await?.data;
         let snapshots = list_snapshots(&data)?;
         let snapshot = find_snapshot(&snapshots, &self.snapshot, &Zoned::now())?;
-        let is_wanted = |cell: &Cell| self.pattern.matches(&cell.key);
+        let is_wanted = |cell: &Cell| self.patterns.iter().any(|pattern| pattern.matches(&cell.key));
         let backup::Export { cells, .. } =
             backup::read(Some(&snapshot.path), Completeness::Whole, is_wanted, &mut context.out).map_err(
                 |failure| {
@@ -86,10 +87,12 @@ impl RestoreArgs {
                 },
             )?;
         if cells.is_empty() {
-            let message = format!("no key in the snapshot {} matches {}", snapshot.name, self.pattern);
+            let patterns: Vec<&str> = self.patterns.iter().map(Pattern::as_str).collect();
+            let message =
+                format!("no key in the snapshot {} matches {}", snapshot.name, patterns.join(" or "));
             return Err(Failure::new(Kind::NoSuchKey, message).hint("chinwag data snapshots").into());
         }
-        let mut present = CurrentCells::new(client.clone(), &self.pattern);
+        let mut present = CurrentCells::new(client.clone(), &self.patterns);
         let done = Restored { snapshot: snapshot.name.clone(), ..Restored::default() };
         let mut restore =
             Restore { client, wait: self.wait, data, waiting: Vec::new(), size: BatchSize::default(), done };
@@ -198,11 +201,8 @@ impl Restore {
             match self.client.write(&self.wait.request(batch)).await {
                 Ok(reply) => self.wait.check_met(&reply)?,
                 Err(failure) => {
-                    use Kind::{ConditionFailed, Conflict, NoSuchElement, NoSuchKey, WrongKind};
-                    let is_changed = matches!(
-                        failure.kind,
-                        ConditionFailed | WrongKind | NoSuchKey | NoSuchElement | Conflict
-                    );
+                    let is_changed =
+                        matches!(failure.kind, Kind::ConditionFailed | Kind::WrongKind | Kind::Conflict);
                     return if is_changed { Ok(false) } else { Err(failure) };
                 }
             }
@@ -272,19 +272,23 @@ fn find_snapshot<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Re
     })
 }
 
-/// A paged cursor over the daemon's current cells that match a pattern, in the same key order as a snapshot.
+/// A paged cursor over the daemon's current cells, in the same key order as a snapshot.
 struct CurrentCells {
     client: Client,
-    pattern: Pattern,
     /// The query for the next page; `None` after the last page.
     query: Option<CellsQuery>,
     page: VecDeque<Cell>,
 }
 
 impl CurrentCells {
-    fn new(client: Client, pattern: &Pattern) -> Self {
-        let query = CellsQuery { prefix: Some(pattern.prefix().to_owned()), ..CellsQuery::default() };
-        CurrentCells { client, pattern: pattern.clone(), query: Some(query), page: VecDeque::new() }
+    /// Covers at least the keys that match `patterns`.
+    fn new(client: Client, patterns: &[Pattern]) -> Self {
+        let pattern = if let [only] = patterns { Some(only.to_string()) } else { None };
+        CurrentCells {
+            client,
+            query: Some(CellsQuery { pattern, ..CellsQuery::default() }),
+            page: VecDeque::new(),
+        }
     }
 
     async fn peek(&mut self) -> Result<Option<&Cell>, Failure> {
@@ -292,10 +296,10 @@ impl CurrentCells {
             let Some(mut query) = self.query.take() else { return Ok(None) };
             let Cells { cells, next } = self.client.cells(&query).await?;
             if next.is_some() && !cells.is_empty() {
-                query.after = next;
+                query.cursor = next;
                 self.query = Some(query);
             }
-            self.page = cells.into_iter().filter(|cell| self.pattern.matches(&cell.key)).collect();
+            self.page = cells.into();
         }
         Ok(self.page.front())
     }

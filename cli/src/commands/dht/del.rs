@@ -1,4 +1,4 @@
-use super::common::{WaitArgs, print_written, with_find_hint};
+use super::common::{WaitArgs, print_written};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::value::quoted_value;
@@ -29,7 +29,15 @@ impl DelArgs {
         };
         let timeout_ms = self.wait.timeout_ms();
         let request = DhtWrite { wait: self.wait.wait(), timeout_ms, ..DhtWrite::new(self.key.clone(), op) };
-        let reply = context.client()?.dht_write(&request).await.map_err(|e| with_find_hint(e, &self.key))?;
+        let reply = context.client()?.dht_write(&request).await?;
+        if !reply.changed && !context.out.is_json() {
+            let absent = match &request.op {
+                DhtOp::Rm { value } => format!("{key} has no element {}", quoted_value(value)),
+                _ => format!("{key} does not exist"),
+            };
+            context.out.line(&format!("{absent} · nothing changed"))?;
+            return Ok(Exit::Yes);
+        }
         print_written(context, &what, &reply)
     }
 }

@@ -1,3 +1,4 @@
+use crate::commands::pattern::RULE;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
@@ -13,8 +14,8 @@ use chinwag_base::key::printable;
 #[command(after_help = "Examples:
   chinwag dht ls")]
 pub(super) struct LsArgs {
-    /// Only records whose key or hash begins with this
-    prefix: Option<String>,
+    #[arg(help = format!("Only records whose key or hash matches, such as 'app/*' [default: all]. {RULE}"))]
+    pattern: Option<String>,
     /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -32,7 +33,7 @@ const COLUMNS: [(&str, Align); 6] = [
 impl LsArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
-        let mut query = DhtRecordsQuery { prefix: self.prefix, limit: None, after: None };
+        let mut query = DhtRecordsQuery { pattern: self.pattern, limit: None, cursor: None };
         let mut all = DhtRecords { records: Vec::new(), next: None, unasked: Vec::new() };
         loop {
             let left = (self.limit as usize).saturating_sub(all.records.len());
@@ -40,12 +41,12 @@ impl LsArgs {
             let page = client.dht_records(&query).await?;
             all.records.extend(page.records.into_iter().take(left));
             // A daemon that returns the same `next` cursor again would make this loop endless.
-            let is_stuck = page.next == query.after;
+            let is_stuck = page.next == query.cursor;
             (all.next, all.unasked) = (page.next, page.unasked);
             if all.next.is_none() || is_stuck || all.records.len() >= self.limit as usize {
                 break;
             }
-            query.after = all.next.clone();
+            query.cursor = all.next.clone();
         }
         all.records.sort_by(|a, b| (&a.key, a.hash).cmp(&(&b.key, b.hash)));
         let exit =

@@ -102,7 +102,7 @@ export class History {
 
   /** The query for what came since, or for everything. */
   static query(history) {
-    return history ? `?after=${history.seconds.end}&rows=${history.rev}` : "";
+    return history ? `?since_unix_s=${history.seconds.end}&rows=${history.rev}` : "";
   }
 
   /** The history after another reply. `me` is the id of the observer. */

@@ -44,9 +44,12 @@ function shell(key) {
 function cellsPath(page) {
   // A part of a key is searched for in the page, as far as it has all keys; the daemon searches for the beginning.
   const prefix = page.isPartial ? page.filter : "";
-  return `/v1/cells?siblings&prefix=${encodeURIComponent(prefix)}`;
+  return `/v1/cells?siblings&pattern=${literal(prefix)}*`;
 }
-const cellPath = (key) => `/v1/cells?siblings&limit=1&prefix=${encodeURIComponent(key)}`;
+const cellPath = (key) => `/v1/cells?siblings&limit=1&pattern=${literal(key)}`;
+
+/** Text for a pattern in a query, with its wildcards escaped. */
+const literal = (text) => encodeURIComponent(text.replace(/[*?]/g, "\\$&"));
 
 /** The chosen key, or the one that needs attention, or the first. On a small screen the list has the page to itself. */
 function choose(page, cells) {

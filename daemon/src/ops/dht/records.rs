@@ -3,8 +3,9 @@
 use super::request::{record_name, unasked_names};
 use crate::engine::State;
 use crate::events::Reporter;
+use crate::ops::key::parse_pattern;
 use chinwag_api::dht::DHT_PAGE_MAX;
-use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind};
+use chinwag_api::{BlobHash, DhtKind, DhtRecords, DhtRecordsQuery, DhtRow, Failure, Kind, Pattern};
 use chinwag_base::WallTime;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_crdt::KeyContent;
@@ -15,13 +16,13 @@ use chinwag_node::Node;
 pub(crate) async fn records(state: &State, query: DhtRecordsQuery) -> Result<DhtRecords, Failure> {
     let engine = state.member_engine().await?;
     let limit = query.limit.unwrap_or(DHT_PAGE_MAX).clamp(1, DHT_PAGE_MAX) as usize;
-    let after = query.after.as_deref().map(parse_id).transpose()?;
-    let prefix = query.prefix.unwrap_or_default();
-    Ok(engine.query(move |node, reporter, _| page(node, reporter, after, &prefix, limit)).await?)
+    let after = query.cursor.as_deref().map(parse_id).transpose()?;
+    let pattern = parse_pattern(query.pattern.as_deref())?;
+    Ok(engine.query(move |node, reporter, _| page(node, reporter, after, &pattern, limit)).await?)
 }
 
 /// Builds one page of records. It scans at most [`SCAN_RECORDS_MAX`] records, because it runs on the driver's task.
-fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit: usize) -> DhtRecords {
+fn page(node: &Node, reporter: &Reporter, after: Option<Id>, pattern: &Pattern, limit: usize) -> DhtRecords {
     let me = node.membership().me();
     let unasked = unasked_names(node, reporter, node.dht().unavailable_members());
     let mut page = DhtRecords { records: Vec::new(), next: None, unasked };
@@ -30,7 +31,7 @@ fn page(node: &Node, reporter: &Reporter, after: Option<Id>, prefix: &str, limit
             return page;
         }
         page.next = Some(id.to_string());
-        if record_name(&entry.key).starts_with(prefix) {
+        if pattern.matches(&record_name(&entry.key)) {
             let rank = node.dht().owners_of(&entry.key).iter().position(|owner| *owner == me);
             page.records.push(to_row(entry, rank, reporter));
         }
@@ -71,6 +72,6 @@ fn parse_id(text: &str) -> Result<Id, Failure> {
     // A record id has the same text form as a blob hash.
     let id: Result<BlobHash, _> = text.parse();
     id.map(|id| Id::from_bytes(*id.as_bytes())).map_err(|_| {
-        Failure::new(Kind::BadRequest, "`after` is not valid").hint("pass the `next` of the previous page")
+        Failure::new(Kind::BadRequest, "`cursor` is not valid").hint("pass the `next` of the previous page")
     })
 }

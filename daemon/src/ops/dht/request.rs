@@ -146,8 +146,7 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
         DhtError::Cell(CellError::WrongKind { .. }) => {
             Failure::new(Kind::WrongKind, message).hint(format!("chinwag dht get {}", record_name(key)))
         }
-        DhtError::Cell(CellError::NoSuchRecord) => no_such_record(key),
-        DhtError::Cell(CellError::NoSuchElement) => Failure::new(Kind::NoSuchElement, message),
+        DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement) => no_such_record(key),
         DhtError::Cell(CellError::ElementTooLong { .. } | CellError::Full) => {
             Failure::new(Kind::TooLarge, message)
         }

@@ -27,7 +27,7 @@ impl UnsentWrites {
         let me = engine.id();
         let (mut keys, mut after) = (Vec::new(), None);
         loop {
-            let page = cells_of(engine, CellsQuery { after, ..CellsQuery::default() }).await?;
+            let page = cells_of(engine, CellsQuery { cursor: after, ..CellsQuery::default() }).await?;
             after = page.next;
             let with_own_writes = move |node: &Node, _: &Reporter, _| {
                 let with_dots = |cell: Cell| {

@@ -95,13 +95,20 @@ fn plain_ops(key: Key, op: &WriteOp) -> Result<Vec<Op>, Failure> {
     };
     Ok(vec![match op {
         WriteOp::Set { value, .. } => Op::Set { key, value: value_of(value)? },
-        WriteOp::Del { kind, .. } => Op::Delete { key, kind: kind.map(kind_of).transpose()? },
+        WriteOp::Del { kind, .. } => if_present(Op::Delete { key, kind: kind.map(kind_of).transpose()? }),
         WriteOp::Incr { by, .. } => Op::Increment { key, by: *by },
         WriteOp::Add { elements, .. } => return each(elements, |key, element| Op::Add { key, element }),
-        WriteOp::Rm { elements, .. } => return each(elements, |key, element| Op::Remove { key, element }),
+        WriteOp::Rm { elements, .. } => {
+            return each(elements, |key, element| if_present(Op::Remove { key, element }));
+        }
         WriteOp::Enable { .. } => Op::Enable { key },
-        WriteOp::Disable { .. } => Op::Disable { key },
+        WriteOp::Disable { .. } => if_present(Op::Disable { key }),
     }])
+}
+
+/// Makes the removal of something absent succeed, so that a client can repeat a request whose reply it has missed.
+fn if_present(removal: Op) -> Op {
+    Op::IfPresent { op: Box::new(removal) }
 }
 
 fn condition_of(condition: &Condition) -> Result<chinwag_crdt::Condition, Failure> {
@@ -136,7 +143,7 @@ fn operation_result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
     };
     match op {
         WriteOp::Set { key, value } => OperationResult::Set { key, value },
-        WriteOp::Del { key, .. } => OperationResult::Del { key },
+        WriteOp::Del { key, .. } => OperationResult::Del { key, changed: outcomes != [Outcome::Absent] },
         WriteOp::Incr { key, by } => {
             let sum = if let Some(Outcome::Count(sum)) = outcomes.last() { *sum } else { 0 };
             OperationResult::Incr { key, by, count: Count(sum) }
@@ -144,6 +151,6 @@ fn operation_result(op: WriteOp, outcomes: &[Outcome]) -> OperationResult {
         WriteOp::Add { key, .. } => OperationResult::Add { key, added: changed(), size: size() },
         WriteOp::Rm { key, .. } => OperationResult::Rm { key, removed: changed(), size: size() },
         WriteOp::Enable { key } => OperationResult::Enable { key },
-        WriteOp::Disable { key } => OperationResult::Disable { key },
+        WriteOp::Disable { key } => OperationResult::Disable { key, changed: outcomes != [Outcome::Absent] },
     }
 }

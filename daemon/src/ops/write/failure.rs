@@ -15,18 +15,18 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
         error => (None, error),
     };
     let message = match &error {
-        // Use the same message as a read of a missing key.
-        WriteError::Op(OpError::NoSuchKey { key }) => format!("no such key: {key}"),
         WriteError::Op(OpError::Unmet { key, .. }) => format!("the condition on {key} is not met"),
         other => other.to_string(),
     };
     let kind = match &error {
         WriteError::Op(op) => match op {
-            OpError::WrongKind { .. } | OpError::KindNotLive { .. } => Kind::WrongKind,
+            OpError::WrongKind { .. } => Kind::WrongKind,
             OpError::Conflict { .. } => Kind::Conflict,
-            OpError::NoSuchKey { .. } => Kind::NoSuchKey,
             OpError::NotLeasable { .. } => Kind::BadRequest,
-            OpError::NoSuchElement { .. } => Kind::NoSuchElement,
+            // Every removal is an `Op::IfPresent`.
+            OpError::NoSuchKey { .. } | OpError::KindNotLive { .. } | OpError::NoSuchElement { .. } => {
+                Kind::Internal
+            }
             OpError::Overflow { .. } => Kind::Overflow,
             OpError::Unmet { .. } => Kind::ConditionFailed,
             _ => Kind::TooLarge,

@@ -12,7 +12,7 @@ use chinwag_bench::ours::Overlay;
 use chinwag_bench::ping::ping;
 use chinwag_bench::report::{self, note, number, us};
 use chinwag_bench::scratch::{self, Store};
-use chinwag_daemon::{Handle, Op, Wait};
+use chinwag_daemon::library::{Node, WatchItem};
 use clap::Parser;
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr};
@@ -134,7 +134,7 @@ fn time_durable_appends(args: &Args) -> Result<Summary> {
     Ok(latencies.summary())
 }
 
-async fn time_propagation(daemons: &[Arc<Handle>], args: &Args) -> Result<PropagationTimes> {
+async fn time_propagation(daemons: &[Arc<Node>], args: &Args) -> Result<PropagationTimes> {
     let (writer, others) = daemons.split_first().context("there are no daemons")?;
     let (tell, mut seen) = mpsc::channel(SIGHTINGS_QUEUED_MAX);
     for other in others {
@@ -150,9 +150,9 @@ async fn time_propagation(daemons: &[Arc<Handle>], args: &Args) -> Result<Propag
             break;
         }
         let key = format!("bench/{number}");
-        let op = Op::Set { key: key.parse()?, value: vec![b'v'; 128].try_into()? };
+        let write = writer.set(&key, vec![b'v'; 128]);
         let called = Instant::now();
-        writer.write(vec![op], Wait::Local, WRITE_TIMEOUT).await?;
+        write.await?;
         let acknowledged = Instant::now();
         times.acknowledged.record(acknowledged - called);
         let mut at = Vec::new();
@@ -178,14 +178,14 @@ async fn time_propagation(daemons: &[Arc<Handle>], args: &Args) -> Result<Propag
 /// A key and the time at which it became visible, or the reason why observation has ended.
 type Sighting = Result<(String, Instant), String>;
 
-async fn report_visible_keys(daemon: Arc<Handle>, tell: mpsc::Sender<Sighting>) {
-    let Ok(mut changes) = daemon.changes().await else { return };
+async fn report_visible_keys(daemon: Arc<Node>, tell: mpsc::Sender<Sighting>) {
+    let Ok(mut changes) = daemon.watch("*").await else { return };
     // The daemon ends when its last handle is dropped.
     drop(daemon);
-    while let Some(change) = changes.next().await {
+    while let Ok(change) = changes.next().await {
         let sighting = match change {
-            Ok(change) => Ok((change.subject().to_owned(), Instant::now())),
-            Err(chinwag_daemon::Missed(missed)) => Err(format!("{missed} changes were missed")),
+            WatchItem::Change(change) => Ok((change.key, Instant::now())),
+            _ => Err("changes were missed".to_owned()),
         };
         if tell.send(sighting).await.is_err() {
             return;

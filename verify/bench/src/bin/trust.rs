@@ -10,12 +10,14 @@ use chinwag_bench::latency::Latencies;
 use chinwag_bench::machine::Machine;
 use chinwag_bench::report::{self, number};
 use chinwag_bench::scratch::{self, Store};
-use chinwag_bench::state::workload::{self, Workload};
+use chinwag_bench::state::workload::Workload;
 use chinwag_bench::{cost, load, ours};
 use chinwag_crdt::Signer;
+use chinwag_daemon::Config;
+use chinwag_daemon::bench;
 use chinwag_daemon::config::InviteSource;
-use chinwag_daemon::transport::Network;
-use chinwag_daemon::{Config, Daemon, Handle, Wait};
+use chinwag_daemon::library::{Node, WatchItem};
+use chinwag_daemon::transport::{Network, SendError};
 use chinwag_gossip::Message;
 use chinwag_node::wire::{self, Frame};
 use clap::{Parser, ValueEnum};
@@ -93,27 +95,26 @@ async fn run() -> Result<ExitCode> {
 }
 
 /// Starts a daemon on two threads of its own, like `chinwagd`. They run until the program ends.
-async fn start_daemon(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Handle> {
+async fn start_daemon(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Node> {
     let config = ours::config(Ipv4Addr::LOCALHOST.into(), &dir.join(name), name)?;
     // With a truncated log, a returning member would receive a state transfer, which has no signatures.
     let config = Config { join: invite.map(InviteSource::Invite), history_max: 256 << 20, ..config };
     let runtime = Box::leak(Box::new(Builder::new_multi_thread().worker_threads(2).enable_all().build()?));
-    Ok(runtime.spawn(Daemon::start(config)).await??)
+    Ok(runtime.spawn(bench::start(config)).await??)
 }
 
-async fn start_joining_daemon(first: &Handle, dir: &Path, name: &str) -> Result<Handle> {
-    start_daemon(dir, name, Some(first.invite(1, TIMEOUT).await?)).await
+async fn start_joining_daemon(first: &Node, dir: &Path, name: &str) -> Result<Node> {
+    start_daemon(dir, name, Some(first.invite().await?.parse()?)).await
 }
 
 /// Writes these keys in one request.
-async fn write_keys(daemon: &Handle, keys: Range<u64>) -> Result<()> {
-    let ops = keys.map(|n| workload::set(&format!("bench/{n}"), &format!("{n:064}")));
-    daemon.write(ops.collect::<Result<_>>()?, Wait::Local, TIMEOUT).await?;
+async fn write_keys(daemon: &Node, keys: Range<u64>) -> Result<()> {
+    daemon.batch(keys.map(|n| daemon.set(format!("bench/{n}"), format!("{n:064}")))).await?;
     Ok(())
 }
 
-async fn await_key(daemon: &Handle, n: u64) -> Result<()> {
-    let (key, begun) = (format!("bench/{n}").parse()?, Instant::now());
+async fn await_key(daemon: &Node, n: u64) -> Result<()> {
+    let (key, begun) = (format!("bench/{n}"), Instant::now());
     while daemon.get(&key).await?.is_none() {
         ensure!(begun.elapsed() < TIMEOUT, "{key} does not arrive at {}", daemon.name());
         sleep(10 * MS).await;
@@ -126,7 +127,7 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-async fn measure_signing_cost(signed: Handle, dir: &Path, turns: u64) -> Result<Figures> {
+async fn measure_signing_cost(signed: Node, dir: &Path, turns: u64) -> Result<Figures> {
     const WRITES: u32 = 10_000;
     // A daemon without an overlay signs nothing.
     let daemons = [signed, start_daemon(dir, "unsigned", None).await?].map(Arc::new);
@@ -158,7 +159,7 @@ async fn measure_signing_cost(signed: Handle, dir: &Path, turns: u64) -> Result<
     ])
 }
 
-async fn measure_catch_up(first: Handle, dir: &Path) -> Result<Figures> {
+async fn measure_catch_up(first: Node, dir: &Path) -> Result<Figures> {
     const WRITES: u64 = 100_000;
     let absent = start_joining_daemon(&first, dir, "absent").await?;
     write_keys(&first, 0..1).await?;
@@ -178,7 +179,7 @@ async fn measure_catch_up(first: Handle, dir: &Path) -> Result<Figures> {
     Ok(vec![("took_s".into(), took.as_secs_f64()), ("work_of_both_s".into(), cpu.as_secs_f64())])
 }
 
-async fn measure_flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures> {
+async fn measure_flood(first: Node, dir: &Path, turns: u64) -> Result<Figures> {
     let (second, hostile) = (
         start_joining_daemon(&first, dir, "second").await?,
         start_joining_daemon(&first, dir, "hostile").await?,
@@ -188,7 +189,7 @@ async fn measure_flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures>
     }
     await_key(&second, 9_999).await?;
     await_key(&hostile, 9_999).await?;
-    let network = hostile.network().await.context("the hostile member has no network")?;
+    let network = bench::network(&hostile).await.context("the hostile member has no network")?;
     let floods = [
         ("calm", None),
         ("requests", Some(Message::NextSlice { number: 0, after: None })),
@@ -208,7 +209,10 @@ async fn measure_flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures>
                 ensure!(!sender.is_finished(), "the hostile member was disconnected");
                 sender.abort();
                 // Discards the frames that are still on their way. The members reconnect.
-                first.network().await.context("the first member has no network")?.close(hostile.id().await?);
+                bench::network(&first)
+                    .await
+                    .context("the first member has no network")?
+                    .close(hostile.id().await?);
                 sleep(2 * TURN_DURATION).await;
             }
         }
@@ -227,8 +231,8 @@ async fn measure_flood(first: Handle, dir: &Path, turns: u64) -> Result<Figures>
 }
 
 /// A message with a full bundle (a signed run of log entries) whose signature is valid.
-async fn signed_bundle_message(member: &Handle) -> Result<Message> {
-    let overlay = member.overlay().await?.context("the daemon has no overlay")?.overlay();
+async fn signed_bundle_message(member: &Node) -> Result<Message> {
+    let overlay = bench::overlay(member).await.context("the daemon has no overlay")?;
     let author = Keypair::from_secret([7; 32]);
     let mut entries = Workload::new(1, 64, 64).write(0..64)?;
     entries.iter_mut().for_each(|entry| Arc::make_mut(entry).dot.replica.node = author.id());
@@ -241,20 +245,23 @@ async fn flood_with_message(network: Network, to: NodeId, message: Message) {
     let frame = Frame::Gossip(message);
     let bytes = wire::encode(&frame);
     let mut ticks = tokio::time::interval(MS);
-    let lost = Err(chinwag_daemon::transport::SendError::NotConnected);
+    let lost = Err(SendError::NotConnected);
     while (0..64).all(|_| network.send(to, lane, frame.slot(), bytes.clone()) != lost) {
         ticks.tick().await;
     }
 }
 
 /// Records, for one turn, the time from each request at `writer` until `reader` shows the write.
-async fn time_writes(writer: &Handle, reader: &Handle, latencies: &mut Latencies) -> Result<()> {
-    let (mut changes, begun) = (reader.changes().await?, Instant::now());
+async fn time_writes(writer: &Node, reader: &Node, latencies: &mut Latencies) -> Result<()> {
+    let (mut changes, begun) = (reader.watch("*").await?, Instant::now());
     while begun.elapsed() < TURN_DURATION {
         let asked = Instant::now();
         write_keys(writer, 0..1).await?;
-        let change = changes.next().await.and_then(Result::ok);
-        ensure!(change.is_some_and(|change| change.subject() == "bench/0"), "the write was not shown");
+        let change = changes.next().await?;
+        ensure!(
+            matches!(change, WatchItem::Change(change) if change.key == "bench/0"),
+            "the write was not shown"
+        );
         latencies.record(asked.elapsed());
         sleep(MS).await;
     }

@@ -77,7 +77,7 @@ async fn measure(options: &Options) -> Result<SystemFigures> {
             Ok(())
         };
         note("idle", longest_read_ms(api, idle).await?);
-        note("page_of_maps", longest_read_ms(api, api.get("/v1/cells?prefix=maps")).await?);
+        note("page_of_maps", longest_read_ms(api, api.get("/v1/cells?pattern=maps*")).await?);
         note("page_of_keys", longest_read_ms(api, api.get("/v1/keys")).await?);
         note("write_map", longest_read_ms(api, write_map("map")).await?);
         note("delete_map", longest_read_ms(api, delete("map")).await?);

@@ -17,7 +17,8 @@ use crate::standalone::Standalone;
 use anyhow::{Context as _, Result, ensure};
 use chinwag_api::{InviteReply, Status, WriteOp, WriteRequest, paths};
 use chinwag_daemon::config::InviteSource;
-use chinwag_daemon::{Config, Daemon, Handle};
+use chinwag_daemon::library::Node;
+use chinwag_daemon::{Config, bench};
 use serde_json::{Value, json};
 use std::future::Future;
 use std::net::Ipv4Addr;
@@ -176,7 +177,7 @@ async fn measure_chinwag(options: &Options, data: &Path) -> Result<SystemFigures
         await_peer(&daemon.connections().await?).await?;
         daemon.kill_9();
         retry_until_answered(Instant::now(), async || {
-            ensure!(peer.members().await?.alive == 1, "the peer does not notice the crash");
+            ensure!(crate::ours::alive_members(&peer).await? == 1, "the peer does not notice the crash");
             Ok(())
         })
         .await?;
@@ -184,8 +185,8 @@ async fn measure_chinwag(options: &Options, data: &Path) -> Result<SystemFigures
         let begun = Instant::now();
         daemon.restart()?;
         let is_alive = async {
-            while let Some(Ok(event)) = events.next().await {
-                if event.subject() == "member.alive" {
+            while let Ok(event) = events.next().await {
+                if event.name == "member.alive" {
                     return Some(elapsed_ms(begun));
                 }
             }
@@ -211,10 +212,10 @@ async fn measure_chinwag(options: &Options, data: &Path) -> Result<SystemFigures
 }
 
 /// Starts a second member of a daemon's overlay.
-async fn start_peer(daemon: &Connections, data: &Path) -> Result<Handle> {
+async fn start_peer(daemon: &Connections, data: &Path) -> Result<Node> {
     let invite: InviteReply = serde_json::from_slice(&daemon.post(paths::INVITE, b"{}".to_vec()).await?)?;
     let config = crate::ours::config(Ipv4Addr::LOCALHOST.into(), data, "peer")?;
-    Ok(Daemon::start(Config {
+    Ok(bench::start(Config {
         join: Some(InviteSource::Invite(invite.token.parse()?)),
         snapshots: false,
         ..config

@@ -18,7 +18,8 @@ use crate::{etcd, fsyncs};
 use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{WriteOp, WriteRequest};
-use chinwag_daemon::{Config, Daemon, Handle, Op, Wait};
+use chinwag_daemon::library::Node;
+use chinwag_daemon::{Config, bench};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,8 +31,6 @@ use tempfile::TempDir;
 const TURNS_PER_SYSTEM: u32 = 3;
 /// Number of keys, which are overwritten repeatedly.
 const KEYS: u64 = 1_000;
-/// Time limit for one write to a daemon.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The disk's limit is reported up to this value. Beyond it, the processor is the limit.
 const PER_SECOND_MAX: f64 = 50_000.0;
 /// Duration of the fsync count.
@@ -59,7 +58,7 @@ pub struct Options {
 /// The target of the writes.
 enum System {
     Chinwag(Connections),
-    Embedded(Handle),
+    Embedded(Node),
     Sqlite(Sqlite),
     Etcd(Connections),
     Redb(BareRedb, AtomicU64),
@@ -95,8 +94,7 @@ impl System {
                 connections.post(chinwag_api::paths::WRITE, serde_json::to_vec(&request)?).await.map(drop)
             }
             System::Embedded(daemon) => {
-                let op = Op::Set { key: key.parse()?, value: value.try_into()? };
-                daemon.write(vec![op], Wait::Local, WRITE_TIMEOUT).await?;
+                daemon.set(key, value).await?;
                 Ok(())
             }
             System::Sqlite(db) => db.put(key, value).await,
@@ -169,11 +167,11 @@ async fn start(options: &Options) -> Result<RunningSystems> {
 }
 
 /// A daemon in this process.
-async fn start_embedded_daemon(data: &Path, sockets: &Path) -> Result<Handle> {
+async fn start_embedded_daemon(data: &Path, sockets: &Path) -> Result<Node> {
     let runtime = sockets.join("run");
     Runtime::at(&runtime).create()?;
     let config = Config { runtime_dir: Some(runtime), ..Config::new(data.join("daemon"), "bench".parse()?) };
-    Ok(Daemon::start(config).await?)
+    Ok(bench::start(config).await?)
 }
 
 async fn measure(options: &Options) -> Result<ExperimentResults> {

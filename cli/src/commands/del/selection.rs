@@ -1,0 +1,102 @@
+//! The keys that the arguments of `del` select.
+
+use crate::context::Context;
+use crate::exit::Abort;
+use crate::render::text;
+use chinwag_api::{CellKind, Client, Exit, Failure, KeyRow, Keys, KeysQuery, Kind, Pattern};
+use chinwag_base::Key;
+use chinwag_base::key::printable;
+use std::collections::BTreeMap;
+
+/// The named keys, whether they exist or not, and the keys that match a pattern.
+#[derive(Debug, Default)]
+pub(super) struct Selection {
+    /// Each key, with its type if a pattern has matched it.
+    keys: BTreeMap<String, Option<CellKind>>,
+    unmatched: Vec<Pattern>,
+}
+
+impl Selection {
+    /// Lists the keys of each argument that has a wildcard. Any other argument is exactly one key.
+    ///
+    /// # Errors
+    /// `bad_request` for an invalid key, or for an argument that is only the beginning of keys, such as `cfg/`. It may be `cfg/$name` with an empty variable.
+    pub(super) async fn resolve(client: &Client, args: &[Pattern]) -> Result<Self, Failure> {
+        let mut selection = Selection::default();
+        for arg in args {
+            let Some(key) = arg.literal() else {
+                let rows = list(client, arg.as_str()).await?;
+                if rows.is_empty() {
+                    selection.unmatched.push(arg.clone());
+                }
+                selection.keys.extend(rows.into_iter().map(|row| (row.key, Some(row.kind))));
+                continue;
+            };
+            key.parse::<Key>().map_err(|why| Failure::new(Kind::BadRequest, why.to_string()))?;
+            if key.ends_with('/') && first_match(client, key).await?.is_some_and(|first| first.key != key) {
+                let key = printable(key);
+                return Err(Failure::new(
+                    Kind::BadRequest,
+                    format!("{key} is not a key, but the beginning of keys"),
+                )
+                .because(format!(
+                    "nothing was deleted: del deletes several keys only for a wildcard, as in '{key}*'"
+                ))
+                .hint(format!("chinwag keys '{key}*'")));
+            }
+            selection.keys.entry(key.to_owned()).or_insert(None);
+        }
+        Ok(selection)
+    }
+
+    /// The keys in order, each with its type if a pattern has matched it.
+    pub(super) fn keys(&self) -> impl ExactSizeIterator<Item = (&str, Option<CellKind>)> {
+        self.keys.iter().map(|(key, kind)| (key.as_str(), *kind))
+    }
+
+    /// Whether `key` was named, and matches no pattern.
+    pub(super) fn is_named(&self, key: &str) -> bool {
+        self.keys.get(key) == Some(&None)
+    }
+
+    /// The patterns that match no key.
+    pub(super) fn unmatched(&self) -> &[Pattern] {
+        &self.unmatched
+    }
+
+    /// Prints the selected keys that exist, for `--dry-run`.
+    pub(super) async fn print_existing(self, context: &mut Context, client: &Client) -> Result<Exit, Abort> {
+        let mut keys = Vec::new();
+        for (key, kind) in self.keys {
+            keys.extend(match kind {
+                Some(kind) => Some(KeyRow { key, kind }),
+                None => first_match(client, &key).await?.filter(|first| first.key == key),
+            });
+        }
+        let all = Keys { keys, next: None };
+        if !context.out.json(&all)? {
+            all.keys.iter().try_for_each(|row| context.out.line(&printable(&row.key)))?;
+            context.out.note(&format!("{} would be deleted", text::count(all.keys.len() as u64, "key")))?;
+        }
+        Ok(Exit::Yes)
+    }
+}
+
+async fn list(client: &Client, pattern: &str) -> Result<Vec<KeyRow>, Failure> {
+    let mut query = KeysQuery { pattern: Some(pattern.to_owned()), ..KeysQuery::default() };
+    let mut rows = Vec::new();
+    loop {
+        let Keys { keys, next } = client.keys(&query).await?;
+        query.cursor = next.filter(|_| !keys.is_empty());
+        rows.extend(keys);
+        if query.cursor.is_none() {
+            return Ok(rows);
+        }
+    }
+}
+
+/// Returns `key` if it exists. If it doesn't and ends with a slash, returns the first key below it.
+async fn first_match(client: &Client, key: &str) -> Result<Option<KeyRow>, Failure> {
+    let query = KeysQuery { pattern: Some(Pattern::escape(key)), limit: Some(1), ..KeysQuery::default() };
+    Ok(client.keys(&query).await?.keys.into_iter().next())
+}

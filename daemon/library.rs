@@ -1,0 +1,34 @@
+//! A member of a chinwag overlay inside your program: replicated keys, a list of live members and a DHT, without a server.
+//!
+//! A [`Node`] is a complete daemon on your tokio runtime. It joins the same overlays as `chinwagd`, and follows the same rules as
+//! the HTTP API.
+//!
+//! ```no_run
+//! use chinwag::{Node, Wait, WatchItem};
+//!
+//! # async fn run(invite: String) -> chinwag::Result<()> {
+//! // `chinwag invite` or `Node::invite` on an admin makes the invite. Later starts need none.
+//! let node = Node::builder("./data").join(invite).start().await?;
+//! node.set("greeting", "hello").wait(Wait::All).await?;
+//!
+//! let mut changes = node.watch("app/*").await?;
+//! if let WatchItem::Change(change) = changes.next().await? {
+//!     println!("{} has changed {}", change.origin, change.key);
+//! }
+//! node.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | create or join an overlay | [`Node::builder`], [`Node::invite`] |
+//! | write | [`Node::set`], [`Node::del`], [`Node::incr`], [`Node::sadd`], [`Node::srem`], [`Node::batch`]; options in [`Write`] |
+//! | read | [`Node::get`], [`Node::keys`], [`Node::cells`], [`Node::watch`] |
+//! | see the other members | [`Node::members`], [`Node::wait_until_in_sync`], [`Node::events`] |
+//! | store large records and files | [`Node::dht`] |
+//! | end | [`Node::stop`], [`Node::leave`] |
+//!
+//! Every failure is an [`Error`]; match on its `kind`. The repository's `examples/` has five complete programs.
+
+pub use chinwag_daemon::library::*;

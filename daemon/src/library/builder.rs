@@ -1,0 +1,134 @@
+//! Starts a node.
+
+use super::{Error, ErrorKind, Node, Result};
+use crate::config::{Config, DaemonArgs, InviteSource, parse_invite};
+use crate::handle::Handle;
+use crate::store::data_dir::overlay_of;
+use chinwag_base::key::printable;
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+/// The settings of a node that is about to start; see [`Node::builder`].
+///
+/// All other settings come from `config.toml` in the data directory, as for `chinwagd`. Environment variables are ignored.
+#[must_use = "call `start`"]
+pub struct Builder {
+    data: PathBuf,
+    name: Option<String>,
+    overlay: Option<String>,
+    invite: Option<String>,
+    listen: Vec<String>,
+    tags: Vec<(String, String)>,
+    serves_api: bool,
+}
+
+impl Builder {
+    pub(super) fn new(data: PathBuf) -> Self {
+        let (name, overlay, invite, listen, tags, serves_api) = Default::default();
+        Builder { data, name, overlay, invite, listen, tags, serves_api }
+    }
+
+    /// The member's name. The default is the host name.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Creates an overlay with this node as its admin, unless the data directory already belongs to an overlay of this name.
+    pub fn create(mut self, overlay: impl Into<String>) -> Self {
+        self.overlay = Some(overlay.into());
+        self
+    }
+
+    /// Joins an overlay with an invite, unless the data directory already belongs to that overlay.
+    ///
+    /// The first start returns when this node has the inviter's keys, or ten seconds after the inviter has admitted it.
+    pub fn join(mut self, invite: impl Into<String>) -> Self {
+        self.invite = Some(invite.into());
+        self
+    }
+
+    /// Listens for other members at `PORT`, `IP`, `IP:PORT` or a multiaddr; port 0 is any free one. May be repeated. The default
+    /// is every interface, with the port of the previous start, 7171 or a free one.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.listen.push(address.into());
+        self
+    }
+
+    /// Adds a tag, which all members see in [`Node::members`].
+    pub fn tag(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.tags.push((name.into(), value.into()));
+        self
+    }
+
+    /// Also serves the HTTP API on a local socket, so that `chinwag -n NAME status` and the other commands reach this node.
+    pub fn serve_api(mut self) -> Self {
+        self.serves_api = true;
+        self
+    }
+
+    /// Starts the node on the current tokio runtime, which needs its I/O and time drivers.
+    ///
+    /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data directory's overlay. If
+    /// there is none, the node stores keys for itself alone.
+    ///
+    /// # Errors
+    /// `bad_request` for an invalid setting, `taken` if another node uses the data directory or the port, `has_overlay` if the
+    /// data directory belongs to another overlay, or the reason why the invite failed. Nothing is left running.
+    pub async fn start(self) -> Result<Node> {
+        let mut config = self.config()?;
+        // A first join runs after the start, as `chinwag join` does, because it then waits for the inviter's keys.
+        let first_invite = self.invite.filter(|_| overlay_of(&self.data).is_none());
+        config.join.take_if(|_| first_invite.is_some());
+        let node = Node::new(Handle::start(config).await?);
+        let opened = match first_invite {
+            Some(invite) => node.join(invite).await,
+            None => node.handle().opened().await,
+        };
+        if let Err(error) = opened {
+            node.stop().await;
+            return Err(error);
+        }
+        Ok(node)
+    }
+
+    fn config(&self) -> Result<Config> {
+        let mut config =
+            Config::from_args(&DaemonArgs { data: Some(self.data.clone()), ..DaemonArgs::default() })?;
+        if let Some(name) = &self.name {
+            config.name = parse("name", name)?;
+        }
+        match (&self.overlay, &self.invite) {
+            (Some(_), Some(_)) => {
+                return Err(Error::new(
+                    ErrorKind::BadRequest,
+                    "a node can't both create and join an overlay",
+                ));
+            }
+            (Some(overlay), None) => config.init = Some(parse("overlay name", overlay)?),
+            (None, Some(invite)) => {
+                (config.init, config.join) = (None, Some(InviteSource::Invite(parse_invite(invite)?)));
+            }
+            (None, None) => {}
+        }
+        if !self.listen.is_empty() {
+            config.listen =
+                self.listen.iter().map(|address| parse("address", address)).collect::<Result<_>>()?;
+        }
+        config.tags.extend(self.tags.iter().cloned());
+        chinwag_base::tag::check(&config.tags)
+            .map_err(|why| Error::new(ErrorKind::BadRequest, why.to_string()))?;
+        config.runtime_dir.take_if(|_| !self.serves_api);
+        // A reload of the file would drop the settings of this builder.
+        config.origin = None;
+        Ok(config)
+    }
+}
+
+fn parse<T: FromStr<Err: Display>>(what: &str, text: &str) -> Result<T> {
+    text.parse().map_err(|why: T::Err| {
+        Error::new(ErrorKind::BadRequest, format!("`{}` is not a valid {what}", printable(text)))
+            .because(why.to_string())
+    })
+}

@@ -1,0 +1,125 @@
+//! Records and files in the DHT.
+
+use super::{BlobHash, Bytes, Content, Error, ErrorKind, Result, Wait, to_ms};
+use crate::engine::State;
+use crate::ops;
+use chinwag_api::client::file::{self, Blobs};
+use chinwag_api::{DhtBlob, DhtBlobQuery, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The DHT, as one node reaches it; see [`Node::dht`](super::Node::dht). Only a few members, its *owners*, store each record.
+///
+/// A write returns when a majority of the owners has stored it durably, and a read asks a majority.
+///
+/// # Errors
+/// Every method fails with `timeout` if too few owners answer; some may have stored a write then. A method that doesn't find its
+/// record fails with `inconclusive` if a member that may have the record is offline.
+#[derive(Clone, Copy)]
+#[must_use]
+pub struct Dht<'a> {
+    state: &'a Arc<State>,
+    options: DhtBlobQuery,
+}
+
+impl<'a> Dht<'a> {
+    pub(super) fn new(state: &'a Arc<State>) -> Self {
+        Dht { state, options: DhtBlobQuery::default() }
+    }
+
+    /// Lets written records and files expire after `ttl`. By default they never expire.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.options.ttl_ms = Some(to_ms(ttl));
+        self
+    }
+
+    /// Lets a write wait for these owners instead of a majority of the online ones.
+    ///
+    /// If too few are online, a record is written nevertheless and the error is `wait_not_met`; a file is `refused`.
+    pub fn wait(mut self, owners: Wait) -> Self {
+        self.options.wait = Some(owners);
+        self
+    }
+
+    /// Waits this long for the owners of each record. The default is five seconds.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout_ms = Some(to_ms(timeout));
+        self
+    }
+
+    /// Sets a record to a value.
+    pub async fn set(self, key: &str, value: impl Into<Bytes>) -> Result<()> {
+        self.write(key, DhtOp::Set { value: value.into() }).await.map(drop)
+    }
+
+    /// Adds an element to a record's set.
+    pub async fn sadd(self, key: &str, element: impl Into<Bytes>) -> Result<()> {
+        self.write(key, DhtOp::Add { value: element.into() }).await.map(drop)
+    }
+
+    /// Removes an element from a record's set. Returns false if the element was absent.
+    pub async fn srem(self, key: &str, element: impl Into<Bytes>) -> Result<bool> {
+        self.write(key, DhtOp::Rm { value: element.into() }).await
+    }
+
+    /// Deletes a record. Returns false if it was absent.
+    pub async fn del(self, key: &str) -> Result<bool> {
+        self.write(key, DhtOp::Del {}).await
+    }
+
+    async fn write(self, key: &str, op: DhtOp) -> Result<bool> {
+        let DhtBlobQuery { ttl_ms, wait, timeout_ms } = self.options;
+        let request = DhtWrite { ttl_ms, wait, timeout_ms, ..DhtWrite::new(key, op) };
+        let reply = ops::dht::write(self.state, request).await?;
+        if reply.met {
+            return Ok(reply.changed);
+        }
+        Err(Error::new(
+            ErrorKind::WaitNotMet,
+            format!("saved, but on {} of {} owners", reply.holders, reply.owners),
+        )
+        .because(format!("offline: {}", reply.offline.join(", ")))
+        .because("the write stands and keeps spreading, so don't repeat it"))
+    }
+
+    /// Reads a record; `None` if it doesn't exist.
+    pub async fn get(self, key: &str) -> Result<Option<Content>> {
+        let query = DhtCellQuery { timeout_ms: self.options.timeout_ms, ..DhtCellQuery::default() };
+        match ops::dht::cell(self.state, key, query).await {
+            Ok(cell) => Ok(Some(cell.content)),
+            Err(error) if error.kind == ErrorKind::NoSuchKey => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores a file of any size, like `chinwag dht add`, and returns the hash that names it. Equal bytes have equal hashes.
+    ///
+    /// `reader` may be a `&[u8]` or a `tokio::fs::File`. Only a few megabytes are in memory at a time.
+    pub async fn add_file(self, mut reader: impl AsyncRead + Unpin) -> Result<BlobHash> {
+        Ok(file::add(&LocalBlobs(self.state.clone()), &mut reader, &self.options, |_| {}).await?.hash)
+    }
+
+    /// Writes the file with this hash to `writer`, like `chinwag dht cat`, and returns its length. Every byte is verified first.
+    ///
+    /// # Errors
+    /// `no_such_key` if the file or a part of it doesn't exist. After an error, the written bytes are the start of the file.
+    pub async fn read_file(self, hash: BlobHash, mut writer: impl AsyncWrite + Unpin) -> Result<u64> {
+        let blobs = LocalBlobs(self.state.clone());
+        Ok(file::cat(&blobs, hash, &mut writer, false, self.options.timeout_ms, |_, _| {}).await?.bytes)
+    }
+}
+
+/// The blobs of the DHT, reached through the node in this process.
+#[derive(Clone)]
+struct LocalBlobs(Arc<State>);
+
+impl Blobs for LocalBlobs {
+    async fn put_blob(&self, bytes: &[u8], query: DhtBlobQuery) -> Result<DhtBlob> {
+        ops::dht::put_blob(&self.0, bytes, query).await
+    }
+
+    async fn blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<u8>> {
+        ops::dht::blob(&self.0, hash, DhtTimeQuery { timeout_ms }).await
+    }
+}

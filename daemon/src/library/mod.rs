@@ -1,0 +1,39 @@
+//! A member inside another program. The crate `chinwag` exports exactly the items of this module.
+//!
+//! Each method converts its arguments and calls a function of `ops`, as a route of the HTTP API does. Rules belong there.
+
+mod builder;
+mod dht;
+mod invite;
+mod node;
+mod watch;
+mod write;
+
+pub use builder::Builder;
+pub use dht::Dht;
+pub use invite::InviteBuilder;
+pub use node::Node;
+pub use watch::{Event, Events, Watch, WatchBuilder};
+pub use write::Write;
+
+// The types in the signatures of this module, and in their fields.
+pub use chinwag_api::{
+    AppliedOp, BlobHash, Bytes, Cell, CellKind, Change, Condition, Content, Count, Digest, Expiry,
+    Failure as Error, Kind as ErrorKind, Member, MemberState, Outcome, Position, Problem, ReachMember, Ready,
+    Reset, Sibling, Token, Via, Wait, WatchItem, WriteReply,
+};
+pub use chinwag_base::address::Transport;
+pub use chinwag_base::{Address, Generation, NodeId, Role, Tags};
+
+/// The result of every fallible call.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// The future of a call that takes options before it is awaited.
+type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+
+fn to_ms(duration: std::time::Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,272 @@
+//! A running node.
+
+use super::{
+    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, InviteBuilder, Member, NodeId,
+    Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+};
+use crate::engine::{State, StopMode};
+use crate::handle::Handle;
+use crate::ops;
+use chinwag_api::event::Level;
+use chinwag_api::{CellsQuery, ConvergenceQuery, JoinRequest, KeysQuery, MembersQuery, WriteOp};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A member of an overlay, running on the current tokio runtime. Share it between tasks with an [`Arc`].
+///
+/// Reads return this node's copy of the keys, without asking other members. A *pattern* matches whole keys: `*` is any text, `?`
+/// is any character, and a final slash selects all keys below it.
+///
+/// Besides the errors that it lists, a method fails with `not_member` after this node was evicted, and with `leaving` after it
+/// has stopped. Dropping a node stops it like [`stop`](Self::stop), but without waiting.
+pub struct Node {
+    handle: Handle,
+}
+
+/// Starting and stopping.
+impl Node {
+    /// Prepares a node that keeps its identity and its copy of the keys in the directory `data`, which is created if necessary.
+    pub fn builder(data: impl Into<PathBuf>) -> Builder {
+        Builder::new(data.into())
+    }
+
+    pub(crate) fn new(handle: Handle) -> Self {
+        Node { handle }
+    }
+
+    pub(crate) fn handle(&self) -> &Handle {
+        &self.handle
+    }
+
+    pub(crate) fn state(&self) -> &Arc<State> {
+        self.handle.state()
+    }
+
+    /// Notifies the other members, and closes the data directory. The node stays a member, and can start again.
+    pub async fn stop(self) {
+        // If archiving fails after a client's leave request, the next start reports that the node has left.
+        let _ = self.handle.shut_down(StopMode::Stop).await;
+    }
+
+    /// Hands over the data that only this node has, leaves the overlay permanently, erases the node's key, and stops.
+    ///
+    /// # Errors
+    /// If the handoff fails or doesn't finish within `timeout`. The node is stopped then, and still a member.
+    pub async fn leave(self, timeout: Duration) -> Result<()> {
+        let left = ops::leave::leave(self.state(), false, Some(timeout)).await.map(drop);
+        left.and(self.handle.shut_down(StopMode::Stop).await)
+    }
+
+    /// Waits until the node fails, or until a client of [its API](Builder::serve_api) requests a stop. Call [`stop`](Self::stop)
+    /// afterwards.
+    ///
+    /// # Errors
+    /// The failure that has stopped the node, such as a disk error.
+    pub async fn stopped(&self) -> Result<()> {
+        self.handle.stopped().await.map(drop)
+    }
+
+    /// The node's problems, such as a full disk; empty if it is healthy. It returns even while the disk hangs.
+    pub async fn problems(&self) -> Vec<Problem> {
+        ops::status::health(self.state()).await.problems
+    }
+}
+
+/// Writes. Each returns a [`Write`], which takes options and runs when it is awaited.
+impl Node {
+    /// Sets `key` to a value of up to 64 KiB.
+    pub fn set(&self, key: impl Into<String>, value: impl Into<Bytes>) -> Write<'_> {
+        Write::new(self.state(), WriteOp::Set { key: key.into(), value: value.into() })
+    }
+
+    /// Deletes `key`. An absent key is not an error: see [`WriteReply::changed`](super::WriteReply::changed).
+    pub fn del(&self, key: impl Into<String>) -> Write<'_> {
+        Write::new(self.state(), WriteOp::Del { key: key.into(), kind: None })
+    }
+
+    /// Adds `by` to a counter, which starts at 0. Concurrent increments all count. [`WriteReply::count`](super::WriteReply::count)
+    /// is the new sum.
+    pub fn incr(&self, key: impl Into<String>, by: i64) -> Write<'_> {
+        Write::new(self.state(), WriteOp::Incr { key: key.into(), by })
+    }
+
+    /// Adds an element to a set. An add wins over a concurrent removal.
+    pub fn sadd(&self, key: impl Into<String>, element: impl Into<Bytes>) -> Write<'_> {
+        Write::new(self.state(), WriteOp::Add { key: key.into(), elements: vec![element.into()] })
+    }
+
+    /// Removes an element from a set. An absent element is not an error.
+    pub fn srem(&self, key: impl Into<String>, element: impl Into<Bytes>) -> Write<'_> {
+        Write::new(self.state(), WriteOp::Rm { key: key.into(), elements: vec![element.into()] })
+    }
+
+    /// Switches a flag on or off. On wins over a concurrent off, and a flag that is off doesn't exist.
+    pub fn set_flag(&self, key: impl Into<String>, is_on: bool) -> Write<'_> {
+        let key = key.into();
+        Write::new(self.state(), if is_on { WriteOp::Enable { key } } else { WriteOp::Disable { key } })
+    }
+
+    /// Combines writes, so that all or none are applied: `node.batch([node.del("a"), node.incr("n", 1)])`.
+    ///
+    /// Other members can see a part of the batch for a moment. Call [`Write::wait`] on the batch, not on its parts.
+    pub fn batch<'a>(&'a self, writes: impl IntoIterator<Item = Write<'a>>) -> Write<'a> {
+        Write::batch(self.state(), writes)
+    }
+}
+
+/// Reads.
+impl Node {
+    /// Reads a key; `None` if it doesn't exist. [`Content::text`], [`Content::count`] and [`Content::elements`] unwrap the result.
+    ///
+    /// # Errors
+    /// `bad_request` or `too_large` if `key` is not a valid key.
+    pub async fn get(&self, key: &str) -> Result<Option<Content>> {
+        Ok(self.cell(key).await?.map(|cell| cell.content))
+    }
+
+    /// Like [`get`](Self::get), with the key's expiry, and its version for [`Write::only_if`].
+    ///
+    /// # Errors
+    /// As for [`get`](Self::get).
+    pub async fn cell(&self, key: &str) -> Result<Option<Cell>> {
+        ops::read::find(self.state(), key).await
+    }
+
+    /// Lists the keys that match `pattern`, sorted.
+    ///
+    /// # Errors
+    /// `bad_request` if the pattern is too long.
+    pub async fn keys(&self, pattern: &str) -> Result<Vec<String>> {
+        let mut query = KeysQuery { pattern: Some(pattern.to_owned()), ..KeysQuery::default() };
+        let mut keys = Vec::new();
+        loop {
+            let page = ops::read::keys(self.state(), query.clone()).await?;
+            keys.extend(page.keys.into_iter().map(|row| row.key));
+            query.cursor = page.next;
+            if query.cursor.is_none() {
+                return Ok(keys);
+            }
+        }
+    }
+
+    /// Reads the keys that match `pattern` with their contents, sorted by key. The result is not an atomic snapshot.
+    ///
+    /// # Errors
+    /// As for [`keys`](Self::keys).
+    pub async fn cells(&self, pattern: &str) -> Result<Vec<Cell>> {
+        let mut query = CellsQuery { pattern: Some(pattern.to_owned()), ..CellsQuery::default() };
+        let mut cells = Vec::new();
+        loop {
+            let page = ops::read::cells_of(&*self.state().member_engine().await?, query.clone()).await?;
+            cells.extend(page.cells);
+            query.cursor = page.next;
+            if query.cursor.is_none() {
+                return Ok(cells);
+            }
+        }
+    }
+
+    /// Watches the keys that match `pattern`, from the moment that the result is awaited.
+    pub fn watch(&self, pattern: &str) -> WatchBuilder<'_> {
+        WatchBuilder::new(self.state(), pattern)
+    }
+
+    /// Waits until a write of any member is visible on this node. `token` is from the write's reply.
+    ///
+    /// # Errors
+    /// `timeout` if the write doesn't arrive in time.
+    pub async fn wait_for_write(&self, token: &Token, timeout: Duration) -> Result<()> {
+        let engine = self.state().member_engine().await?;
+        ops::token::wait_until_visible(&engine, Some(token), Some(to_ms(timeout))).await
+    }
+
+    /// The DHT, for records and files that are too large to be on every member.
+    pub fn dht(&self) -> Dht<'_> {
+        Dht::new(self.state())
+    }
+}
+
+/// The overlay.
+impl Node {
+    /// The member's name. With [`Builder::serve_api`] it has a suffix if another daemon of this user has the same name.
+    pub fn name(&self) -> &str {
+        self.state().name().as_str()
+    }
+
+    /// The node's id, which is its public key.
+    ///
+    /// # Errors
+    /// `leaving` if the node has stopped.
+    pub async fn id(&self) -> Result<NodeId> {
+        Ok(self.state().engine().await?.id())
+    }
+
+    /// The addresses at which the node listens, with their actual ports; empty without an overlay.
+    pub fn addresses(&self) -> Vec<Address> {
+        self.state().addresses()
+    }
+
+    /// Lists all members, online or not: this node first, then the others by name.
+    ///
+    /// # Errors
+    /// `busy` if the node is overloaded.
+    pub async fn members(&self) -> Result<Vec<Member>> {
+        Ok(ops::members::list(self.state(), MembersQuery::default()).await?.members)
+    }
+
+    /// Replaces this member's tags until it stops.
+    ///
+    /// # Errors
+    /// `bad_request` if the tags are invalid or too many.
+    pub async fn set_tags(&self, tags: Tags) -> Result<()> {
+        chinwag_base::tag::check(&tags).map_err(|why| Error::new(ErrorKind::BadRequest, why.to_string()))?;
+        self.state().set_tags(tags).await
+    }
+
+    /// Subscribes to the events that `chinwag logs` shows, such as `member.down`.
+    pub fn events(&self) -> Events {
+        Events::new(self.state().bus().events(Level::Info))
+    }
+
+    /// Creates an invite, for [`Builder::join`] or `chinwag join`.
+    pub fn invite(&self) -> InviteBuilder<'_> {
+        InviteBuilder::new(self.state())
+    }
+
+    /// Joins the overlay of `invite`, like `chinwag join`. A member only connects to the inviter, which helps if all addresses that
+    /// it knows are out of date. An evicted node joins with a new id, and sets its old keys aside in the data directory.
+    ///
+    /// # Errors
+    /// `has_overlay` if the node belongs to another overlay, `has_keys` if it has written keys before its first join, or the reason
+    /// why the invite failed.
+    pub async fn join(&self, invite: impl Into<String>) -> Result<()> {
+        let request = JoinRequest { token: invite.into(), merge: false, leave_keys: false, timeout_ms: None };
+        ops::join::join(self.state(), request).await?;
+        self.handle.opened().await
+    }
+
+    /// Waits until all members, online or not, have confirmed that they have the same keys as this node.
+    ///
+    /// # Errors
+    /// `timeout`, with the names of the members that are not in sync.
+    pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<()> {
+        let query = ConvergenceQuery { online: false, timeout_ms: Some(to_ms(timeout)) };
+        let reply = ops::convergence::wait(self.state(), query).await?;
+        if reply.met {
+            return Ok(());
+        }
+        let error = Error::new(ErrorKind::Timeout, format!("not all members are in sync after {timeout:?}"));
+        let groups = [("not in sync", reply.differing), ("offline", reply.missing)];
+        let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());
+        Err(groups
+            .fold(error, |error, (state, names)| error.because(format!("{state}: {}", names.join(", ")))))
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("name", &self.name()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,350 @@
+//! Tests the library, and that it refuses the same requests as the HTTP API.
+
+use super::*;
+use crate::config::{Config, InviteSource, parse_invite};
+use crate::handle::Handle;
+use chinwag_api::{Index, paths};
+use chinwag_base::limits::{TTL_MS_MAX, WATCH_KEPT_MAX};
+use chinwag_os::socket::LocalStream;
+use std::time::Duration;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{sleep, timeout};
+
+const MINUTE: Duration = Duration::from_secs(60);
+const SET_BODY: &str = r#"{"ops":[{"op":"set","key":"k","value":"v"}]}"#;
+const DHT_SET_BODY: &str = r#"{"op":"set","key":"k","value":"v"}"#;
+
+fn builder(dir: &TempDir, name: &str) -> Builder {
+    Node::builder(dir.path().join(name)).name(name).listen("127.0.0.1:0")
+}
+
+/// Starts a node that serves the API. [`Builder::serve_api`] would use the real runtime directory.
+async fn start(dir: &TempDir, name: &str, invite: Option<String>) -> Node {
+    let config = Config {
+        listen: vec!["127.0.0.1:0".parse().unwrap()],
+        init: invite.is_none().then(|| "home".parse().unwrap()),
+        join: invite.map(|invite| InviteSource::Invite(parse_invite(&invite).unwrap())),
+        runtime_dir: Some(dir.path().join("run")),
+        mdns: false,
+        port_mapping: false,
+        ..Config::new(dir.path().join(name), name.parse().unwrap())
+    };
+    Node::new(Handle::start(config).await.unwrap())
+}
+
+/// Starts the admin `ada`, and `bob` with `role`. Returns once `ada` knows `bob`.
+async fn start_pair(dir: &TempDir, role: Role) -> (Node, Node) {
+    let ada = start(dir, "ada", None).await;
+    let bob = start(dir, "bob", Some(ada.invite().role(role).await.unwrap())).await;
+    wait_until(async || ada.members().await.unwrap().len() == 2).await;
+    (ada, bob)
+}
+
+async fn wait_until(condition: impl AsyncFn() -> bool) {
+    let poll = async {
+        while !condition().await {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(MINUTE, poll).await.expect("the condition holds within a minute");
+}
+
+/// Sends one request to the node's socket, and returns the status and the body of the response.
+async fn http(node: &Node, method: &str, path: &str, body: &str) -> (u16, String) {
+    let mut stream = LocalStream::connect(&node.state().registration().socket()).await.unwrap();
+    let head =
+        format!("{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}", body.len());
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+    let mut response = String::new();
+    timeout(MINUTE, stream.read_to_string(&mut response)).await.expect(path).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
+}
+
+async fn http_error(node: &Node, method: &str, path: &str, body: &str) -> Option<Error> {
+    chinwag_api::schema::from_json(http(node, method, path, body).await.1.as_bytes()).ok()
+}
+
+/// Asserts that the library has returned an error of `kind`, and that posting `body` to `path` returns the same error.
+async fn assert_same_error<T>(node: &Node, library: Result<T>, kind: ErrorKind, path: &str, body: &str) {
+    let library = library.map(drop).expect_err(path);
+    let http = http_error(node, "POST", path, body).await.expect(path);
+    assert_eq!(library.kind, kind, "{library}");
+    assert_eq!((library.kind, library.message, library.tries), (http.kind, http.message, http.tries));
+}
+
+async fn text(node: &Node, key: &str) -> Option<String> {
+    node.get(key).await.unwrap().map(|content| content.text().unwrap().to_owned())
+}
+
+#[tokio::test]
+async fn a_node_joins_with_the_inviters_keys_and_reports_an_unmet_wait_as_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = builder(&dir, "ada").create("home").start().await.unwrap();
+    let token = ada.set("early", "1").await.unwrap().token;
+    let mut events = ada.events();
+    let invite = ada.invite().await.unwrap();
+    let bob = builder(&dir, "bob").join(&invite).tag("zone", "a").start().await.unwrap();
+    bob.wait_for_write(&token, MINUTE).await.unwrap();
+    assert_eq!(text(&bob, "early").await.as_deref(), Some("1"));
+    while events.next().await.unwrap().fields.get("name").is_none_or(|name| name != "bob") {}
+    wait_until(async || ada.members().await.unwrap().iter().any(|member| member.tags.contains_key("zone")))
+        .await;
+    ada.wait_until_in_sync(MINUTE).await.unwrap();
+
+    bob.stop().await;
+    let error = ada.set("late", "2").wait(Wait::All).timeout(Duration::from_millis(1)).await.unwrap_err();
+    assert_eq!(
+        (error.kind, error.message.as_str()),
+        (ErrorKind::WaitNotMet, "saved here, but on 1 of 2 members")
+    );
+    assert_eq!(text(&ada, "late").await.as_deref(), Some("2"));
+    assert_eq!(ada.wait_until_in_sync(Duration::ZERO).await.unwrap_err().kind, ErrorKind::Timeout);
+
+    // The same code starts the member again, although its invite is used up.
+    let bob = builder(&dir, "bob").join(&invite).start().await.unwrap();
+    bob.wait_until_in_sync(MINUTE).await.unwrap();
+    assert_eq!(bob.keys("*").await.unwrap(), ["early", "late"]);
+    tokio::join!(ada.stop(), bob.stop());
+}
+
+#[tokio::test]
+async fn invalid_settings_are_refused_before_anything_is_created() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = || builder(&dir, "ada");
+    for invalid in
+        [ada().name("a b"), ada().listen("some where"), ada().create(""), ada().create("home").join("x")]
+    {
+        assert_eq!(invalid.start().await.unwrap_err().kind, ErrorKind::BadRequest);
+    }
+    assert_eq!(ada().join("x").start().await.unwrap_err().kind, ErrorKind::InviteMistyped);
+    assert!(!dir.path().join("ada").exists());
+}
+
+#[tokio::test]
+async fn a_batch_of_removals_can_be_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = builder(&dir, "ada").start().await.unwrap();
+    let writes = [node.set("k", "v"), node.sadd("s", "a"), node.set_flag("f", true), node.incr("n", 2)];
+    assert_eq!(node.batch(writes).await.unwrap().count(), Some(2));
+    for is_first in [true, false] {
+        let reply =
+            node.batch([node.del("k"), node.srem("s", "a"), node.set_flag("f", false)]).await.unwrap();
+        assert_eq!(reply.results.iter().map(Outcome::is_written).collect::<Vec<_>>(), [is_first; 3]);
+    }
+    assert_eq!(node.srem("n", "a").await.unwrap_err().kind, ErrorKind::WrongKind);
+    let waiting_part = node.batch([node.del("n").wait(Wait::All)]).await;
+    assert_eq!(waiting_part.unwrap_err().kind, ErrorKind::BadRequest);
+    assert_eq!(node.keys("*").await.unwrap(), ["n"]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn keys_cells_and_watches_select_the_same_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = builder(&dir, "ada").start().await.unwrap();
+    // More keys than one query scans, so that a page continues behind keys that don't match.
+    let others = (0..600).map(|n| format!("b{n}"));
+    let keys = others.chain(["cfg", "cfg/a", "cfg/b/c", "cfg2"].map(String::from));
+    node.batch(keys.map(|key| node.set(key, "v"))).await.unwrap();
+    let cases =
+        [("cfg", &["cfg"][..]), ("cfg/", &["cfg/a", "cfg/b/c"]), ("*/?/c", &["cfg/b/c"]), ("cf", &[])];
+    for (pattern, expected) in cases {
+        assert_eq!(node.keys(pattern).await.unwrap(), expected);
+        let cells = node.cells(pattern).await.unwrap();
+        assert_eq!(cells.iter().map(|cell| cell.key.as_str()).collect::<Vec<_>>(), expected);
+        let (mut watch, mut watched) = (node.watch(pattern).current().await.unwrap(), Vec::new());
+        while let WatchItem::Cell(cell) = watch.next().await.unwrap() {
+            watched.push(cell);
+        }
+        assert_eq!(watched, cells);
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = builder(&dir, "ada").start().await.unwrap();
+    node.set("a", "old").await.unwrap();
+    let mut watch = node.watch("*").current().await.unwrap();
+    assert!(matches!(watch.next().await, Ok(WatchItem::Cell(cell)) if cell.content.text() == Some("old")));
+    node.set("a", "new").await.unwrap();
+    assert!(matches!(watch.next().await, Ok(WatchItem::Ready(_))));
+    let Ok(WatchItem::Change(change)) = watch.next().await else { panic!("the change is missing") };
+    assert_eq!(change.what, AppliedOp::Set { value: "new".into() });
+
+    for _ in 0..=WATCH_KEPT_MAX / 512 {
+        node.batch((0..512).map(|_| node.incr("n", 1))).await.unwrap();
+    }
+    assert!(matches!(watch.next().await, Ok(WatchItem::Reset(_))));
+    node.stop().await;
+    assert_eq!(watch.next().await.unwrap_err().kind, ErrorKind::Leaving);
+}
+
+#[tokio::test]
+async fn http_reads_writes_and_deletes_a_plain_value() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    assert_eq!(http(&ada, "PUT", "/v1/keys/app/motto?wait=1&ttl_ms=3600000", "a=b c").await.0, 200);
+    assert!(ada.cell("app/motto").await.unwrap().unwrap().expires_unix_ms.is_some());
+    assert_eq!(http(&ada, "GET", "/v1/keys/app%2Fmotto", "").await, (200, "a=b c".into()));
+    for changed in [true, false] {
+        let (status, body) = http(&ada, "DELETE", "/v1/keys/app/motto", "").await;
+        assert!(status == 200 && body.contains(&format!(r#""changed":{changed}"#)), "{body}");
+    }
+    assert_eq!(http(&ada, "GET", "/v1/keys/app/motto", "").await.0, 404);
+
+    ada.batch([ada.incr("n", -7), ada.sadd("s", "a")]).await.unwrap();
+    assert_eq!(http(&ada, "GET", "/v1/keys/n", "").await, (200, "-7".into()));
+    assert_eq!(http_error(&ada, "GET", "/v1/keys/s", "").await.unwrap().tries, ["GET /v1/cells/s"]);
+    assert_eq!(http(&ada, "DELETE", "/v1/keys/*", "").await.0, 200);
+    assert_eq!(ada.keys("*").await.unwrap(), ["n", "s"], "a key in a path is never a pattern");
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn the_library_and_http_enforce_the_same_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let bad = ErrorKind::BadRequest;
+
+    assert_same_error(&ada, ada.batch([]).await, bad, paths::WRITE, r#"{"ops":[]}"#).await;
+
+    let refused = ada.set("k", "v").wait(Wait::Members(2)).await;
+    assert_same_error(&ada, refused, bad, paths::WRITE, &SET_BODY.replace("]}", r#"],"wait":2}"#)).await;
+
+    for ttl_ms in [0, TTL_MS_MAX + 1] {
+        let refused = ada.set("k", "v").ttl(Duration::from_millis(ttl_ms)).await;
+        let body = SET_BODY.replace("}]", &format!(r#","ttl_ms":{ttl_ms}}}]"#));
+        assert_same_error(&ada, refused, bad, paths::WRITE, &body).await;
+    }
+    assert_eq!(ada.get("k").await, Ok(None), "nothing is written");
+
+    let refused = ada.dht().ttl(Duration::ZERO).set("k", "v").await;
+    let body = DHT_SET_BODY.replace('}', r#","ttl_ms":0}"#);
+    assert_same_error(&ada, refused, bad, paths::DHT_WRITE, &body).await;
+
+    let blob = "x".repeat(chinwag_base::limits::RECORD_BYTES_MAX + 1);
+    assert_eq!(http_error(&ada, "POST", paths::DHT_BLOBS, &blob).await.unwrap().kind, ErrorKind::TooLarge);
+
+    let refused = ada.invite().ttl(Duration::from_millis(999)).await;
+    assert_same_error(&ada, refused, bad, paths::INVITE, r#"{"expires_s":0}"#).await;
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn the_library_and_http_refuse_the_writes_and_invites_of_a_reader() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir, Role::Reader).await;
+    let read_only = ErrorKind::ReadOnly;
+    assert_same_error(&bob, bob.set("k", "v").await, read_only, paths::WRITE, SET_BODY).await;
+    assert_same_error(&bob, bob.dht().set("k", "v").await, read_only, paths::DHT_WRITE, DHT_SET_BODY).await;
+    assert_same_error(&bob, bob.dht().add_file(&b"blob"[..]).await, read_only, paths::DHT_BLOBS, "blob")
+        .await;
+    assert_same_error(&bob, bob.invite().await, ErrorKind::NotAdmin, paths::INVITE, "{}").await;
+    tokio::join!(ada.stop(), bob.stop());
+}
+
+#[tokio::test]
+async fn the_library_stores_and_fetches_dht_records_and_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let dht = ada.dht().timeout(MINUTE);
+    assert_eq!(dht.get("k").await, Ok(None));
+    dht.set("k", "v").await.unwrap();
+    assert_eq!(dht.get("k").await.unwrap().unwrap().text(), Some("v"));
+    assert_eq!((dht.del("k").await, dht.del("k").await), (Ok(true), Ok(false)));
+    dht.sadd("s", "a").await.unwrap();
+    assert_eq!((dht.srem("s", "b").await, dht.srem("s", "a").await), (Ok(false), Ok(true)));
+    let (hash, mut read) = (dht.add_file(&b"file"[..]).await.unwrap(), Vec::new());
+    assert_eq!(dht.read_file(hash, &mut read).await, Ok(4));
+    assert_eq!(read, b"file");
+    ada.stop().await;
+}
+
+/// A program must be able to use a node in `tokio::spawn`.
+#[allow(dead_code, clippy::manual_async_fn, reason = "it only has to compile")]
+fn futures_are_send(builder: Builder, hash: BlobHash) -> impl Future<Output = Result<()>> + Send {
+    async move {
+        let node = builder.start().await?;
+        node.watch("*").await?.next().await?;
+        node.cells("*").await?;
+        node.dht().add_file(&b""[..]).await?;
+        node.dht().read_file(hash, Vec::new()).await?;
+        node.leave(MINUTE).await
+    }
+}
+
+/// The endpoints that a former member still serves. A new endpoint must fail on a former member, or be added here.
+const OPEN_TO_FORMER_MEMBERS: [(&str, &str); 21] = [
+    ("GET", paths::ROOT),
+    ("GET", paths::V1),
+    ("GET", paths::VERSION),
+    ("GET", paths::STATUS),
+    ("GET", paths::EVENTS),
+    ("GET", paths::CONFIG),
+    ("POST", paths::CONFIG_RELOAD),
+    ("GET", paths::DOCTOR),
+    ("GET", paths::HEALTHZ),
+    ("GET", paths::READYZ),
+    ("GET", paths::METRICS),
+    ("GET", paths::CHECK),
+    ("GET", paths::CELLS),
+    ("GET", paths::GRANTS),
+    ("GET", paths::LEAVE),
+    ("POST", paths::COMPACT),
+    ("POST", paths::SNAPSHOT),
+    ("POST", paths::INIT),
+    ("POST", paths::JOIN),
+    ("POST", paths::LEAVE),
+    ("POST", paths::STOP),
+];
+
+#[tokio::test]
+async fn the_library_and_http_refuse_an_evicted_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    assert_eq!(http_error(&ada, "POST", paths::EVICT, r#"{"member":"bob"}"#).await, None);
+    wait_until(async || bob.members().await.is_err()).await;
+
+    let hash = BlobHash::of(b"blob");
+    let results = [
+        bob.set("k", "v").await.map(drop),
+        bob.get("k").await.map(drop),
+        bob.keys("*").await.map(drop),
+        bob.cells("*").await.map(drop),
+        bob.watch("*").await.map(drop),
+        bob.members().await.map(drop),
+        bob.invite().await.map(drop),
+        bob.wait_until_in_sync(MINUTE).await,
+        bob.dht().set("k", "v").await,
+        bob.dht().get("k").await.map(drop),
+        bob.dht().add_file(&b"blob"[..]).await.map(drop),
+        bob.dht().read_file(hash, Vec::new()).await.map(drop),
+    ];
+    assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 12]);
+
+    for endpoint in Index::all().endpoints {
+        let (method, path) = (endpoint.method.as_str(), endpoint.path.as_str());
+        if OPEN_TO_FORMER_MEMBERS.contains(&(method, path)) {
+            continue;
+        }
+        let body = match path {
+            paths::WRITE => SET_BODY,
+            paths::DHT_WRITE => DHT_SET_BODY,
+            paths::GRANTS | paths::EVICT => r#"{"member":"ada"}"#,
+            paths::LAB_CUT => r#"{"ids":[]}"#,
+            _ => "{}",
+        };
+        let error = http_error(&bob, method, &path.replace("HASH", &hash.to_string()), body).await;
+        assert_eq!(error.map(|failure| failure.kind), Some(ErrorKind::NotMember), "{method} {path}");
+    }
+    for path in [paths::STATUS, paths::CELLS, paths::GRANTS, paths::LEAVE, paths::CHECK, paths::METRICS] {
+        assert_eq!(http_error(&bob, "GET", path, "").await, None, "{path}");
+    }
+    assert!(!bob.problems().await.is_empty());
+    assert!(bob.handle().service_status().await.is_ok(), "the watchdog still gets its keep-alive");
+    tokio::join!(ada.stop(), bob.stop());
+}

@@ -1,0 +1,122 @@
+//! A write and its options.
+
+use super::{BoxFuture, CellKind, Condition, Error, ErrorKind, Result, Wait, WriteReply, to_ms};
+use crate::engine::State;
+use crate::ops;
+use crate::ops::write::Batch;
+use chinwag_api::{Operation, WriteOp, WriteRequest};
+use std::time::Duration;
+
+/// A write that runs when it is awaited. It is durable on this node when it returns, and spreads to the other members by itself.
+///
+/// # Errors
+/// After `wait_not_met` the write **is applied**, but fewer members have confirmed it than [`wait`](Self::wait) requires. It keeps
+/// spreading, so don't repeat it. After `leaving`, the node has stopped during the write, which may be applied.
+///
+/// After any other error nothing is written: `wrong_kind` if the key has another type, `condition_failed`, `read_only` on a node
+/// with the role `reader`, `too_large`, or `storage`.
+#[must_use = "a write does nothing until it is awaited"]
+pub struct Write<'a> {
+    state: &'a State,
+    request: WriteRequest,
+    /// Whether a part of this batch had its own `wait` or `timeout`, which a batch can't honour.
+    has_waiting_part: bool,
+}
+
+impl<'a> Write<'a> {
+    pub(super) fn new(state: &'a State, op: WriteOp) -> Self {
+        let request = WriteRequest { ops: vec![op.into()], ..WriteRequest::default() };
+        Write { state, request, has_waiting_part: false }
+    }
+
+    pub(super) fn batch(state: &'a State, parts: impl IntoIterator<Item = Write<'a>>) -> Self {
+        let mut batch = Write { state, request: WriteRequest::default(), has_waiting_part: false };
+        for Write { request, has_waiting_part, .. } in parts {
+            batch.has_waiting_part |=
+                has_waiting_part || request.wait.is_some() || request.timeout_ms.is_some();
+            batch.request.ops.extend(request.ops);
+        }
+        batch
+    }
+
+    /// Returns only when these members have stored the write durably.
+    pub fn wait(mut self, members: Wait) -> Self {
+        self.request.wait = Some(members);
+        self
+    }
+
+    /// Waits this long for [`wait`](Self::wait), also for offline members. Without a timeout, the wait fails at once if too few
+    /// members are online, and after ten seconds at the latest.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.request.timeout_ms = Some(to_ms(timeout));
+        self
+    }
+
+    /// Lets the value, element or flag expire after `ttl`. Each member applies it by its own clock.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.change_ops(|op| op.ttl_ms = Some(to_ms(ttl)))
+    }
+
+    /// Binds the value, element or flag to this node: it is hidden while the node is down, and deleted once the node has stopped or
+    /// restarted.
+    pub fn ephemeral(self) -> Self {
+        self.change_ops(|op| op.ephemeral = true)
+    }
+
+    /// Writes a field of the key, which makes the key a map. Repeat it for a nested field.
+    pub fn field(self, name: &str) -> Self {
+        self.change_ops(|op| op.field.push(name.to_owned()))
+    }
+
+    /// Lets a delete remove only this type. That resolves a `conflict`: a key that members wrote concurrently with several types.
+    pub fn only_kind(self, only: CellKind) -> Self {
+        self.change_ops(|operation| {
+            if let WriteOp::Del { kind, .. } = &mut operation.op {
+                *kind = Some(only);
+            }
+        })
+    }
+
+    /// Writes only if `condition` holds on this node. Two nodes can both succeed at the same time, so this is no lock.
+    pub fn only_if(self, condition: Condition) -> Self {
+        self.change_ops(|op| op.condition = Some(condition.clone()))
+    }
+
+    fn change_ops(mut self, change: impl FnMut(&mut Operation)) -> Self {
+        self.request.ops.iter_mut().for_each(change);
+        self
+    }
+
+    async fn run(self) -> Result<WriteReply> {
+        if self.has_waiting_part {
+            return Err(Error::new(
+                ErrorKind::BadRequest,
+                "a part of a batch can't have a wait or a timeout",
+            )
+            .hint("call `wait` on the batch"));
+        }
+        let reply = ops::write::write(self.state, Batch::new(self.request)?).await?;
+        if reply.met { Ok(reply) } else { Err(wait_not_met(&reply)) }
+    }
+}
+
+impl<'a> IntoFuture for Write<'a> {
+    type Output = Result<WriteReply>;
+    type IntoFuture = BoxFuture<'a, WriteReply>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+fn wait_not_met(reply: &WriteReply) -> Error {
+    let lacking: Vec<String> =
+        reply.lacking.iter().map(|member| format!("{} ({})", member.name, member.state)).collect();
+    let why = match &lacking[..] {
+        [] => "this node has not received the list of members yet".to_owned(),
+        lacking => format!("not confirmed by {}", lacking.join(", ")),
+    };
+    Error::new(ErrorKind::WaitNotMet, format!("saved here, but on {} of {} members", reply.holders, reply.of))
+        .because(why)
+        .because("the write stands and keeps spreading, so don't repeat it")
+}

@@ -1,0 +1,203 @@
+//! Watches keys: their changes, preceded by their current values on request or after missed changes.
+//!
+//! The subscription to changes starts before the first value is read, so no change falls between the two. A change may repeat
+//! what a value already shows. That is harmless, because a change carries its result and not only a difference.
+
+use super::key::parse_pattern;
+use super::read::to_cell;
+use crate::engine::{State, stopping};
+use crate::events::bus::{EncodedEvent, Subscription};
+use chinwag_api::cell::CELLS_PAGE_MAX;
+use chinwag_api::{Cell, Failure, Pattern, Ready, WatchQuery};
+use chinwag_base::limits::{API_SMALL_ANSWER_BYTES, QUERY_STEP_VALUES_MAX};
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit as Permit;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// The interval at which a watch without changes checks that this node is still a member, and returns [`Item::Idle`].
+pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay before a cell for which no memory could be reserved is read again.
+const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Reserves memory for a large cell of this many bytes; `None` if too much is reserved already.
+pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
+
+/// An item of a watch.
+pub(crate) enum Item {
+    /// All earlier changes or current values were returned.
+    Ready(Ready),
+    /// A client can't resume at a change that comes between the current values, because it lacks the remaining ones.
+    Change { event: EncodedEvent, is_resumable: bool },
+    /// The client has missed changes, for this reason. The current values follow.
+    Reset(String),
+    /// The current value of a key, with its reservation if it is large.
+    Cell(Cell, Option<Permit>),
+    /// No matching key has changed for [`IDLE_INTERVAL`].
+    Idle,
+}
+
+/// The state of one client's watch.
+pub(crate) struct Watcher {
+    /// Weak, so that a forgotten watch doesn't keep a dropped daemon running.
+    state: Weak<State>,
+    pattern: Pattern,
+    reserve: Option<Reserve>,
+    changes: Subscription,
+    phase: Phase,
+    idle_at: Instant,
+}
+
+enum Phase {
+    /// Returns changes, and `Ready` before the change at the offset `ready_at`.
+    Changes { ready_at: Option<u64> },
+    /// Returns `Reset` with this reason.
+    Reset(String),
+    /// Returns all cells, page by page. Each page is followed by the changes up to the offset `changes_to` at which the page was
+    /// read; deferring them until the last page would make the watcher fall behind.
+    Cells { page: Page, changes_to: u64 },
+}
+
+#[derive(Default)]
+struct Page {
+    cells: VecDeque<(Cell, Option<Permit>)>,
+    /// The last key that was scanned.
+    cursor: Option<String>,
+    is_last: bool,
+}
+
+impl Watcher {
+    /// Subscribes to the changes that `query` selects. Without `reserve`, the memory of large cells is not limited.
+    pub(crate) async fn open(
+        state: &Arc<State>,
+        query: WatchQuery,
+        reserve: Option<Reserve>,
+    ) -> Result<Self, Failure> {
+        state.member_engine().await?;
+        let pattern = parse_pattern(query.pattern.as_deref())?;
+        let live = state.bus().changes();
+        let now = live.offset();
+        let (changes, phase) = match query.position.map(|at| state.bus().changes_after(&at)).transpose()? {
+            None if query.current => (live, Phase::Cells { page: Page::default(), changes_to: now }),
+            None => (live, Phase::Changes { ready_at: Some(now) }),
+            Some(Ok(resumed)) => (resumed, Phase::Changes { ready_at: Some(now) }),
+            Some(Err(why)) => (live, Phase::Reset(why)),
+        };
+        let idle_at = Instant::now() + IDLE_INTERVAL;
+        Ok(Watcher { state: Arc::downgrade(state), pattern, reserve, changes, phase, idle_at })
+    }
+
+    /// Waits for the next item. Cancel safe.
+    ///
+    /// # Errors
+    /// `leaving` if the daemon has stopped, `not_member` if this node is no longer a member.
+    pub(crate) async fn next(&mut self) -> Result<Item, Failure> {
+        loop {
+            if let Some(item) = self.step().await? {
+                self.idle_at = Instant::now() + IDLE_INTERVAL;
+                return Ok(item);
+            }
+        }
+    }
+
+    /// Handles one change, cell or page. Returns `None` if that yields no item.
+    async fn step(&mut self) -> Result<Option<Item>, Failure> {
+        let (next, is_resumable) = match &mut self.phase {
+            Phase::Changes { ready_at: Some(offset) } if self.changes.offset() >= *offset => {
+                let state = self.state()?;
+                self.phase = Phase::Changes { ready_at: None };
+                let position = Some(state.bus().position(self.changes.offset()));
+                return Ok(Some(Item::Ready(Ready { name: state.name().to_string(), position })));
+            }
+            Phase::Changes { .. } => match timeout_at(self.idle_at, self.changes.next()).await {
+                Ok(next) => (next.ok_or_else(stopping)?, true),
+                Err(_) => {
+                    self.state()?.member_engine().await?;
+                    return Ok(Some(Item::Idle));
+                }
+            },
+            Phase::Reset(why) => {
+                let why = std::mem::take(why);
+                self.changes = self.state()?.bus().changes();
+                self.phase = Phase::Cells { page: Page::default(), changes_to: self.changes.offset() };
+                return Ok(Some(Item::Reset(why)));
+            }
+            Phase::Cells { page, changes_to } => {
+                if let Some((cell, permit)) = page.cells.pop_front() {
+                    return Ok(Some(Item::Cell(cell, permit)));
+                }
+                if self.changes.offset() < *changes_to
+                    && let Some(next) = self.changes.try_next()
+                {
+                    (next, false)
+                } else {
+                    self.phase = if page.is_last {
+                        Phase::Changes { ready_at: Some(self.changes.offset()) }
+                    } else {
+                        let cursor = page.cursor.clone();
+                        self.read_page(cursor).await?
+                    };
+                    return Ok(None);
+                }
+            }
+        };
+        Ok(match next {
+            Ok(event) => {
+                self.pattern.matches(event.subject()).then_some(Item::Change { event, is_resumable })
+            }
+            Err(missed) => {
+                self.phase = Phase::Reset(missed.to_string());
+                None
+            }
+        })
+    }
+
+    fn state(&self) -> Result<Arc<State>, Failure> {
+        self.state.upgrade().ok_or_else(stopping)
+    }
+
+    /// Reads the next cells after the key `cursor`, up to the memory limit of one client.
+    async fn read_page(&self, cursor: Option<String>) -> Result<Phase, Failure> {
+        let state = self.state()?;
+        let engine = state.engine().await?;
+        let (pattern, reserve, after) = (self.pattern.clone(), self.reserve.clone(), cursor.clone());
+        let page = engine.query(move |node, reporter, _| {
+            let mut page = Page { cursor: after.clone(), ..Page::default() };
+            let (mut bytes, mut values) = (0, 0);
+            let replica = node.gossip().replica();
+            let keys = replica.keys_after(pattern.prefix(), after.as_deref().unwrap_or(""));
+            for (scanned, key) in keys.enumerate() {
+                // Keys that don't match cost time too, so the scan has its own limit.
+                let is_full = page.cells.len() == CELLS_PAGE_MAX as usize || bytes >= API_SMALL_ANSWER_BYTES;
+                if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
+                    return page;
+                }
+                if pattern.matches(key.as_str())
+                    && let Some(read) = replica.get(&key)
+                {
+                    let cell = to_cell(node, reporter, &key, &read, false);
+                    let cell_bytes = cell.content.bytes();
+                    let mut permit = None;
+                    if let Some(reserve) = reserve.as_ref().filter(|_| cell_bytes > API_SMALL_ANSWER_BYTES) {
+                        permit = reserve(cell_bytes);
+                        if permit.is_none() {
+                            return page;
+                        }
+                    }
+                    bytes += key.as_str().len() + cell_bytes;
+                    values += read.values();
+                    page.cells.push_back((cell, permit));
+                }
+                page.cursor = Some(key.to_string());
+            }
+            page.is_last = true;
+            page
+        });
+        let page = page.await?;
+        if !page.is_last && page.cursor == cursor {
+            sleep(RESERVE_RETRY_DELAY).await;
+        }
+        Ok(Phase::Cells { page, changes_to: state.bus().changes().offset() })
+    }
+}

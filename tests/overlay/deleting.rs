@@ -1,0 +1,82 @@
+//! Patterns in commands, `del` of several keys, and the commands that undo it.
+
+use crate::support::transcript::assert_transcript;
+use crate::support::{TestEnv, add, incr, set};
+
+/// Runs `del` with these arguments, then the undo command that it prints, and checks that all keys are as before.
+async fn assert_undoes(env: &TestEnv, args: &[&str], subcommand: &str) {
+    let keys = async || env.run("keys -l").await.exits(0).out;
+    let before = keys().await;
+    let deleted = env.cli([&["del", "--json"], args].concat()).await.exits(0).json();
+    assert_ne!(keys().await, before);
+    let undo: Vec<&str> =
+        deleted["undo"].as_str().unwrap().split(' ').map(|word| word.trim_matches('\'')).collect();
+    assert_eq!(undo[..3], ["chinwag", "data", subcommand]);
+    env.cli(&undo[1..]).await.exits(0);
+    assert_eq!(keys().await, before);
+}
+
+#[tokio::test]
+async fn the_command_that_del_prints_undoes_it() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    let many = (0..300).map(|n| set(format!("many/{n}"), "v"));
+    alpha.write(many.chain([set("k", "v"), incr("n", 3), add("s", &["a", "b"])]).collect()).await.unwrap();
+    for field in ["name", "city"] {
+        env.cli(["set", "user", "x", "--field", field]).await.exits(0);
+    }
+    assert_undoes(&env, &["k"], "import").await;
+    assert_undoes(&env, &["n", "s", "user", "absent"], "import").await;
+    assert_undoes(&env, &["user", "--field", "city"], "import").await;
+    assert_undoes(&env, &["many/*", "k"], "restore").await;
+}
+
+#[tokio::test]
+async fn commands_share_one_pattern_rule_and_del_takes_no_key_for_a_prefix() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    let keys = ["cfg", "cfg/a", "cfg/b", "cfg2", "why?", "whys"];
+    alpha.write(keys.map(|key| set(key, "v")).into()).await.unwrap();
+    assert_transcript(
+        &env,
+        r#"
+        $ chinwag keys -l cfg/
+        register cfg/a "v"
+        register cfg/b "v"
+        $ chinwag data export cfg/
+        [..]"key":"cfg/a"[..]
+        [..]"key":"cfg/b"[..]
+        ! 2 keys exported
+        $ chinwag data export cfg
+        [..]"key":"cfg"[..]
+        ! 1 key exported
+        $ chinwag del cfg2 cfg/
+        ! error: cfg/ is not a key, but the beginning of keys
+        !   nothing was deleted: del deletes several keys only for a wildcard, as in 'cfg/*'
+        !   try: chinwag keys 'cfg/*'
+        ? 2
+        $ chinwag del 'cfg/*' --if absent
+        ! error: --field, --kind and --if apply to one key, not to several or to a pattern
+        ? 2
+        $ chinwag del 'cfg/*' cfg nothing --dry-run
+        cfg
+        cfg/a
+        cfg/b
+        ! 3 keys would be deleted
+        $ chinwag del cfg 'why\?' --no-undo
+        2 keys deleted · on 1 of 1 member after [..]
+        $ chinwag del cfg2 ''
+        ! error: a key needs at least one character
+        ? 2
+        $ chinwag del 'x*'
+        no key matches x*
+        0 keys deleted · nothing changed
+        $ chinwag keys
+        cfg/a
+        cfg/b
+        cfg2
+        whys
+        "#,
+    )
+    .await;
+}
