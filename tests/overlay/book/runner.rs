@@ -322,7 +322,7 @@ impl Process {
             std::thread::sleep(Duration::from_millis(2));
         }
         // A background process of the shell may keep the pipe open.
-        let deadline = Instant::now() + Duration::from_secs(1);
+        let deadline = Instant::now() + RETRY_TIMEOUT / 3;
         while self.reader.as_ref().is_some_and(|reader| !reader.is_finished()) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
         }
