@@ -303,8 +303,6 @@ pub const DISK_PROBE_MS: u64 = 10_000;
 /// Free disk space below which a daemon is unhealthy: enough for the largest value and the database pages that its write
 /// touches.
 pub const FREE_BYTES_MIN: u64 = 1024 * 1024;
-/// Path length of a Unix socket that every system supports.
-pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 /// Times that one daemon restarts with a higher generation because a peer remembers a later generation of it. A daemon that
 /// needs more restarts is competing with a running copy of its data directory.

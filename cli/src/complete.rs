@@ -209,6 +209,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn an_unresponsive_daemon_yields_no_completions() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("mute.sock");

@@ -3,9 +3,10 @@
 //! Errors of the daemon and of the CLI say `chinwag get greeting`. If the daemon was chosen by a flag, the suggestion needs
 //! that flag too, and a program that is not in `PATH`, as after `cargo run`, is called by its path.
 
+use chinwag_os::fs::real_path;
+use chinwag_os::hints::{quote, quote_program};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 /// The program name that hints contain before they are rewritten.
@@ -52,8 +53,8 @@ impl Invocation {
         let in_path = std::env::split_paths(&path).any(|dir| is_installed_in(&dir, &program));
         let for_root = SUDO_PATH.iter().any(|dir| is_installed_in(Path::new(dir), &program));
         Invocation {
-            program: if in_path { PROGRAM.into() } else { quoted(argv0.as_os_str()) },
-            program_for_root: if for_root { PROGRAM.into() } else { quoted(program.as_os_str()) },
+            program: if in_path { PROGRAM.into() } else { quote_program(&argv0) },
+            program_for_root: if for_root { PROGRAM.into() } else { quote_program(&program) },
             name: flag("name", "-n"),
             selector_flags: flag("in_overlay", "--overlay") + &flag("socket", "--socket"),
             data: flag("data", "--data"),
@@ -130,33 +131,11 @@ fn explicit_value(matches: &ArgMatches, id: &str) -> Option<String> {
     // clap panics when it is asked for an argument that the command does not have.
     let is_typed =
         matches.ids().any(|known| known == id) && matches.value_source(id) == Some(ValueSource::CommandLine);
-    let value = || matches.get_raw(id).and_then(|mut values| values.next()).map(quoted);
+    let value = || matches.get_raw(id).and_then(|mut values| values.next()).map(quote);
     is_typed.then(value).flatten().or_else(|| explicit_value(matches.subcommand()?.1, id))
 }
 
 fn is_installed_in(dir: &Path, program: &Path) -> bool {
-    let found = dir.join(PROGRAM).canonicalize();
-    found.is_ok_and(|found| program.canonicalize().is_ok_and(|program| program == found))
-}
-
-/// Quotes a word for a shell, if necessary.
-pub(crate) fn quoted(word: &OsStr) -> String {
-    let word = word.to_string_lossy();
-    let is_plain = |c: char| c.is_alphanumeric() || "-_./:@%+,=~".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.into_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn words_are_quoted_for_a_shell() {
-        assert_eq!(quoted(OsStr::new("target/debug/chinwag")), "target/debug/chinwag");
-        assert_eq!(quoted(OsStr::new("a b")), "'a b'");
-        assert_eq!(quoted(OsStr::new("it's")), r"'it'\''s'");
-    }
+    let found = real_path(dir.join(PROGRAM).with_extension(std::env::consts::EXE_EXTENSION));
+    found.is_ok_and(|found| real_path(program).is_ok_and(|program| program == found))
 }

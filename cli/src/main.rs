@@ -2,6 +2,9 @@
 
 use std::process::ExitCode;
 
+chinwag_os::embed_program_info!();
+
 fn main() -> ExitCode {
+    chinwag_os::stdio::enable_escape_sequences();
     chinwag_cli::main()
 }

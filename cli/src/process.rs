@@ -18,7 +18,7 @@ pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
         if begun.elapsed() > EXIT_TIMEOUT {
             let what =
                 format!("chinwagd (pid {}) has not ended within {} s", daemon.pid, EXIT_TIMEOUT.as_secs());
-            return Err(Failure::new(Kind::Timeout, what).hint(format!("kill {}", daemon.pid)));
+            return Err(Failure::new(Kind::Timeout, what).hint(chinwag_os::hints::terminate(daemon.pid)));
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -9,6 +9,7 @@ use crate::nearest::nearest;
 use chinwag_api::runtime::{Entry, Runtime, RuntimeError};
 use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::{Name, OverlayName};
+use chinwag_os::fs::real_path;
 use std::path::{Path, PathBuf};
 
 /// The most stale runtime files that an error lists; more would bury the hint.
@@ -63,7 +64,7 @@ pub(crate) fn find(selector: &Selector, runtime: &Runtime) -> Result<Option<Clie
 /// If the runtime directory cannot be read.
 pub(crate) fn find_at(data: &Path, runtime: &Runtime) -> Result<Option<Client>, Failure> {
     // No daemon runs on a directory that does not exist.
-    let Ok(data) = data.canonicalize() else { return Ok(None) };
+    let Ok(data) = real_path(data) else { return Ok(None) };
     let found = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data);
     Ok(found.map(|entry| Client::new(entry.socket)))
 }
@@ -111,7 +112,7 @@ fn matches_selector(entry: &Entry, selector: &Selector) -> bool {
 /// The only matching daemon, or the one in the default data directory.
 fn only_or_default(mut matching: Vec<Entry>, selector: &Selector) -> Result<Entry, Failure> {
     if matching.len() > 1 {
-        let default = daemon::default_dir().ok().and_then(|data| data.canonicalize().ok());
+        let default = daemon::default_dir().ok().and_then(|data| real_path(&data).ok());
         match default.and_then(|data| matching.iter().position(|entry| entry.data == data)) {
             Some(at) => return Ok(matching.swap_remove(at)),
             None => return Err(ambiguous_selection_failure(&matching, selector)),
@@ -130,7 +131,7 @@ fn ambiguous_selection_failure(matching: &[Entry], selector: &Selector) -> Failu
     let of_overlay = |entry: &Entry| matching.iter().filter(|e| e.overlay_name == entry.overlay_name).count();
     match &first.overlay_name {
         Some(overlay) if of_overlay(first) == 1 => failure.hint(format!("chinwag --overlay {overlay} …")),
-        _ => failure.hint(format!("export {NAME_ENV}={}", first.name)),
+        _ => failure.hint(chinwag_os::hints::set_variable(NAME_ENV, first.name.as_str())),
     }
 }
 

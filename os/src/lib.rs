@@ -1,14 +1,20 @@
 //! Everything that depends on the operating system, behind an interface without platform types.
 //!
-//! Each module covers one concern. Its `mod.rs` has the interface and the portable code, and its `unix.rs`, imported as
-//! `imp`, has the system calls. A port adds a file beside each `unix.rs`. Only Unix is implemented.
+//! Each module covers one concern. Its `mod.rs` has the interface and the portable code, and its `unix.rs` or
+//! `windows.rs`, imported as `imp`, has the system calls. `unix.rs` serves Linux and macOS.
+//!
+//! The files named `windows.rs` have the workspace's only `unsafe` code: `std` has no calls for access control lists, job objects
+//! and the inheritance of handles.
 
 pub mod clock;
 pub mod dirs;
 pub mod fs;
+pub mod hints;
 mod host;
 pub mod net;
 pub mod process;
+#[doc(hidden)]
+pub mod program;
 mod progress;
 #[cfg(feature = "tokio")]
 pub mod reaper;
@@ -18,6 +24,8 @@ pub mod signal;
 pub mod socket;
 pub mod stdio;
 mod user;
+#[cfg(windows)]
+mod windows;
 
 pub use host::host_name;
 pub use progress::Progress;

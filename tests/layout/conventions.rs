@@ -1,5 +1,6 @@
 //! Checks conventions of the whole repository: documented limits, inherited lints, paths, events and skipped tests.
 
+use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
 
 /// Whether a manifest inherits the workspace's lints.
@@ -37,8 +38,45 @@ fn every_limit_has_a_doc_comment() {
 #[test]
 fn every_crate_inherits_the_workspace_lints() {
     assert!(inherits_lints(&tree::manifest(&repo_root().join("Cargo.toml"))));
-    for member in tree::members() {
+    for member in tree::members().iter().filter(|member| member.folder != "os") {
         assert!(inherits_lints(&member.manifest), "{}/Cargo.toml: [lints] workspace = true", member.folder);
+    }
+}
+
+/// Cargo can't override one inherited lint, so `os` has a copy of the list.
+#[test]
+fn the_lints_of_os_differ_only_for_unsafe_code() {
+    let mut expected = tree::manifest(&repo_root().join("Cargo.toml"))["workspace"]["lints"].clone();
+    assert_eq!(std::mem::replace(&mut expected["rust"]["unsafe_code"], "deny".into()), "forbid".into());
+    expected["clippy"].as_table_mut().unwrap().insert("undocumented_unsafe_blocks".into(), "deny".into());
+    assert_eq!(tree::manifest(&repo_root().join("os/Cargo.toml"))["lints"], expected);
+}
+
+/// The lines with the keyword `unsafe`, each with whether a comment on its safety precedes it in the same paragraph.
+fn unsafe_lines(text: &str) -> Vec<(usize, bool)> {
+    let lines: Vec<&str> = text.lines().collect();
+    let is_explained = |line: usize| {
+        let mut before = lines[..line].iter().rev().take_while(|line| !line.is_empty()).take(4);
+        before.any(|line| line.contains("// SAFETY: ") || line.contains("/// # Safety"))
+    };
+    let usages = Source::read(text).expect("a source is valid Rust").usages;
+    usages
+        .iter()
+        .filter(|usage| usage.path == ["unsafe"])
+        .map(|usage| (usage.line, is_explained(usage.line)))
+        .collect()
+}
+
+/// Clippy sees the files for Windows only when it checks that target.
+#[test]
+fn unsafe_code_is_explained_and_only_in_the_windows_files_of_os() {
+    assert_eq!(unsafe_lines("// SAFETY: Why.\nunsafe { f() }\n\nunsafe { g() }"), [(2, true), (4, false)]);
+    for (path, text) in tree::sources(&repo_root().join("os")) {
+        for (line, is_explained) in unsafe_lines(&text) {
+            let place = format!("{}:{line}", repo_relative_path(&path));
+            assert!(path.ends_with("windows.rs"), "{place}: `unsafe` belongs into a windows.rs");
+            assert!(is_explained, "{place}: `unsafe` needs a SAFETY comment");
+        }
     }
 }
 

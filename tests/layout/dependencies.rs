@@ -9,7 +9,7 @@ use crate::{fixtures, repo_relative_path, tree};
 const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("base", &[]),
     ("world", &["base"]),
-    ("fake", &[]),
+    ("fake", &["os"]),
     ("membership", &["base", "world"]),
     ("crdt", &["base"]),
     ("gossip", &["base", "crdt", "world"]),

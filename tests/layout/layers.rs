@@ -48,8 +48,16 @@ const HTTP_LAYERS: [&str; 2] = ["daemon/src/http/", "cli/src/web/"];
 /// The crates that do I/O but must stay portable. They reach OS-specific features only through the `os` crate.
 const PORTABLE_CRATES: [&str; 3] = ["api", "daemon", "cli"];
 
-/// Paths that exist on some operating systems only.
-const OS_PATHS: [&str; 10] = [
+/// Paths that exist on some operating systems only, and calls that need more care on Windows: `os` has `rename` and `real_path`.
+const OS_PATHS: [&str; 18] = [
+    "std::fs::rename",
+    "std::fs::canonicalize",
+    "canonicalize",
+    "windows_sys",
+    "windows_registry",
+    "tokio::signal::windows",
+    "tokio::net::windows",
+    "target_vendor",
     "std::os",
     "rustix",
     "libc",
@@ -198,6 +206,9 @@ fn every_form_of_an_os_dependency_is_detected() {
         "use tokio::net; fn f(_: net::UnixStream) {}",
         r#"fn f() { read(format!("/proc/{pid}/stat")); }"#,
         "#[cfg(windows)] fn f() {}",
+        "fn f() -> bool { cfg!(unix) }",
+        "use std::fs; fn f() { fs::rename(a, b); }",
+        "fn f() { path.canonicalize(); }",
         r#"#[cfg(target_os = "linux")] fn f() {}"#,
     ] {
         assert!(!os_dependencies(text).is_empty(), "{text}");

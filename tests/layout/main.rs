@@ -40,5 +40,5 @@ fn fixtures(extension: &str) -> Vec<(String, String, String)> {
 
 /// The path relative to the repository's root.
 fn repo_relative_path(path: &Path) -> String {
-    path.strip_prefix(repo_root()).unwrap_or(path).display().to_string()
+    path.strip_prefix(repo_root()).unwrap_or(path).display().to_string().replace('\\', "/")
 }

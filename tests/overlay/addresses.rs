@@ -3,6 +3,7 @@
 use crate::support::settings::has_ipv6;
 use crate::support::{TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_base::Address;
+use chinwag_base::address::Transport;
 
 /// Checks that two daemons listening on `listen` connect and reconnect. Separate runtime directories rule out local discovery.
 async fn check_pair(listen: &str) {
@@ -39,6 +40,34 @@ async fn members_connect_over_tcp_only() {
 #[tokio::test]
 async fn members_connect_over_quic_only() {
     check_pair("/ip4/127.0.0.1/udp/0/quic-v1").await;
+}
+
+#[tokio::test]
+async fn a_daemon_without_udp_goes_on_by_tcp() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &[]).await;
+    let taken = loop {
+        let udp = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        if std::net::TcpListener::bind(udp.local_addr().unwrap()).is_ok() {
+            break udp;
+        }
+    };
+    let socket = taken.local_addr().unwrap();
+    let token = alpha.invite().await;
+    let beta = env.start_with("beta", &["--listen", &socket.to_string()], &["--join", &token]).await;
+    alpha.write(vec![set("k", "v")]).await.unwrap();
+    wait_converged(&[&alpha, &beta]).await;
+    assert_eq!(beta.get("k").await, Ok(register("v")));
+    assert_eq!(beta.status().await.addresses, [Address::new(Transport::Tcp, socket)]);
+    eventually("the event", async || beta.events("listen.no_udp").pop().ok_or_else(|| beta.log())).await;
+    let findings = beta.client.doctor().await.unwrap().findings;
+    let expected = format!("cannot listen on UDP {socket}");
+    assert!(findings.iter().any(|f| f.check == "udp" && f.message.starts_with(&expected)), "{findings:?}");
+
+    // An address that names QUIC is required.
+    let quic = Address::new(Transport::Quic, socket).to_string();
+    let output = env.run_daemon("gamma", &["--init", "other", "--listen", &quic]).await.exits(4);
+    output.assert_stderr("is taken by another program");
 }
 
 #[tokio::test]

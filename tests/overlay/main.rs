@@ -13,6 +13,8 @@
 //! CHINWAG_LONG=1 cargo test --config .cargo/slow.toml --test overlay faults -- --include-ignored
 //! ```
 
+// The tests use signals, namespaces and /proc. `chinwag lab --check` is the end-to-end test for other systems.
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "this is all test, helpers too")]
 
 mod addresses;
@@ -32,7 +34,6 @@ mod examples;
 mod failures;
 mod faults;
 mod full_disk;
-#[cfg(target_os = "linux")]
 mod internet;
 mod interop;
 mod lan;
@@ -42,7 +43,6 @@ mod logs;
 mod offline;
 mod offline_members;
 mod operations;
-#[cfg(target_os = "linux")]
 mod process_env;
 mod removal;
 mod replication;

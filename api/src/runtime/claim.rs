@@ -3,9 +3,9 @@
 use super::entry::read;
 use super::{Entry, Runtime, RuntimeError, SUFFIX_MAX};
 use crate::schema::to_json;
-use chinwag_base::limits::{NAME_BYTES_MAX, SOCKET_PATH_BYTES_MAX};
+use chinwag_base::limits::NAME_BYTES_MAX;
 use chinwag_base::{Digest, Name};
-use chinwag_os::fs::private_options;
+use chinwag_os::fs::{is_device_name, private_options};
 use chinwag_os::{process, socket};
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -26,12 +26,18 @@ impl Runtime {
     /// Claims the name `wanted`, or the first free name of `wanted-2`, `wanted-3`, …. Removes stale files of that name, and
     /// creates the directory if it is missing.
     ///
+    /// The file system decides which names are equal: on macOS and Windows `Ada` takes `ada` too. A name that Windows reserves
+    /// for a device, such as `con`, counts as taken.
+    ///
     /// # Errors
     /// If the directory is not usable, or all suffixes are taken.
     pub fn claim(&self, wanted: &Name) -> Result<Claim, RuntimeError> {
         self.create()?;
-        for number in 1..=SUFFIX_MAX {
-            let name = suffixed(wanted, number);
+        // `con.a-2` is a device too, so a suffix alone doesn't help.
+        let without_dots =
+            wanted.as_str().replace('.', "-").parse().ok().filter(|_| is_device_name(wanted.as_str()));
+        let names = (1..=SUFFIX_MAX).map(|number| suffixed(without_dots.as_ref().unwrap_or(wanted), number));
+        for name in names.filter(|name| !is_device_name(name.as_str())) {
             if let Some(claim) = self.try_claim(name)? {
                 return Ok(claim);
             }
@@ -72,7 +78,7 @@ impl Runtime {
         [format!("{name}.sock"), format!("{}.sock", &hash[..8])]
             .into_iter()
             .map(|file| self.path().join(file))
-            .find(|path| path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX)
+            .find(|path| path.as_os_str().len() <= socket::PATH_BYTES_MAX)
             .ok_or_else(|| RuntimeError::PathTooLong { path: self.path().to_owned() })
     }
 }
@@ -109,7 +115,8 @@ impl Claim {
         let mut file = private_options().create_new(true).write(true).open(&draft)?;
         file.write_all(to_json(entry).as_bytes())?;
         file.write_all(b"\n")?;
-        std::fs::rename(&draft, &self.file)
+        drop(file);
+        chinwag_os::fs::rename(&draft, &self.file)
     }
 }
 
@@ -146,7 +153,7 @@ fn suffixed(name: &Name, number: u32) -> Name {
 mod tests {
     use super::*;
     use chinwag_base::NodeId;
-    use std::os::unix::net::UnixListener;
+    use chinwag_os::socket::LocalListener;
 
     fn entry(claim: &Claim) -> Entry {
         Entry {
@@ -165,15 +172,15 @@ mod tests {
         text.parse().unwrap()
     }
 
-    #[test]
-    fn a_taken_name_gets_a_suffix_and_a_dropped_claim_frees_it() {
+    #[tokio::test]
+    async fn a_taken_name_gets_a_suffix_and_a_dropped_claim_frees_it() {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("r"));
         let first = runtime.claim(&name("alpha")).unwrap();
         let second = runtime.claim(&name("alpha")).unwrap();
         assert_eq!((first.name().as_str(), second.name().as_str()), ("alpha", "alpha-2"));
 
-        let _listener = UnixListener::bind(first.socket()).unwrap();
+        let _listener = LocalListener::bind(first.socket()).unwrap();
         first.publish(&entry(&first)).unwrap();
         first.publish(&entry(&first)).unwrap();
         assert_eq!(runtime.list().unwrap().live, [entry(&first)]);
@@ -188,35 +195,49 @@ mod tests {
         assert_eq!(runtime.claim(&name("alpha")).unwrap().name().as_str(), "alpha");
     }
 
-    #[test]
-    fn a_claim_removes_the_stale_files_of_a_dead_daemon() {
+    #[tokio::test]
+    async fn a_claim_removes_the_stale_files_of_a_dead_daemon() {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("r"));
         let claim = runtime.claim(&name("alpha")).unwrap();
         // Simulate `kill -9`: the lock is released, but the entry and the socket remain.
-        drop(UnixListener::bind(claim.socket()).unwrap());
+        drop(LocalListener::bind(claim.socket()).unwrap());
         claim.publish(&entry(&claim)).unwrap();
         let json = std::fs::read(runtime.path().join("alpha.json")).unwrap();
         let socket = claim.socket().to_owned();
         drop(claim);
         std::fs::write(runtime.path().join("alpha.json"), json).unwrap();
-        drop(UnixListener::bind(&socket).unwrap());
+        drop(LocalListener::bind(&socket).unwrap());
 
         let claim = runtime.claim(&name("alpha")).unwrap();
         assert_eq!(claim.name().as_str(), "alpha");
         assert!(!socket.exists(), "free to listen on");
     }
 
-    #[test]
-    fn socket_paths_stay_within_the_os_length_limit() {
+    #[tokio::test]
+    #[cfg(unix)]
+    async fn socket_paths_stay_within_the_os_length_limit() {
         let dir = tempfile::tempdir().unwrap();
         let long = name(&"n".repeat(63));
-        let deep = dir.path().join("d".repeat(107 - dir.path().as_os_str().len() - 15));
+        let deep = dir.path().join("d".repeat(socket::PATH_BYTES_MAX - dir.path().as_os_str().len() - 15));
         let claim = Runtime::at(&deep).claim(&long).unwrap();
-        assert!(claim.socket().as_os_str().len() <= SOCKET_PATH_BYTES_MAX);
-        UnixListener::bind(claim.socket()).unwrap();
-        let deeper = dir.path().join("d".repeat(107));
+        assert!(claim.socket().as_os_str().len() <= socket::PATH_BYTES_MAX);
+        LocalListener::bind(claim.socket()).unwrap();
+        let deeper = dir.path().join("d".repeat(socket::PATH_BYTES_MAX));
         assert!(matches!(Runtime::at(&deeper).claim(&long), Err(RuntimeError::PathTooLong { .. })));
+    }
+
+    #[tokio::test]
+    async fn device_names_and_names_that_differ_in_case_get_files_of_their_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let runtime = Runtime::at(dir.path().join("r"));
+        let daemons = ["ada", "Ada", "con", "nul.home"].map(|wanted| {
+            let claim = runtime.claim(&name(wanted)).unwrap();
+            let listener = LocalListener::bind(claim.socket()).unwrap();
+            claim.publish(&entry(&claim)).unwrap();
+            (claim, listener)
+        });
+        assert_eq!(runtime.list().unwrap().live.len(), daemons.len());
     }
 
     #[test]

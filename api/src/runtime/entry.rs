@@ -131,7 +131,7 @@ pub(super) fn read(path: &Path) -> Result<Entry, String> {
 mod tests {
     use super::*;
     use crate::schema::to_json;
-    use std::os::unix::net::UnixListener;
+    use chinwag_os::socket::LocalListener;
 
     pub(crate) fn entry(name: &str, dir: &Path) -> Entry {
         Entry {
@@ -153,13 +153,13 @@ mod tests {
         (dir, runtime)
     }
 
-    #[test]
-    fn live_daemons_are_listed_and_other_files_are_stale() {
+    #[tokio::test]
+    async fn live_daemons_are_listed_and_other_files_are_stale() {
         let (_dir, runtime) = runtime();
         let at = runtime.path().to_owned();
         let write = |file: &str, text: &str| std::fs::write(at.join(file), text).unwrap();
         let alpha = entry("alpha", &at);
-        let _listener = UnixListener::bind(&alpha.socket).unwrap();
+        let _listener = LocalListener::bind(&alpha.socket).unwrap();
         write("alpha.json", &to_json(&alpha));
         write("beta.json", &to_json(&entry("beta", &at)));
         write("copy.json", &to_json(&alpha));
@@ -169,13 +169,14 @@ mod tests {
         write("notes.txt", "not ours");
         std::fs::write(at.join("raw.json"), [0xff, 0xfe]).unwrap();
         std::fs::create_dir(at.join("folder.json")).unwrap();
+        #[cfg(unix)]
         std::os::unix::fs::symlink(at.join("alpha.json"), at.join("link.json")).unwrap();
 
         let listing = runtime.list().unwrap();
         assert_eq!(listing.live, std::slice::from_ref(&alpha));
         let why: Vec<(&str, &str)> =
             listing.stale.iter().map(|p| (p.file.as_str(), p.why.as_str())).collect();
-        assert_eq!(why.len(), 8, "{why:?}");
+        assert_eq!(why.len(), 7 + usize::from(cfg!(unix)), "{why:?}");
         assert!(why.contains(&("beta.json", "its socket refuses connections")));
         assert!(why.contains(&("dead.json", "process 2147483647 is gone")));
         assert!(why.contains(&("copy.json", "its name differs from the file's name")));

@@ -1,7 +1,7 @@
 //! Discovery of the daemons on one machine: a directory for each user, with one small file for each daemon.
 //!
-//! The directory is `$CHINWAG_RUNTIME_DIR`, else `$XDG_RUNTIME_DIR/chinwag`, else `/run/user/UID/chinwag`, else
-//! `/tmp/chinwag-UID`. It must belong to the user, with mode 0700. Any other directory is refused, because a process that can
+//! The directory is `$CHINWAG_RUNTIME_DIR`, else [the system's place](dirs::runtime) for it. It must
+//! belong to the user, and be private. Any other directory is refused, because a process that can
 //! write here can make the CLI talk to a false daemon. A daemon [claims](Runtime::claim) a name, listens on the socket that the
 //! claim names, and then publishes its [`Entry`] as `NAME.json`. Readers [list](Runtime::list) the directory; an entry whose
 //! process is gone or whose socket refuses is stale, and other files are skipped.
@@ -182,10 +182,15 @@ impl Runtime {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             Err(error) => return Err(RuntimeError::Io { what: "inspect", path: path(), error }),
         };
-        let (me, access) = (User::current(), Access::of(&meta));
         if !meta.is_dir() {
             return Err(RuntimeError::NotADirectory { path: path() });
         }
+        let access = Access::of(&self.path, &meta).map_err(|error| RuntimeError::Io {
+            what: "inspect",
+            path: path(),
+            error,
+        })?;
+        let me = User::current();
         if access.owner() != me && !(self.root_may_list && me.is_superuser()) {
             return Err(RuntimeError::Foreign { path: path(), owner: access.owner(), me });
         }
@@ -199,28 +204,30 @@ impl Runtime {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
     fn an_absolute_path_in_the_environment_overrides_all_runtime_directories() {
-        let runtime = Runtime::resolve(Some("/x".into()));
-        assert_eq!((runtime.path(), runtime.elsewhere().len()), (Path::new("/x"), 0));
+        let path = std::path::absolute("/x").unwrap();
+        let runtime = Runtime::resolve(Some(path.clone()));
+        assert_eq!((runtime.path(), runtime.elsewhere().len()), (path.as_path(), 0));
         assert_eq!(Runtime::resolve(Some("relative".into())).path(), dirs::runtime());
     }
 
     #[test]
-    fn a_missing_runtime_directory_is_created_with_mode_0700() {
+    fn a_missing_runtime_directory_is_created_private() {
         let dir = tempfile::tempdir().unwrap();
         let runtime = Runtime::at(dir.path().join("deep/chinwag"));
         assert!(!runtime.check().unwrap(), "missing is no error");
         runtime.create().unwrap();
         assert!(runtime.check().unwrap());
-        assert_eq!(std::fs::metadata(runtime.path()).unwrap().permissions().mode() & 0o777, 0o700);
+        assert!(Access::of(runtime.path(), &runtime.path().metadata().unwrap()).unwrap().is_private());
         runtime.create().unwrap();
     }
 
     #[test]
+    #[cfg(unix)]
     fn a_directory_that_others_could_write_is_refused() {
+        use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
         let loose = dir.path().join("loose");
         std::fs::create_dir(&loose).unwrap();

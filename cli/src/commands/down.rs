@@ -1,9 +1,10 @@
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::invocation::quoted;
 use crate::{daemon, process};
 use chinwag_api::{Exit, Status, StopRequest, human};
 use chinwag_base::key::printable;
+use chinwag_os::fs::real_path;
+use chinwag_os::hints::quote;
 
 /// Stop the daemon; it stays a member of its overlay
 ///
@@ -34,9 +35,9 @@ impl DownArgs {
 fn up_command(context: &Context, status: &Status) -> String {
     let mut command = "chinwag up".to_owned();
     let is_default =
-        daemon::default_dir().is_ok_and(|default| default.canonicalize().is_ok_and(|dir| dir == status.data));
+        daemon::default_dir().is_ok_and(|default| real_path(&default).is_ok_and(|dir| dir == status.data));
     if !is_default {
-        command += &format!(" --data {}", quoted(status.data.as_os_str()));
+        command += &format!(" --data {}", quote(status.data.as_os_str()));
     }
     context.out.localize_hint(&command)
 }

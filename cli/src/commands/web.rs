@@ -100,7 +100,7 @@ mod tests {
     use chinwag_api::runtime::Entry;
     use chinwag_api::to_json;
     use chinwag_base::NodeId;
-    use std::os::unix::net::UnixListener;
+    use chinwag_os::socket::LocalListener;
 
     #[tokio::test]
     async fn the_web_page_follows_its_daemon_to_a_new_socket_and_ignores_other_daemons() {
@@ -114,14 +114,14 @@ mod tests {
                 name: name.parse().unwrap(),
                 pid: std::process::id(),
                 socket: runtime.path().join(socket),
-                data: data.canonicalize().unwrap(),
+                data: chinwag_os::fs::real_path(data).unwrap(),
                 overlay: None,
                 overlay_name: None,
                 id: NodeId::from_bytes([7; 32]),
                 addresses: Vec::new(),
             };
             std::fs::write(runtime.path().join(format!("{name}.json")), to_json(&entry)).unwrap();
-            (UnixListener::bind(&entry.socket).unwrap(), entry.socket)
+            (LocalListener::bind(&entry.socket).unwrap(), entry.socket)
         };
         let (selector, found) = (Selector::default(), Arc::default());
         let page = SelectedDaemon { selector, runtime: runtime.clone(), found };

@@ -25,7 +25,7 @@ pub(super) struct Child {
     process: tokio::process::Child,
     pid: u32,
     /// Kept open, because the daemon stops when its standard input closes. So the daemon also stops if the lab crashes.
-    _stdin: Option<ChildStdin>,
+    stdin: Option<ChildStdin>,
     spawned: Instant,
     entry: Option<Entry>,
     ended: Option<ExitStatus>,
@@ -81,7 +81,7 @@ impl Child {
         let stdin = process.stdin.take();
         let name = name.to_owned();
         let spawned = Instant::now();
-        Ok(Child { name, process, pid, _stdin: stdin, spawned, entry: None, ended: None, is_paused: false })
+        Ok(Child { name, process, pid, stdin, spawned, entry: None, ended: None, is_paused: false })
     }
 
     /// Copies the runtime entry of the `ended` process, so that a restarted daemon keeps its name, id and socket.
@@ -234,9 +234,10 @@ impl Child {
         }
     }
 
-    /// Sends TERM to the daemon, and resumes it in case the lab or another program has paused it.
-    pub(super) fn terminate(&self) {
-        self.signal(Signal::Terminate);
+    /// Asks the daemon to stop by closing its standard input, which works on every system. Resumes it in case the lab or another
+    /// program has paused it.
+    pub(super) fn terminate(&mut self) {
+        self.stdin = None;
         self.signal(Signal::Resume);
     }
 
@@ -257,7 +258,7 @@ impl Child {
         }
     }
 
-    /// Kills the process with SIGKILL, and waits until it has exited.
+    /// Kills the process, and waits until it has exited.
     pub(super) async fn kill(&mut self) {
         if self.is_running() {
             self.signal(Signal::Kill);

@@ -3,7 +3,7 @@
 use crate::daemon;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
-use chinwag_os::fs::{create_private_dir, create_private_dir_all};
+use chinwag_os::fs::{create_private_dir, create_private_dir_all, real_path};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ impl LabDir {
             Some(dir) => {
                 crate::daemon::check_utf8(dir)?;
                 create_private_dir_all(dir).map_err(|e| io_failure("make", dir, &e))?;
-                (dir.canonicalize().map_err(|e| io_failure("open", dir, &e))?, false)
+                (real_path(dir).map_err(|e| io_failure("open", dir, &e))?, false)
             }
             None => (create_temporary_dir()?, true),
         };
@@ -98,7 +98,7 @@ fn create_temporary_dir() -> Result<PathBuf, Failure> {
         let dir = base.join(format!("chinwag-lab-{pid}-{number}"));
         // Not recursive, so that a directory of another user is an error.
         match create_private_dir(&dir) {
-            Ok(()) => return dir.canonicalize().map_err(|e| io_failure("open", &dir, &e)),
+            Ok(()) => return real_path(&dir).map_err(|e| io_failure("open", &dir, &e)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(io_failure("make", &dir, &error)),
         }
@@ -113,14 +113,14 @@ fn io_failure(what: &str, path: &Path, error: &io::Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
+    use chinwag_os::fs::Access;
 
     #[test]
     fn a_temporary_lab_directory_is_private_and_removed_on_drop() {
         let runtime = Runtime::at("/nowhere");
         let lab_dir = LabDir::new(None, true, &runtime).unwrap();
         let dir = lab_dir.dir().to_owned();
-        assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
+        assert!(Access::of(&dir, &dir.metadata().unwrap()).unwrap().is_private());
         assert_eq!(lab_dir.runtime.path(), dir.join("run"));
         let other = LabDir::new(None, false, &runtime).unwrap();
         assert_ne!(other.dir(), dir);

@@ -17,11 +17,12 @@ use child::{Child, Log};
 use chinwag_api::{Digest, Exit, Failure, InviteRequest, Kind, NodeEvent, Schema, Status, from_json, human};
 use chinwag_base::key::printable;
 use chinwag_base::{Address, NodeId};
+use chinwag_os::hints;
 use control::{Job, LabHandle};
 pub(crate) use dir::LabDir;
 use futures::future::try_join_all;
 use serde::Serialize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
@@ -191,13 +192,13 @@ impl Lab {
             None => context.out.line("Next, in another terminal:")?,
         }
         if let Some(dir) = context.global.invocation.dir_missing_from_path() {
-            context.out.line(&format!("  {}", path_export_command(&dir)))?;
+            context.out.line(&format!("  {}", hints::add_to_path(&dir)))?;
         }
         context.out.line(&format!("  chinwag -n {first} set greeting hello"))?;
         context.out.line(&format!("  chinwag -n {last} get greeting"))?;
         context.out.line(&format!("  chinwag -n {first} members"))?;
         if let [_, .., killed] = self.children.as_slice() {
-            context.out.line(&format!("  kill -9 {}", killed.pid()))?;
+            context.out.line(&format!("  {}", hints::kill(killed.pid())))?;
             context.out.line(&format!("  chinwag -n {first} explain {last}"))?;
         }
         Ok(())
@@ -247,7 +248,7 @@ impl Lab {
 
     /// Stops all daemons, and kills those that miss the deadline. Returns whether all daemons exited by themselves.
     pub(crate) async fn stop(&mut self) -> bool {
-        for child in &self.children {
+        for child in &mut self.children {
             child.terminate();
         }
         let deadline = Instant::now() + child::EXIT_TIMEOUT;
@@ -301,14 +302,6 @@ fn member(status: &Status) -> LabMember {
     }
 }
 
-/// Returns the shell command that adds `dir` to `PATH`.
-fn path_export_command(dir: &Path) -> String {
-    let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
-    let short = home.and_then(|home| dir.strip_prefix(home).ok());
-    let dir = short.map_or_else(|| dir.display().to_string(), |rest| format!("$HOME/{}", rest.display()));
-    format!("export PATH=\"{dir}:$PATH\"")
-}
-
 /// Formats a daemon's JSON log event as `chinwag logs` does. Other output, such as an error message, is only escaped.
 fn format_log_line(line: &str, color: bool) -> String {
     match from_json::<NodeEvent>(line.as_bytes()) {
@@ -349,10 +342,5 @@ mod tests {
         for other in ["", "error: port 7171 is taken", "thread 'main' panicked"] {
             assert_eq!(format_log_line(other, true), other);
         }
-    }
-
-    #[test]
-    fn the_printed_shell_command_adds_the_directory_to_the_path_variable() {
-        assert_eq!(path_export_command(Path::new("/opt/x/debug")), "export PATH=\"/opt/x/debug:$PATH\"");
     }
 }

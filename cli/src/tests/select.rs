@@ -12,8 +12,7 @@ async fn a_command_without_a_daemon_exits_with_3_and_a_hint() {
     );
     assert_eq!(chinwag(&runtime, &["status"]).await, output(3, "", &expected));
 
-    std::fs::create_dir(&runtime).unwrap();
-    std::fs::set_permissions(&runtime, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
+    chinwag_os::fs::create_private_dir(&runtime).unwrap();
     std::fs::write(runtime.join("x.json"), "{").unwrap();
     let result = chinwag(&runtime, &["status"]).await;
     assert!(result.err.contains(": one stale file\n  x.json: not an entry of a daemon\n"), "{}", result.err);

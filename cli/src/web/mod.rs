@@ -65,12 +65,12 @@ impl Server {
     /// # Errors
     /// `taken` if the port is in use, or `permission` if the system refuses it.
     pub(crate) async fn bind(port: u16) -> Result<Self, Failure> {
-        let failed = |error: io::Error| match error.kind() {
-            io::ErrorKind::AddrInUse => {
+        let failed = |error: io::Error| match chinwag_os::net::is_port_taken(&error) {
+            true => {
                 Failure::new(Kind::Taken, format!("port {port} of 127.0.0.1 is in use by another program"))
                     .hint("chinwag web    picks a free port")
             }
-            _ => Failure::new(Kind::Permission, format!("cannot listen on 127.0.0.1:{port}"))
+            false => Failure::new(Kind::Permission, format!("cannot listen on 127.0.0.1:{port}"))
                 .because(error.to_string()),
         };
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(failed)?;

@@ -6,6 +6,7 @@
 use crate::net::transport::ClockOffset;
 use chinwag_api::{CheckStatus, Finding, human};
 use chinwag_base::limits::CLOCK_AHEAD_MS_MAX;
+use chinwag_os::hints::SYNC_CLOCK;
 use std::time::Duration;
 
 /// A clock offset above this is an error instead of a warning, because leases and invites expire at noticeably wrong times.
@@ -61,7 +62,7 @@ pub(super) fn compare(readings: &[(String, ClockOffset)]) -> Finding {
     };
     let status =
         if min_offset_ms(worst) > SEVERE_OFFSET_MS { CheckStatus::Bad } else { CheckStatus::Warning };
-    Finding::new("clock", status, message).hint(format!("timedatectl set-ntp true, on {machine}"))
+    Finding::new("clock", status, message).hint(format!("{SYNC_CLOCK}, on {machine}"))
 }
 
 /// Whether the local clock is wrong: there are at least two other clocks, and all differ from it in the same direction.
@@ -109,7 +110,7 @@ mod tests {
 
     #[test]
     fn the_finding_names_the_wrong_clock_and_its_offset() {
-        let ntp = "timedatectl set-ntp true, on";
+        let ntp = format!("{SYNC_CLOCK}, on");
         for (readings, status, expected) in [
             (
                 &[("beta", 7_200_000, Some(3))][..],

@@ -25,8 +25,8 @@ const FSYNC_BYTES: usize = 4_096;
 
 /// Checks the data directory `dir`, with or without a running daemon. It writes only a temporary file, to time the disk.
 pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
-    let meta = match fs::metadata(dir) {
-        Ok(meta) if meta.is_dir() => meta,
+    let access = match fs::metadata(dir).and_then(|meta| Ok((Access::of(dir, &meta)?, meta))) {
+        Ok((access, meta)) if meta.is_dir() => access,
         Ok(_) => {
             let message = format!("{} is not a directory", dir.display());
             return vec![Finding::bad("data", message, "use another directory: --data DIR")];
@@ -41,7 +41,7 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         }
     };
     let data_dir = DataDir::read_only(dir);
-    let mut findings = vec![directory_finding(dir, &meta)];
+    let mut findings = vec![directory_finding(dir, &access)];
     findings.extend(disk_findings(dir));
     findings.extend(databases::examine(dir));
     findings.extend(settings_finding(dir));
@@ -115,8 +115,8 @@ fn failure_finding(check: &str, failure: &Failure) -> Finding {
     finding
 }
 
-fn directory_finding(dir: &Path, meta: &fs::Metadata) -> Finding {
-    let (access, me) = (Access::of(meta), User::current());
+fn directory_finding(dir: &Path, access: &Access) -> Finding {
+    let me = User::current();
     let path = dir.display();
     if access.owner() != me && !me.is_superuser() {
         let message = format!("{path} belongs to user {}, and this is user {me}", access.owner());
@@ -241,6 +241,7 @@ mod tests {
     use chinwag_api::CheckStatus;
     use chinwag_base::{Grant, Keypair, Role};
     use chinwag_os::clock;
+    #[cfg(unix)]
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::PathBuf;
 
@@ -286,6 +287,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn key_files_that_other_users_can_read_are_reported_with_a_chmod_hint() {
         let (_dir, at) = data_dir_with_overlay();
         let chmod = |file: &str, mode| {

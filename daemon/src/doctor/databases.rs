@@ -56,8 +56,9 @@ impl Database {
     fn examine(&self, dir: &Path) -> Option<Finding> {
         let Database { check, file, contents, .. } = self;
         let path = dir.join(file);
-        let meta = match fs::metadata(&path) {
-            Ok(meta) => meta,
+        let (access, meta) = match fs::metadata(&path).and_then(|meta| Ok((Access::of(&path, &meta)?, meta)))
+        {
+            Ok(found) => found,
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let message = "it does not exist yet; the first start creates it";
                 return self.limit.as_ref().map(|_| Finding::unknown(check, message));
@@ -68,7 +69,6 @@ impl Database {
                 return Some(Finding::bad(check, message, hint));
             }
         };
-        let access = Access::of(&meta);
         if !access.is_private() {
             let message = format!("other users can read {} ({access}), which has {contents}", path.display());
             return Some(Finding::bad(check, message, access.restrict_command(&path)));
@@ -93,9 +93,11 @@ impl Database {
 mod tests {
     use super::*;
     use chinwag_api::CheckStatus;
+    #[cfg(unix)]
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
+    #[cfg(unix)]
     fn a_database_that_other_users_can_read_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let statuses = || examine(dir.path()).iter().map(|f| f.status).collect::<Vec<_>>();

@@ -100,6 +100,10 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         stats.in_sync.of,
         stats.unreplicated_writes,
     ));
+    findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
+    if gauges.connections.is_empty() {
+        findings.extend(ports::local_network_finding());
+    }
     if let Some(isolation) = isolation {
         let is_offline = isolation.kind == OFFLINE_PROBLEM;
         findings.push(members::isolation_finding(isolation));

@@ -19,7 +19,7 @@ pub use data_dir::examine_data_dir;
 pub use limits::examine_limits;
 
 use crate::engine::State;
-use crate::engine::health::CHECK_DISK_HINT;
+use crate::engine::health::check_disk_hint;
 use chinwag_api::{Doctor, Failure, Finding, Kind};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -38,7 +38,7 @@ pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
 /// at most one thread is ever blocked.
 async fn examine_data_dir_with_timeout(state: &State) -> Result<Vec<Finding>, Failure> {
     let disk_hangs =
-        || vec![Finding::bad("disk", "the disk of the data directory does not answer", CHECK_DISK_HINT)];
+        || vec![Finding::bad("disk", "the disk of the data directory does not answer", check_disk_hint())];
     let Ok(guard) = timeout(DATA_DIR_TIMEOUT, state.locks().doctor.clone().lock_owned()).await else {
         return Ok(disk_hangs());
     };

@@ -17,8 +17,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// The hint for a hung disk.
-pub(crate) const CHECK_DISK_HINT: &str =
-    "dmesg    shows errors of the disk; a network disk may have lost its server";
+pub(crate) fn check_disk_hint() -> String {
+    format!(
+        "{}    shows errors of the disk; a network disk may have lost its server",
+        chinwag_os::hints::SHOW_SYSTEM_LOG
+    )
+}
 /// The hint for a full disk.
 pub(crate) const FREE_SPACE_HINT: &str = "free space on the disk; the daemon needs no restart";
 /// The hint for a problem that only a bug in the daemon can cause.
@@ -199,7 +203,7 @@ impl Problems {
 
     pub(super) fn list(&self) -> Vec<Problem> {
         let message = "the disk of the data directory has not answered";
-        let disk = Problem::if_stuck(ProblemKind::Disk, &self.disk_probe, message, CHECK_DISK_HINT);
+        let disk = Problem::if_stuck(ProblemKind::Disk, &self.disk_probe, message, &check_disk_hint());
         let inner = lock(&self.inner);
         disk.into_iter().chain(inner.panics.values().chain(inner.reported.values()).cloned()).collect()
     }

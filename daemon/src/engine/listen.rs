@@ -13,6 +13,8 @@ use chinwag_base::address::Transport;
 use chinwag_base::{Address, Keypair};
 use chinwag_crdt::Verifier;
 use chinwag_os::clock;
+use chinwag_os::net::is_port_taken;
+use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -34,6 +36,14 @@ pub(super) async fn start_gateway(
     Ok(Some(gateway))
 }
 
+/// A started transport.
+pub(super) struct Started {
+    pub(super) network: (Network, transport::Inbox),
+    /// Why an address has no QUIC listener, if one has none.
+    pub(super) udp_fault: Option<String>,
+}
+
+/// Starts the transport. It goes on by TCP where UDP fails, unless the settings name that QUIC address itself.
 pub(super) async fn start_transport(
     data_dir: &DataDir,
     config: &Config,
@@ -41,31 +51,40 @@ pub(super) async fn start_transport(
     authorizer: &Authorizer,
     blobs: Arc<dyn BlobStore>,
     verifier: &Verifier,
-) -> Result<(Network, transport::Inbox), Failure> {
-    let candidates: Vec<Vec<Address>> = if config.listen.is_empty() {
+) -> Result<Started, Failure> {
+    let mut candidates: VecDeque<Vec<Address>> = if config.listen.is_empty() {
         // Prefer the previous port, so that the addresses which other members have stored stay valid. Fall back to the default
         // port, and then to any free port.
         let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
         ports.into_iter().map(wildcard_addresses).collect()
     } else {
-        vec![config.listen.iter().flat_map(|listen| addresses_to_bind(*listen)).collect()]
+        [config.listen.iter().flat_map(|listen| addresses_to_bind(*listen)).collect()].into()
     };
-    let mut failure = None;
-    for listen in candidates {
+    let (mut failure, mut udp_fault) = (None, None);
+    while let Some(mut listen) = candidates.pop_front() {
         let network = NetworkConfig {
             keypair: keypair.clone(),
-            listen,
+            listen: listen.clone(),
             admission: Arc::new(authorizer.clone()),
             blobs: blobs.clone(),
             verifier: verifier.clone(),
             relays: config.relay,
         };
         match transport::start(network).await {
-            Ok(started) => return Ok(started),
-            Err(NetworkError::Listen { source, .. })
-                if config.listen.is_empty() && source.kind() == std::io::ErrorKind::AddrInUse =>
+            Ok(network) => return Ok(Started { network, udp_fault }),
+            // Another port with both transports is better than this one with TCP alone.
+            Err(NetworkError::Listen { address, source })
+                if is_optional(config, address) && (candidates.is_empty() || !is_port_taken(&source)) =>
             {
+                udp_fault.get_or_insert_with(|| format!("cannot listen on UDP {}: {source}", address.socket));
+                listen.retain(|other| *other != address);
+                candidates.push_front(listen);
+            }
+            Err(NetworkError::Listen { source, .. })
+                if config.listen.is_empty() && is_port_taken(&source) =>
+            {
+                udp_fault = None;
                 failure =
                     Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));
             }
@@ -73,6 +92,11 @@ pub(super) async fn start_transport(
         }
     }
     Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
+}
+
+/// Whether `address` is the QUIC twin of a TCP address.
+fn is_optional(config: &Config, address: Address) -> bool {
+    address.transport == Transport::Quic && !config.listen.contains(&Listen::Multiaddr(address))
 }
 
 /// Returns the addresses to bind for one `--listen`: TCP and QUIC on the same port, unless a multiaddr names one transport.
@@ -94,7 +118,7 @@ fn wildcard_addresses(port: u16) -> Vec<Address> {
     let port = if port == 0 { transport::free_port(Ipv4Addr::UNSPECIFIED.into()).unwrap_or(0) } else { port };
     let both = |ip: IpAddr| addresses_to_bind(Listen::Socket(SocketAddr::new(ip, port)));
     let mut addresses = both(Ipv4Addr::UNSPECIFIED.into());
-    if std::net::UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+    if std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
         addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));
     }
     addresses
@@ -106,7 +130,7 @@ fn listen_failure(config: &Config, error: NetworkError) -> Failure {
         return Failure::new(Kind::Internal, error.to_string());
     };
     let port = address.socket.port();
-    if source.kind() != std::io::ErrorKind::AddrInUse {
+    if !is_port_taken(&source) {
         return Failure::new(Kind::Taken, format!("cannot listen on {address}"))
             .because(source.to_string())
             .hint("use another address: --listen IP:PORT");

@@ -45,7 +45,7 @@ use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
 use driver::{Connections, Disks, DriverResources};
 use gauges::Gauges;
-use health::{CHECK_DISK_HINT, Problem, ProblemKind, RESTART_HINT};
+use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use recovery::{quarantine_events, thread_start_failure};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -69,6 +69,7 @@ pub(crate) struct Engine {
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     driver_progress: Progress,
     network: Option<Network>,
+    udp_fault: Option<String>,
     clocks: PeerClocks,
     storage: Storage,
     records: RecordStorage,
@@ -145,13 +146,19 @@ impl Engine {
             storage.clone(),
             events.clone(),
         );
-        let network = match &credentials {
-            Some(_) => Some(
-                listen::start_transport(data_dir, config, &keypair, &authorizer, blobs, &verifier).await?,
-            ),
+        let (network, udp_fault) = match &credentials {
+            Some(_) => {
+                let started =
+                    listen::start_transport(data_dir, config, &keypair, &authorizer, blobs, &verifier)
+                        .await?;
+                (Some(started.network), started.udp_fault)
+            }
             // Without an overlay there are no members that could connect.
-            None => None,
+            None => (None, None),
         };
+        if let Some(why) = &udp_fault {
+            events.emit(LogEvent::new(Level::Warn, "listen.no_udp").with("why", why.as_str()));
+        }
 
         let (ages_file, ages) = AgesFile::open(data_dir.ages_path(), clock::now());
         let (node, build) = {
@@ -218,6 +225,7 @@ impl Engine {
             external_addresses,
             driver_progress,
             network,
+            udp_fault,
             clocks,
             storage,
             records,
@@ -235,6 +243,11 @@ impl Engine {
             return Err(failure);
         }
         Ok(engine)
+    }
+
+    /// Why this node listens by TCP alone on an address, if it does.
+    pub(crate) fn udp_fault(&self) -> Option<&str> {
+        self.udp_fault.as_deref()
     }
 
     /// Reads the replicated state, passes it to the running node, and starts the writer thread.
@@ -398,7 +411,7 @@ impl Engine {
     fn problems(&self) -> Vec<Problem> {
         use ProblemKind::{Evicted, Network, Records, Storage};
         let evicted = self.check_member().err();
-        let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, CHECK_DISK_HINT);
+        let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, &check_disk_hint());
         let [writing, reading] = self.records.progress();
         let problems = [
             evicted

@@ -127,7 +127,9 @@ impl BacklogFile {
         let file = private_options().write(true).create(true).truncate(true).open(&new);
         let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
         // After a failure the partial file is removed: on a full disk the store needs the space.
-        written.and_then(|()| fs::rename(&new, &self.path)).inspect_err(|_| drop(fs::remove_file(&new)))
+        written
+            .and_then(|()| chinwag_os::fs::rename(&new, &self.path))
+            .inspect_err(|_| drop(fs::remove_file(&new)))
     }
 }
 

@@ -202,7 +202,7 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         }
         let at = next_time(&before, clock::wall());
         let name = timestamp(at).strftime(NAME_FORMAT).to_string();
-        fs::rename(&temp, dir.join(format!("{name}{SUFFIX}")))?;
+        chinwag_os::fs::rename(&temp, dir.join(format!("{name}{SUFFIX}")))?;
         sync_dir(&dir)?;
         for old in select_for_deletion(&list(&data)?) {
             fs::remove_file(&old.path)?;

@@ -9,7 +9,7 @@ use crate::store::data_dir::DataDir;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
-use chinwag_os::fs::private_options;
+use chinwag_os::fs::{private_options, real_path};
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -110,7 +110,7 @@ impl Background {
 fn find_running(runtime: &Runtime, data: &Path) -> Result<Option<Entry>, Failure> {
     let deadline = Instant::now() + MISSING_ENTRY_TIMEOUT;
     loop {
-        if let Ok(data) = data.canonicalize()
+        if let Ok(data) = real_path(data)
             && let Some(entry) = runtime.list_all()?.into_iter().flatten().find(|entry| entry.data == data)
         {
             return Ok(Some(entry));

@@ -8,6 +8,7 @@ use crate::config::DaemonArgs;
 use crate::store::data_dir;
 use chinwag_api::Failure;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
+use chinwag_os::fs::real_path;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -56,7 +57,7 @@ impl Launch {
 
     fn resolve(flags: &DaemonArgs, data: &Path, args: Vec<OsString>) -> io::Result<Self> {
         // A symbolic link may be retargeted later, and the daemon must restart as the same member.
-        let data = data.canonicalize().or_else(|_| absolute(data))?;
+        let data = real_path(data).or_else(|_| absolute(data))?;
         let mut args = without_replaced_flags(args.into_iter());
         args.extend(["--data".into(), data.clone().into()]);
         for (flag, path) in [("--config", flags.config.as_ref()), ("--invite-to", flags.settings.invite_to())]
@@ -108,7 +109,7 @@ pub fn program() -> io::Result<PathBuf> {
     } else {
         env::split_paths(&env::var_os("PATH").unwrap_or_default()).map(|dir| dir.join(&argv0)).collect()
     };
-    let is_running = |path: &PathBuf| path.canonicalize().is_ok_and(|path| path == running);
+    let is_running = |path: &PathBuf| real_path(path).is_ok_and(|path| path == running);
     Ok(candidates.into_iter().filter_map(|path| absolute(path).ok()).find(is_running).unwrap_or(running))
 }
 

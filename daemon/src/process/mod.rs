@@ -63,7 +63,7 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
 /// Re-executes this process with two flags moved to its environment: the invite, because all users can read a command line,
 /// and the runtime directory, in which the commands of `--on-member` must look for this daemon.
 fn move_flags_to_environment(args: &DaemonArgs) {
-    let has_invite = launch::is_invite_in_args(args);
+    let has_invite = process::IS_COMMAND_LINE_PUBLIC && launch::is_invite_in_args(args);
     if (has_invite || args.runtime_dir.is_some())
         && let Ok(launch) = Launch::of_process(args)
     {
@@ -82,13 +82,14 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
     if is_detached {
         process::leave_terminal();
     }
+    process::raise_open_files_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(os_failure("the system refuses threads or sockets"))?;
     let result = runtime.block_on(serve::serve(args, config, log_file));
     runtime.shutdown_timeout(RUNTIME_SHUTDOWN_TIMEOUT);
     match result? {
         StopMode::Stop | StopMode::Leave => Ok(()),
-        // `exec` keeps the flags, the environment, the log and the process id, and runs an upgraded program.
+        // `exec` keeps the flags, the environment, the log and (except on Windows) the process id, and runs an upgraded program.
         StopMode::Restart => {
             let error = process::exec(&mut launch.command());
             Err(os_failure("the daemon has stopped and cannot start again")(error))

@@ -72,7 +72,10 @@ fn check_sockets(state: &State, unbound_since: &mut Option<Instant>) {
     *unbound_since = state.addresses().is_empty().then(|| unbound_since.unwrap_or_else(Instant::now));
     let problem = unbound_since.filter(|since| since.elapsed() > LISTEN_TIMEOUT).map(|_| {
         let message = "it listens on no address, so no member can connect to it";
-        let hint = "check the setting `listen` against the addresses of this machine: ip address";
+        let hint = format!(
+            "check the setting `listen` against the addresses of this machine: {}",
+            chinwag_os::hints::SHOW_ADDRESSES
+        );
         Problem::new(ProblemKind::Listen, message, hint)
     });
     state.reported_problems().set(ProblemKind::Listen, problem);

@@ -11,7 +11,7 @@ use chinwag_api::NodeEvent;
 use chinwag_api::event::Level;
 use chinwag_api::schema::to_json;
 use chinwag_base::limits::{HOOK_QUEUE_MAX, HOOK_SPACING_MS, HOOK_TIMEOUT_MS};
-use chinwag_os::process::{self, DETACHED_ENV};
+use chinwag_os::process::{self, DETACHED_ENV, ProcessGroup};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -90,48 +90,29 @@ async fn run_queued(
 async fn run_once(command: &str, name: &str, event: &NodeEvent, time_limit: Duration) -> Result<(), String> {
     let member = event.fields.get("name").and_then(|name| name.as_str()).unwrap_or_default();
     let mut shell = process::shell(command);
-    process::new_group(&mut shell);
     for name in ENV_VARS_NOT_INHERITED {
         shell.env_remove(name);
     }
-    let mut child = Command::from(shell)
+    let mut shell = Command::from(shell);
+    shell
         .env("CHINWAG_EVENT", &event.event)
         .env("CHINWAG_MEMBER", member)
         .env("CHINWAG_NAME", name)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|e| format!("it cannot be started: {e}"))?;
-    let group = ProcessGroupGuard(child.id());
+        .stderr(Stdio::piped());
+    // The group is dropped, and so killed, on a timeout and at shutdown.
+    let (mut child, group) =
+        ProcessGroup::spawn(&mut shell).map_err(|e| format!("it cannot be started: {e}"))?;
     match timeout(time_limit, communicate(&mut child, &(to_json(event) + "\n"))).await {
         Ok(result) => {
-            group.detach();
+            group.release();
             result
         }
         Err(_) => {
             drop(group);
             let _ = child.wait().await;
             Err(format!("it was killed because it ran for more than {} s", time_limit.as_secs_f64()))
-        }
-    }
-}
-
-/// The command's process group. Dropping it kills the group, which happens on a timeout and at shutdown.
-struct ProcessGroupGuard(Option<u32>);
-
-impl ProcessGroupGuard {
-    /// Drops the guard without killing the group's remaining processes.
-    fn detach(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for ProcessGroupGuard {
-    fn drop(&mut self) {
-        if let Some(group) = self.0 {
-            process::kill_group(group);
         }
     }
 }
@@ -178,6 +159,7 @@ async fn communicate(child: &mut Child, event: &str) -> Result<(), String> {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use crate::events::bus::EventBus;

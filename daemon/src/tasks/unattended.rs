@@ -83,7 +83,7 @@ pub(crate) fn clear_invite_file(path: &Path) -> Result<(), Failure> {
     let dir = path.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
     if !dir.is_dir() {
         return Err(refused(format!("there is no directory {}", dir.display()))
-            .hint(format!("mkdir -m 700 {}", dir.display())));
+            .hint(chinwag_os::hints::create_dir(dir)));
     }
     // Each renewal renames over the path, which would destroy a symlink or a device such as /dev/stdout.
     if fs::symlink_metadata(path).is_ok_and(|meta| !meta.is_file()) {
@@ -237,6 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(unix)]
     fn a_symlink_is_refused_as_the_invite_file() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("stdout");

@@ -10,6 +10,8 @@ const APP: &str = "chinwag";
 const SERVICE_DIR: &str = "/run/chinwag";
 /// Contains a directory for each user with a session, named by uid.
 const SESSIONS_DIR: &str = "/run/user";
+/// macOS has no session directories, deletes old files in `/tmp` and `$TMPDIR`, and gives the latter half of a socket's path.
+const RUNTIME_DIR_IN_HOME: &str = ".local/state/chinwag/run";
 /// Maximum number of users' session directories that root searches: far more than a machine has.
 const SESSIONS_MAX: usize = 256;
 
@@ -21,7 +23,15 @@ pub(super) fn data() -> Option<PathBuf> {
 pub(super) fn runtime() -> PathBuf {
     let uid = User::current().uid();
     let is_own = |path: &Path| path.metadata().is_ok_and(|meta| meta.is_dir() && meta.uid() == uid);
-    choose_runtime(std::env::var_os("XDG_RUNTIME_DIR"), is_own, uid)
+    match macos_home().filter(|home| is_own(home)) {
+        Some(home) => home.join(RUNTIME_DIR_IN_HOME),
+        None => choose_runtime(std::env::var_os("XDG_RUNTIME_DIR"), is_own, uid),
+    }
+}
+
+/// The home directory on macOS. `sudo` keeps the caller's there.
+fn macos_home() -> Option<PathBuf> {
+    std::env::home_dir().filter(|home| cfg!(target_os = "macos") && home.is_absolute())
 }
 
 /// Chooses the session's runtime directory if `is_own` confirms that it exists and belongs to the user, else one in `/tmp`.
@@ -38,6 +48,7 @@ pub(super) fn runtime_candidates() -> Vec<PathBuf> {
     let mut dirs: Vec<PathBuf> =
         runtime_dirs_of_user(sessions, user.uid()).chain([SERVICE_DIR.into()]).collect();
     if user.is_superuser() {
+        dirs.extend(macos_home().map(|home| home.join(RUNTIME_DIR_IN_HOME)));
         let sudo_caller = std::env::var("SUDO_UID").ok().and_then(|uid| uid.parse().ok());
         dirs.extend(runtime_dirs_of_all_users(sessions, sudo_caller));
     }

@@ -1,19 +1,28 @@
 //! Private files and directories, atomic replacement, and the properties of files that `std` has no portable call for.
 //!
-//! *Private* means accessible only to the user of this process: mode 0600 or 0700 on Unix.
+//! *Private* means accessible only to the user of this process: mode 0600 or 0700 on Unix, and on Windows an access
+//! control list without other users. Root and the administrators have access anyway.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
+mod options;
+
+pub use options::PrivateOptions;
 
 use crate::User;
 use std::fmt;
-use std::fs::{File, Metadata, OpenOptions};
+use std::fs::{File, Metadata, TryLockError};
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-/// Like [`OpenOptions::new`], but a file that these options create is private.
-pub fn private_options() -> OpenOptions {
-    imp::private_options()
+const RENAME_TIMEOUT: Duration = Duration::from_secs(2);
+const RENAME_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// Like [`std::fs::OpenOptions::new`], but a file that these options create is private.
+pub fn private_options() -> PrivateOptions {
+    PrivateOptions::new()
 }
 
 /// Opens a file for reading and writing. Creates a private one if it is missing.
@@ -28,12 +37,21 @@ pub fn open_untrusted(path: &Path) -> io::Result<File> {
 
 /// Creates a private directory. Fails if it exists, or if its parent doesn't.
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
-    imp::private_dir_builder().create(path)
+    imp::create_private_dir(path)
 }
 
 /// Creates a private directory and its missing parents. An existing directory keeps its permissions.
 pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
-    imp::private_dir_builder().recursive(true).create(path)
+    if path.as_os_str().is_empty() {
+        return Ok(());
+    }
+    let created = match (create_private_dir(path), path.parent()) {
+        (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound => {
+            create_private_dir_all(parent).and_then(|()| create_private_dir(path))
+        }
+        (created, _) => created,
+    };
+    created.or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
 /// Replaces a file atomically with a private one, by way of `PATH.new`.
@@ -45,7 +63,37 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = private_options().write(true).create(true).truncate(true).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    std::fs::rename(&temporary, path)
+    drop(file);
+    rename(temporary, path)
+}
+
+/// Like [`std::fs::rename`]. On Windows it retries for two seconds while another program, such as a virus scanner, holds one of
+/// the files open.
+pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
+    let deadline = Instant::now() + RENAME_TIMEOUT;
+    loop {
+        match std::fs::rename(&from, &to) {
+            Err(error) if imp::is_held_open(&error) && Instant::now() < deadline => {
+                std::thread::sleep(RENAME_RETRY_DELAY);
+            }
+            renamed => return renamed,
+        }
+    }
+}
+
+/// Like [`Path::canonicalize`], but on Windows without the prefix `\\?\` unless the path needs it.
+pub fn real_path(path: impl AsRef<Path>) -> io::Result<PathBuf> {
+    dunce::canonicalize(path)
+}
+
+/// Whether this system takes the file name for a device, as Windows does with `con` and `nul.json`.
+pub fn is_device_name(name: &str) -> bool {
+    imp::is_device_name(name)
+}
+
+/// Like [`File::try_lock`], but other processes can still read the file on every system. Closing the file releases the lock.
+pub fn try_lock(file: &File) -> Result<(), TryLockError> {
+    imp::try_lock(file)
 }
 
 /// Replaces a file that a person maintains, atomically and durably. Follows a symbolic link, and keeps the file's permissions
@@ -53,7 +101,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// If writing fails, the file is unchanged and no temporary file is left.
 pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+    let path = real_path(path).or_else(|_| std::path::absolute(path))?;
     let dir = path.parent().unwrap_or(&path);
     let old = path.metadata().ok();
     if old.as_ref().is_some_and(|old| old.permissions().readonly()) {
@@ -77,7 +125,7 @@ pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
         file.write_all(bytes)?;
         file.sync_all()?;
         drop(file);
-        std::fs::rename(&temporary, &path)
+        rename(&temporary, &path)
     };
     write().inspect_err(|_| _ = std::fs::remove_file(&temporary))?;
     sync_dir(dir)
@@ -108,20 +156,20 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
 pub struct FileId(u64);
 
 impl FileId {
-    /// The id of the file with this metadata.
-    pub fn of(metadata: &Metadata) -> Self {
-        FileId(imp::file_id(metadata))
+    /// The id of the file at `path`, which has this metadata.
+    pub fn of(path: &Path, metadata: &Metadata) -> io::Result<Self> {
+        imp::file_id(path, metadata).map(FileId)
     }
 }
 
-/// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644`.
+/// The owner and the permissions of a file or directory. Displays the permissions, for example `mode 644` or `shared with Users`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Access(imp::Access);
 
 impl Access {
-    /// Reads the owner and the permissions from a file's metadata.
-    pub fn of(metadata: &Metadata) -> Self {
-        Access(imp::Access::of(metadata))
+    /// Reads the owner and the permissions of the file at `path`, which has this metadata.
+    pub fn of(path: &Path, metadata: &Metadata) -> io::Result<Self> {
+        imp::Access::of(path, metadata).map(Access)
     }
 
     /// The owning user.
@@ -165,7 +213,7 @@ mod tests {
         replace(&dir.join("replaced"), b"text").unwrap();
         sync_dir(&dir).unwrap();
         for path in [dir.join("opened"), dir.join("replaced"), dir] {
-            let access = Access::of(&path.metadata().unwrap());
+            let access = Access::of(&path, &path.metadata().unwrap()).unwrap();
             assert!(access.is_private() && access.owner() == User::current(), "{path:?}: {access}");
         }
     }
@@ -187,14 +235,47 @@ mod tests {
     }
 
     #[test]
-    fn replace_leaves_a_new_file_and_deletes_the_old_one() {
+    fn replace_leaves_a_file_with_another_id() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        let old = open_private(&path).unwrap();
-        assert!(!is_deleted(&old));
+        let id = || FileId::of(&path, &path.metadata().unwrap()).unwrap();
+        replace(&path, b"old").unwrap();
+        let old = id();
+        assert_eq!(id(), old);
         replace(&path, b"new").unwrap();
-        assert!(is_deleted(&old));
-        assert_ne!(FileId::of(&old.metadata().unwrap()), FileId::of(&path.metadata().unwrap()));
+        assert_ne!(id(), old);
         assert_eq!(std::fs::read(&path).unwrap(), b"new");
+    }
+
+    #[test]
+    #[cfg_attr(windows, ignore = "Wine 8 removes a file only when it is closed")]
+    fn an_open_file_is_deleted_once_it_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = open_private(&dir.path().join("file")).unwrap();
+        assert!(!is_deleted(&file));
+        std::fs::remove_file(dir.path().join("file")).unwrap();
+        assert!(is_deleted(&file));
+    }
+
+    #[test]
+    fn a_locked_file_can_be_read_but_not_locked() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("lock");
+        let holder = open_private(&path).unwrap();
+        try_lock(&holder).unwrap();
+        write_all_at(&holder, b"23", 1).unwrap();
+        write_all_at(&holder, b"1", 0).unwrap();
+        assert!(matches!(try_lock(&open_private(&path).unwrap()), Err(TryLockError::WouldBlock)));
+        assert_eq!(std::fs::read(&path).unwrap(), b"123");
+    }
+
+    #[test]
+    fn a_real_path_is_plain_and_its_disk_has_space() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("Zoë's files");
+        create_private_dir(&dir).unwrap();
+        let real = real_path(dir.join(".")).unwrap();
+        assert!(real.ends_with("Zoë's files") && !real.to_string_lossy().contains('?'), "{real:?}");
+        assert!(free_bytes(&real).unwrap() > 0);
     }
 }

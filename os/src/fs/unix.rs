@@ -1,7 +1,9 @@
+use super::options::Creation;
 use crate::User;
+use crate::hints::quote;
 use rustix::fs::{Mode, OFlags};
 use std::fmt;
-use std::fs::{DirBuilder, File, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -9,16 +11,16 @@ use std::path::Path;
 const PRIVATE_FILE: u32 = 0o600;
 const PRIVATE_DIR: u32 = 0o700;
 
-pub(super) fn private_options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(PRIVATE_FILE);
+pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: Creation) -> io::Result<File> {
     options
+        .mode(PRIVATE_FILE)
+        .create(creation == Creation::IfMissing)
+        .create_new(creation == Creation::New)
+        .open(path)
 }
 
-pub(super) fn private_dir_builder() -> DirBuilder {
-    let mut builder = DirBuilder::new();
-    builder.mode(PRIVATE_DIR);
-    builder
+pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(PRIVATE_DIR).create(path)
 }
 
 pub(super) fn open_untrusted(path: &Path) -> io::Result<File> {
@@ -28,6 +30,14 @@ pub(super) fn open_untrusted(path: &Path) -> io::Result<File> {
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+pub(super) fn is_held_open(_: &io::Error) -> bool {
+    false
+}
+
+pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
+    file.try_lock()
 }
 
 pub(super) fn write_all_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -43,8 +53,12 @@ pub(super) fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-pub(super) fn file_id(metadata: &Metadata) -> u64 {
-    metadata.ino()
+pub(super) fn file_id(_: &Path, metadata: &Metadata) -> io::Result<u64> {
+    Ok(metadata.ino())
+}
+
+pub(super) fn is_device_name(_: &str) -> bool {
+    false
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,8 +69,8 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub(super) fn of(metadata: &Metadata) -> Self {
-        Access { uid: metadata.uid(), mode: metadata.mode() & 0o777, is_dir: metadata.is_dir() }
+    pub(super) fn of(_: &Path, metadata: &Metadata) -> io::Result<Self> {
+        Ok(Access { uid: metadata.uid(), mode: metadata.mode() & 0o777, is_dir: metadata.is_dir() })
     }
 
     pub(super) fn owner(&self) -> User {
@@ -72,7 +86,7 @@ impl Access {
     }
 
     pub(super) fn restrict_command(&self, path: &Path) -> String {
-        format!("chmod {:o} {}", if self.is_dir { PRIVATE_DIR } else { PRIVATE_FILE }, path.display())
+        format!("chmod {:o} {}", if self.is_dir { PRIVATE_DIR } else { PRIVATE_FILE }, quote(path))
     }
 }
 

@@ -1,9 +1,10 @@
 //! Network interfaces, the default gateway, and the socket options that differ between systems.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
-use socket2::{SockRef, Socket};
+use socket2::{Domain, SockRef, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -54,14 +55,48 @@ pub fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<()> {
 /// Sets the maximum segment size of a TCP socket that isn't connected yet.
 ///
 /// # Errors
-/// The system's error. macOS always refuses.
+/// The system's error. macOS and Windows always refuse.
 pub fn set_max_segment_size(socket: SockRef<'_>, bytes: u32) -> io::Result<()> {
     imp::set_max_segment_size(&socket, bytes)
+}
+
+/// Checks that no other socket listens on a TCP address, not even one that offers to share its port.
+///
+/// # Errors
+/// The system's error; see [`is_port_taken`].
+pub fn check_tcp_port_free(address: SocketAddr) -> io::Result<()> {
+    let probe = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    imp::ignore_closed_connections(&probe)?;
+    if address.is_ipv6() {
+        probe.set_only_v6(true)?;
+    }
+    probe.bind(&address.into())?;
+    probe.listen(1)
+}
+
+/// Whether a socket could not be bound because its port is taken, so that another port may work.
+pub fn is_port_taken(error: &io::Error) -> bool {
+    imp::is_port_taken(error)
+}
+
+/// Whether a receive failed only because the datagram exceeded the buffer. Unix truncates such a datagram without an error.
+pub fn is_datagram_too_long(error: &io::Error) -> bool {
+    imp::is_datagram_too_long(error)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_is_taken_even_if_its_listener_allows_reuse() {
+        let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        listener.set_reuse_address(true).unwrap();
+        listener.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
+        listener.listen(1).unwrap();
+        let error = check_tcp_port_free(listener.local_addr().unwrap().as_socket().unwrap()).unwrap_err();
+        assert!(is_port_taken(&error), "{error}");
+    }
 
     #[test]
     fn the_loopback_address_is_listed() {

@@ -27,3 +27,15 @@ pub(super) fn bind_multicast(socket: &Socket, group: SocketAddr) -> io::Result<(
 pub(super) fn set_max_segment_size(socket: &Socket, bytes: u32) -> io::Result<()> {
     socket.set_tcp_mss(bytes)
 }
+
+pub(super) fn ignore_closed_connections(socket: &Socket) -> io::Result<()> {
+    socket.set_reuse_address(true)
+}
+
+pub(super) fn is_port_taken(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::AddrInUse
+}
+
+pub(super) fn is_datagram_too_long(_: &io::Error) -> bool {
+    false
+}

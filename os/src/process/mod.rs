@@ -1,20 +1,29 @@
 //! Other processes, the start of child processes, and the limits of this process.
 
+#[cfg(feature = "tokio")]
+mod group;
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
-use std::ffi::OsString;
+#[cfg(feature = "tokio")]
+pub use group::ProcessGroup;
+
 use std::io;
 use std::process::Command;
 
 /// Set by [`detach`] in the environment of a background process.
 pub const DETACHED_ENV: &str = "CHINWAG_DETACHED";
 
-/// A signal to another process.
+/// Whether other users can read the command line of a process.
+pub const IS_COMMAND_LINE_PUBLIC: bool = imp::IS_COMMAND_LINE_PUBLIC;
+
+/// The number of open files that [`raise_open_files_limit`] asks for: several times a daemon's peers and clients.
+const OPEN_FILES_WANTED: u64 = 4_096;
+
+/// A signal to another process. None asks it to exit, because Windows has no such signal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signal {
-    /// Asks the process to exit (`SIGTERM`).
-    Terminate,
     /// Ends the process at once (`SIGKILL`).
     Kill,
     /// Suspends the process (`SIGSTOP`).
@@ -33,28 +42,20 @@ pub fn send(pid: u32, signal: Signal) {
     imp::send(pid, signal);
 }
 
-/// The program and the arguments of a process. Empty if the system doesn't reveal them.
-pub fn command_line(pid: u32) -> Vec<OsString> {
-    imp::command_line(pid)
-}
-
-/// The command that runs `script` in the system's shell.
+/// The command that runs `script` in the system's shell: `sh`, or `cmd` on Windows.
 pub fn shell(script: &str) -> Command {
     imp::shell(script)
 }
 
-/// Makes the child the leader of a new process group. Ctrl-C in the terminal then doesn't reach the child, and [`kill_group`]
-/// can kill it.
+/// Makes the child the leader of a new process group. Ctrl-C in the terminal then doesn't reach the child.
 pub fn new_group(command: &mut Command) {
     imp::new_group(command);
 }
 
-/// Kills a child that was started with [`new_group`], and its descendants.
-pub fn kill_group(leader: u32) {
-    imp::kill_group(leader);
-}
-
 /// Replaces this process with `command`, and keeps the process id. Returns only on failure.
+///
+/// On Windows `command` becomes a child with a new id, and this process exits when the child does. A [detached](detach) process
+/// waits for only about a minute, which is enough to show that the start has failed. Close all files and sockets first.
 pub fn exec(command: &mut Command) -> io::Error {
     imp::exec(command)
 }
@@ -64,7 +65,7 @@ pub fn exec(command: &mut Command) -> io::Error {
 /// The child inherits only the standard streams: an inherited lock would stay locked, a pipe open, and a disk busy. Nor does
 /// the child report to this process's service manager.
 pub fn detach(command: &mut Command) {
-    imp::close_files_on_exec();
+    imp::detach(command);
     command.env(DETACHED_ENV, "1");
     for name in crate::service::VARIABLES {
         command.env_remove(name);
@@ -81,6 +82,11 @@ pub fn leave_terminal() {
     imp::leave_terminal();
 }
 
+/// Raises the limit of open files to what a daemon needs, as far as the system allows. macOS starts with 256.
+pub fn raise_open_files_limit() {
+    imp::raise_open_files_limit(OPEN_FILES_WANTED);
+}
+
 /// The number of files that this process may have open; `None` if there is no limit.
 pub fn open_files_limit() -> Option<u64> {
     imp::open_files_limit()
@@ -94,7 +100,41 @@ pub fn open_files() -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write as _;
+    use std::process::Stdio;
     use std::time::Duration;
+
+    const READ_LINE: &str = if cfg!(windows) { "set /p line=" } else { "read line" };
+
+    #[test]
+    fn a_paused_child_runs_only_after_it_is_resumed() {
+        let mut child = shell(READ_LINE).stdin(Stdio::piped()).spawn().unwrap();
+        send(child.id(), Signal::Pause);
+        send(child.id(), Signal::Pause);
+        child.stdin.take().unwrap().write_all(b"line\n").unwrap();
+        std::thread::sleep(Duration::from_millis(100));
+        assert!(is_running(child.id()));
+        send(child.id(), Signal::Resume);
+        child.wait().unwrap();
+    }
+
+    #[test]
+    fn the_shell_gets_a_script_with_its_quotes() {
+        let output = shell(r#"echo "a  b"&& exit 3"#).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains("a  b"), "{output:?}");
+        assert_eq!(output.status.code(), Some(3));
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_low_limit_of_open_files_is_raised() {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: Some(256), maximum }).unwrap();
+        raise_open_files_limit();
+        assert_eq!(open_files_limit(), Some(maximum.unwrap_or(u64::MAX).min(OPEN_FILES_WANTED)));
+        assert!(open_files().is_some_and(|open| open >= 3));
+    }
 
     #[test]
     fn invalid_pids_are_not_running() {
@@ -103,9 +143,8 @@ mod tests {
     }
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn a_killed_child_is_not_running_before_it_is_reaped() {
-        let mut child = Command::new("sleep").arg("600").spawn().unwrap();
+        let mut child = shell(READ_LINE).stdin(Stdio::piped()).spawn().unwrap();
         assert!(is_running(child.id()));
         send(child.id(), Signal::Kill);
         let has_exited = (0..3_000).any(|_| {
@@ -114,11 +153,5 @@ mod tests {
         });
         assert!(has_exited);
         child.wait().unwrap();
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn the_command_line_of_this_process_equals_its_arguments() {
-        assert_eq!(command_line(std::process::id()), std::env::args_os().collect::<Vec<_>>());
     }
 }

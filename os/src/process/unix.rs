@@ -1,11 +1,11 @@
 use super::Signal;
 use rustix::io::Errno;
-use rustix::process::{self as sys, Pid, Resource};
-use std::ffi::{OsStr, OsString};
+use rustix::process::{self as sys, Pid, Resource, Rlimit};
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+
+pub(super) const IS_COMMAND_LINE_PUBLIC: bool = true;
 
 /// The first file descriptor after standard input, output and error.
 const FIRST_NON_STDIO_FD: i32 = 3;
@@ -16,18 +16,21 @@ fn to_pid(pid: u32) -> Option<Pid> {
 }
 
 pub(super) fn is_running(pid: u32) -> bool {
-    to_pid(pid).is_some_and(|pid| sys::test_kill_process(pid) != Err(Errno::SRCH)) && !is_zombie(pid)
+    to_pid(pid).is_some_and(|pid| sys::test_kill_process(pid) != Err(Errno::SRCH) && !is_zombie(pid))
 }
 
-/// Whether the process has exited but isn't reaped yet. Always false on a system without `/proc`.
-fn is_zombie(pid: u32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+/// Whether the process has exited but isn't reaped yet.
+fn is_zombie(pid: Pid) -> bool {
+    if cfg!(target_os = "macos") {
+        // Unlike `kill`, this call finds only live processes there.
+        return sys::getpgid(Some(pid)) == Err(Errno::SRCH);
+    }
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with('Z'))
 }
 
 pub(super) fn send(pid: u32, signal: Signal) {
     let signal = match signal {
-        Signal::Terminate => sys::Signal::TERM,
         Signal::Kill => sys::Signal::KILL,
         Signal::Pause => sys::Signal::STOP,
         Signal::Resume => sys::Signal::CONT,
@@ -35,12 +38,6 @@ pub(super) fn send(pid: u32, signal: Signal) {
     if let Some(pid) = to_pid(pid) {
         let _ = sys::kill_process(pid, signal);
     }
-}
-
-pub(super) fn command_line(pid: u32) -> Vec<OsString> {
-    let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let Some(line) = line.strip_suffix(&[0]) else { return Vec::new() };
-    line.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).to_owned()).collect()
 }
 
 pub(super) fn shell(script: &str) -> Command {
@@ -53,9 +50,23 @@ pub(super) fn new_group(command: &mut Command) {
     command.process_group(0);
 }
 
-pub(super) fn kill_group(leader: u32) {
-    if let Some(group) = to_pid(leader) {
-        let _ = sys::kill_process_group(group, sys::Signal::KILL);
+/// A process group, by the id of its leader.
+#[cfg(feature = "tokio")]
+#[derive(Debug)]
+pub(super) struct Group(Pid);
+
+#[cfg(feature = "tokio")]
+impl Group {
+    pub(super) fn prepare(command: &mut Command) {
+        new_group(command);
+    }
+
+    pub(super) fn of(leader: u32) -> io::Result<Self> {
+        to_pid(leader).map(Group).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+    }
+
+    pub(super) fn kill(&self) {
+        let _ = sys::kill_process_group(self.0, sys::Signal::KILL);
     }
 }
 
@@ -63,7 +74,7 @@ pub(super) fn exec(command: &mut Command) -> io::Error {
     command.exec()
 }
 
-pub(super) fn close_files_on_exec() {
+pub(super) fn detach(_: &mut Command) {
     close_fds::set_fds_cloexec_threadsafe(FIRST_NON_STDIO_FD, &[]);
 }
 
@@ -72,10 +83,20 @@ pub(super) fn leave_terminal() {
     let _ = sys::setsid();
 }
 
+pub(super) fn raise_open_files_limit(wanted: u64) {
+    let Rlimit { current, maximum } = sys::getrlimit(Resource::Nofile);
+    let wanted = maximum.map_or(wanted, |maximum| maximum.min(wanted));
+    if current.is_some_and(|current| current < wanted) {
+        // `chinwag doctor` reports a limit that stays too low.
+        let _ = sys::setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
+    }
+}
+
 pub(super) fn open_files_limit() -> Option<u64> {
     sys::getrlimit(Resource::Nofile).current
 }
 
 pub(super) fn open_files() -> Option<u64> {
-    std::fs::read_dir("/proc/self/fd").map(|files| files.count() as u64).ok()
+    let dir = if cfg!(target_os = "linux") { "/proc/self/fd" } else { "/dev/fd" };
+    std::fs::read_dir(dir).map(|files| files.count() as u64).ok()
 }

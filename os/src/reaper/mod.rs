@@ -5,6 +5,7 @@
 //! process 1 only starts the daemon, forwards signals to it, reaps orphans, and exits with the daemon's exit code.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
 use std::io;

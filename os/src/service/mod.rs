@@ -1,6 +1,7 @@
-//! The service manager that runs this process, if there is one: systemd on Unix.
+//! The service manager that runs this process, if there is one: systemd on Linux.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
 use std::time::Duration;

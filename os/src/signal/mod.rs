@@ -1,6 +1,7 @@
 //! Signals that this process receives. [`crate::process::send`] sends signals to other processes.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
 use std::future::poll_fn;
@@ -12,9 +13,9 @@ use std::task::Poll;
 pub enum ProcessSignal {
     /// Ctrl-C (`SIGINT`).
     Interrupt,
-    /// A request to exit (`SIGTERM`).
+    /// A request to exit (`SIGTERM`). On Windows: Ctrl-Break, the closing of the console, or a shutdown.
     Terminate,
-    /// The terminal was closed; for a daemon, a request to reload its configuration (`SIGHUP`).
+    /// The terminal was closed; for a daemon, a request to reload its configuration (`SIGHUP`). Windows has none.
     Hangup,
 }
 

@@ -1,6 +1,7 @@
-//! The local socket of the HTTP API: a Unix domain socket, addressed by a path.
+//! The local socket of the HTTP API: a Unix domain socket or a named pipe, addressed by a path.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 #[cfg(feature = "tokio")]
 mod stream;
@@ -10,7 +11,10 @@ pub use stream::{LocalListener, LocalStream};
 
 use std::path::Path;
 
-/// Whether a process listens at `path`. Never blocks: a suspended process with a full backlog still listens.
+/// The maximum length of a socket's path on this system.
+pub const PATH_BYTES_MAX: usize = imp::PATH_BYTES_MAX;
+
+/// Whether a process listens at `path`. Never blocks. A suspended process with a full backlog still listens, except on macOS.
 pub fn is_listening(path: &Path) -> bool {
     imp::is_listening(path)
 }

@@ -27,7 +27,7 @@ impl LocalListener {
 pub struct LocalStream(imp::Stream);
 
 impl LocalStream {
-    /// Connects to the listener at `path`.
+    /// Connects to the listener at `path`. On Windows this waits while the listener accepts no connections, so set a timeout.
     pub async fn connect(path: &Path) -> io::Result<Self> {
         imp::connect(path).await.map(LocalStream)
     }
@@ -92,5 +92,41 @@ mod tests {
         assert_eq!(server.read_u8().await.unwrap(), 7);
         assert_eq!(server.peer_user().unwrap(), User::current());
         assert!(is_listening(&path));
+        assert!(LocalListener::bind(&path).is_err(), "the path is taken");
+    }
+
+    #[tokio::test]
+    async fn concurrent_clients_each_read_a_whole_reply() {
+        const CLIENTS: usize = 20;
+        const REPLY: &[u8] = &[7; 200_000];
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("api.sock");
+        let listener = LocalListener::bind(&path).unwrap();
+        let mut clients = tokio::task::JoinSet::new();
+        for path in std::iter::repeat_n(path, CLIENTS) {
+            clients.spawn(async move {
+                let mut reply = Vec::new();
+                LocalStream::connect(&path).await.unwrap().read_to_end(&mut reply).await.unwrap()
+            });
+        }
+        for _ in 0..CLIENTS {
+            listener.accept().await.unwrap().write_all(REPLY).await.unwrap();
+        }
+        assert_eq!(clients.join_all().await, [REPLY.len(); CLIENTS]);
+    }
+
+    #[tokio::test]
+    async fn a_closed_listener_refuses_while_a_connection_remains() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("api.sock");
+        assert_eq!(LocalStream::connect(&path).await.unwrap_err().kind(), io::ErrorKind::NotFound);
+        let listener = LocalListener::bind(&path).unwrap();
+        let _ends = (LocalStream::connect(&path).await.unwrap(), listener.accept().await.unwrap());
+        drop(listener);
+        // A child that another test is starting has a copy of the listener until it runs its program.
+        while is_listening(&path) {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+        assert_eq!(LocalStream::connect(&path).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
 }

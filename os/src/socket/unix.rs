@@ -1,12 +1,17 @@
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use rustix::io::{Errno, FdFlags, fcntl_setfd, ioctl_fionbio};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketType};
 use std::path::Path;
+
+/// The size of `sun_path`, without the final zero.
+pub(super) const PATH_BYTES_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
 
 pub(super) fn is_listening(path: &Path) -> bool {
     let connect = || {
         let address = SocketAddrUnix::new(path)?;
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+        // macOS can't set these flags when it creates the socket.
+        let socket = rustix::net::socket(AddressFamily::UNIX, SocketType::STREAM, None)?;
+        fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
+        ioctl_fionbio(&socket, true)?;
         rustix::net::connect(&socket, &address)
     };
     matches!(connect(), Ok(()) | Err(Errno::AGAIN | Errno::INPROGRESS))

@@ -1,6 +1,7 @@
 //! The standard streams.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
 use std::fs::File;
@@ -12,6 +13,14 @@ pub fn stdin_file() -> io::Result<File> {
 }
 
 /// Blocks until the reader of standard output closes its pipe, socket or terminal. Blocks forever if the output is a file.
+///
+/// # Errors
+/// If the system can't tell, as on Windows.
 pub fn wait_for_stdout_close() -> io::Result<()> {
     imp::wait_for_stdout_close()
+}
+
+/// Makes the terminal interpret the escape sequences for colours, which the classic console of Windows doesn't by default.
+pub fn enable_escape_sequences() {
+    imp::enable_escape_sequences();
 }

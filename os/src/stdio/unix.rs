@@ -17,3 +17,5 @@ pub(super) fn wait_for_stdout_close() -> io::Result<()> {
         false => Err(io::ErrorKind::Unsupported.into()),
     }
 }
+
+pub(super) fn enable_escape_sequences() {}

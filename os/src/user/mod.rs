@@ -1,6 +1,7 @@
 //! User accounts.
 
 #[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
 mod imp;
 
 use std::fmt;
@@ -15,7 +16,7 @@ impl User {
         User(imp::current())
     }
 
-    /// Whether this user may access the files of all other users: root on Unix.
+    /// Whether this user may access the files of all other users: root on Unix, SYSTEM on Windows.
     pub fn is_superuser(&self) -> bool {
         self.0 == imp::SUPERUSER
     }

@@ -15,22 +15,17 @@
 //! simulator's checkers are used too: the daemons' logs are [converted](log) into observations, and a [`recorder`] adds
 //! the actions of the test. `CHINWAG_LONG=1` selects the long versions, with more than 300 kill -9 and long cuts.
 
-#[cfg(target_os = "linux")]
 mod cuts;
 mod disks;
 mod garbage_connections;
 mod kills;
 pub(crate) mod log;
 mod many_kills;
-#[cfg(target_os = "linux")]
 pub(crate) mod net;
-#[cfg(target_os = "linux")]
 mod partition_log;
 mod pauses;
 pub(crate) mod recorder;
 pub(crate) mod rng;
-#[cfg(target_os = "linux")]
 pub(crate) mod router;
-#[cfg(target_os = "linux")]
 mod soak;
 mod workload;

@@ -38,7 +38,6 @@ impl Namespace {
     }
 
     /// Calls `make` on a thread in this namespace. The sockets and threads that `make` creates stay in the namespace.
-    #[cfg(target_os = "linux")]
     pub(crate) fn call_inside<T: Send>(&self, make: impl FnOnce() -> T + Send) -> T {
         use std::os::fd::AsFd;
         let namespace = std::fs::File::open(Path::new("/run/netns").join(&self.name)).unwrap();

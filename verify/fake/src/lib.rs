@@ -1,10 +1,10 @@
-//! A fake daemon for tests: scripted HTTP responses on a real Unix socket.
+//! A fake daemon for tests: scripted HTTP responses on a real local socket.
 
+use chinwag_os::socket::{LocalListener, LocalStream};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{UnixListener, UnixStream};
 
 /// A request that the fake daemon received.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,11 +70,11 @@ impl Fake {
         respond: impl Fn(&FakeRequest) -> FakeResponse + Send + Sync + 'static,
     ) -> Fake {
         let listener =
-            UnixListener::bind(socket).expect("a free socket, because the test made its directory");
+            LocalListener::bind(socket).expect("a free socket, because the test made its directory");
         let requests = Arc::new(Mutex::new(Vec::new()));
         let (log, respond) = (requests.clone(), Arc::new(respond));
         let task = tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
+            while let Ok(stream) = listener.accept().await {
                 tokio::spawn(serve(stream, log.clone(), respond.clone()));
             }
         });
@@ -99,7 +99,7 @@ impl Drop for Fake {
 }
 
 async fn serve(
-    mut stream: UnixStream,
+    mut stream: LocalStream,
     log: Arc<Mutex<Vec<FakeRequest>>>,
     respond: Arc<impl Fn(&FakeRequest) -> FakeResponse>,
 ) {
@@ -131,7 +131,7 @@ async fn serve(
     let _ = stream.shutdown().await;
 }
 
-async fn read_request(stream: &mut UnixStream) -> Option<FakeRequest> {
+async fn read_request(stream: &mut LocalStream) -> Option<FakeRequest> {
     let mut bytes = Vec::new();
     loop {
         if let Some(request) = parse(&bytes) {

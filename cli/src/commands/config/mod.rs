@@ -12,6 +12,7 @@ use crate::daemon::{self, DaemonArgs, config};
 use crate::exit::Abort;
 use crate::select;
 use chinwag_api::{Client, Exit, Failure, Kind, Settings};
+use chinwag_os::fs::real_path;
 use std::path::{Path, PathBuf};
 
 /// Show and change the daemon's settings
@@ -97,7 +98,7 @@ impl Target<'_> {
         let Some(client) = self.daemon else { return Ok(self.read_file()?.settings()) };
         let settings = client.config().await?;
         match (self.file, &settings.file) {
-            (Some(given), Some(file)) if given.canonicalize().ok() != file.canonicalize().ok() => {
+            (Some(given), Some(file)) if real_path(given).ok() != real_path(file).ok() => {
                 let message = format!("the running daemon reads {}, not {}", file.display(), given.display());
                 Err(Failure::new(Kind::BadRequest, message)
                     .hint("leave --config out, or stop the daemon first"))

@@ -3,12 +3,11 @@
 //! A snapshot copies all keys, which is too much work for the delete of a few. Those are saved in a small export instead.
 
 use super::selection::Selection;
-use crate::invocation::quoted;
 use crate::render::output::Output;
 use chinwag_api::{Cell, CellQuery, Client, Content, Failure, Kind, Pattern, export};
 use chinwag_os::fs::private_options;
+use chinwag_os::hints::quote;
 use jiff::Timestamp;
-use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -84,7 +83,7 @@ impl Undo {
             None => {}
         }
         let (subcommand, words) = self.command.as_ref().filter(|_| is_changed)?;
-        let words: Vec<String> = words.iter().map(|word| quoted(OsStr::new(word))).collect();
+        let words: Vec<String> = words.iter().map(quote).collect();
         Some(format!("{} {}", out.localize_hint(&format!("chinwag data {subcommand}")), words.join(" ")))
     }
 

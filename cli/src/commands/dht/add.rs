@@ -1,12 +1,12 @@
 use super::common::{Ttl, WaitArgs, parse_ttl};
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::invocation::quoted;
 use crate::render::{text, time};
 use crate::{input, progress};
 use chinwag_api::client::file;
 use chinwag_api::{DhtBlobQuery, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
+use chinwag_os::hints::quote;
 use std::path::{Path, PathBuf};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -65,7 +65,7 @@ impl AddArgs {
             context.out.note(&format!(
                 "To fetch it on another member: chinwag dht cat {} -o {}",
                 added.hash,
-                printable(&quoted(file))
+                printable(&quote(file))
             ))?;
         }
         Ok(Exit::Yes)

@@ -191,7 +191,10 @@ async fn check_running_daemons(listing: &Listing) -> Vec<Finding> {
                     "{} (pid {}) is running but does not answer: {}",
                     entry.name, entry.pid, failure.message
                 ),
-                format!("see its log; if it hangs: kill {}, then chinwag up", entry.pid),
+                format!(
+                    "see its log; if it hangs: {}, then chinwag up",
+                    chinwag_os::hints::terminate(entry.pid)
+                ),
             )),
         }
     }

@@ -189,7 +189,7 @@ fn write(file: &Path, cells: &[Cell]) -> Result<(), Failure> {
         let mut new = private_options().write(true).create(true).truncate(true).open(&beside)?;
         new.write_all(encode(cells).as_bytes())?;
         new.sync_all()?;
-        fs::rename(&beside, file)
+        chinwag_os::fs::rename(&beside, file)
     };
     write().map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot save this daemon's own keys to {}", file.display()))

@@ -3,7 +3,7 @@
 use super::LISTED_PEERS_MAX;
 use crate::net::mdns::{LinkStatus, MdnsStatus};
 use chinwag_api::Finding;
-use std::net::IpAddr;
+use chinwag_os::hints::enable_multicast;
 
 /// Returns one finding per interface, and one for members that announce themselves but can't be dialed.
 pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
@@ -37,12 +37,9 @@ pub(super) fn examine(is_enabled: bool, status: &MdnsStatus) -> Vec<Finding> {
 
 fn examine_interface(link: &LinkStatus) -> Finding {
     let LinkStatus { ip, sent, own, others, fault } = link;
-    let route = match ip {
-        IpAddr::V4(_) => "ip route add 224.0.0.0/4 dev INTERFACE, or turn it off: --mdns off",
-        IpAddr::V6(_) => "ip -6 route add ff00::/8 dev INTERFACE table local, or turn it off: --mdns off",
-    };
     if let Some(why) = fault {
-        return Finding::warning("multicast", format!("not possible on {ip}: {why}"), route);
+        let hint = format!("{}, or turn it off: --mdns off", enable_multicast(*ip));
+        return Finding::warning("multicast", format!("not possible on {ip}: {why}"), hint);
     }
     if *sent > 0 && *own == 0 {
         let message = format!("{sent} packets were sent on {ip}, and none was looped back");
@@ -66,6 +63,7 @@ mod tests {
     use super::*;
     use chinwag_api::CheckStatus;
     use chinwag_base::{Moment, NodeId};
+    use std::net::IpAddr;
 
     #[test]
     fn the_multicast_check_passes_if_our_own_packets_loop_back() {

@@ -19,7 +19,7 @@ pub(super) fn isolation_finding(isolation: Problem) -> Finding {
         return Finding::bad(
             OFFLINE_PROBLEM,
             isolation.message,
-            "check the cable, the Wi-Fi and the VPN: ip address",
+            format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES),
         );
     }
     Finding::warning(&isolation.kind, isolation.message, "ping the other machine; on it: chinwag status")

@@ -7,6 +7,7 @@ use chinwag_api::{Finding, human};
 use chinwag_base::address::Transport;
 use chinwag_base::limits::ADDRESSES_MAX;
 use chinwag_base::{Address, NodeId};
+use chinwag_os::hints;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -46,7 +47,7 @@ pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
         false => Finding::bad(
             "listen",
             format!("{} accept no connections, not even from this machine", closed.join(", ")),
-            "check the packet filter of this machine: nft list ruleset",
+            format!("check the packet filter of this machine: {}", hints::SHOW_FIREWALL),
         ),
     }]
 }
@@ -58,6 +59,22 @@ async fn accepts_connections(address: &Address) -> bool {
         }
         Transport::Quic => matches!(quic::probe(address.socket).await, Ok(Some(_))),
     }
+}
+
+/// Reports that the daemon listens by TCP alone, because of `fault`.
+pub(super) fn udp_fault_finding(fault: &str) -> Finding {
+    Finding::warning(
+        "udp",
+        format!("{fault}; members connect by TCP, which passes fewer NATs"),
+        "free the UDP port or allow UDP, and then: chinwag restart",
+    )
+}
+
+/// Names the permission for the local network, on a system that has one. A denial looks like unreachable hosts.
+pub(super) fn local_network_finding() -> Option<Finding> {
+    let message =
+        "this system blocks the local network for a daemon that starts at login, until you allow it";
+    Some(Finding::unknown("privacy", message).hint(hints::ALLOW_LOCAL_NETWORK?))
 }
 
 /// Looks for an inbound connection from another machine, the only proof that the port is reachable.
@@ -140,7 +157,7 @@ async fn large_packets_finding(reached: &[(&str, SocketAddr, Duration)]) -> Opti
             "packets of 1500 bytes are lost on the way to {}, as over some VPN and PPPoE links; chinwag sends smaller ones",
             names.join(", ")
         );
-        Finding::unknown("mtu", message).hint("ip link set dev INTERFACE mtu 1280, if other programs hang there")
+        Finding::unknown("mtu", message).hint(format!("{}, if other programs hang there", hints::LOWER_MTU))
     })
 }
 

@@ -83,7 +83,7 @@ impl Update {
                 file.write_all(&column)?;
             }
             file.into_inner()?;
-            fs::rename(&new, path)
+            chinwag_os::fs::rename(&new, path)
         };
         // After a failure the partial file is removed: on a full disk the store needs the space.
         write().inspect_err(|_| drop(fs::remove_file(&new)))

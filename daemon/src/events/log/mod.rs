@@ -141,7 +141,7 @@ fn rotate(path: &Path) -> io::Result<()> {
         PathBuf::from(old)
     };
     for number in (1..OLD_FILES_MAX).rev() {
-        let _ = fs::rename(old(number), old(number + 1));
+        let _ = chinwag_os::fs::rename(old(number), old(number + 1));
     }
     if fs::copy(path, old(1)).is_err() {
         // Most likely the disk is full, and a log matters less than the store.

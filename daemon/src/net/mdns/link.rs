@@ -5,7 +5,7 @@
 
 use chinwag_base::Address;
 use chinwag_base::limits::LAN_LINKS_MAX;
-use chinwag_os::net::{bind_multicast, interface_addresses};
+use chinwag_os::net::{bind_multicast, interface_addresses, is_datagram_too_long};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
@@ -97,7 +97,12 @@ impl Link {
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
         let mut buffer = ReadBuf::new(buffer);
-        self.socket.poll_recv_from(cx, &mut buffer).map_ok(|from| (buffer.filled().len(), from))
+        self.socket.poll_recv_from(cx, &mut buffer).map(|received| match received {
+            Ok(from) => Ok((buffer.filled().len(), from)),
+            // Another program's long packet counts as an empty one, so that it doesn't close the link.
+            Err(error) if is_datagram_too_long(&error) => Ok((0, self.group)),
+            Err(error) => Err(error),
+        })
     }
 
     /// Sends without blocking. The packet is dropped if the socket's buffer is full.

@@ -9,7 +9,6 @@ use futures::StreamExt;
 use libp2p::Multiaddr;
 use libp2p::core::transport::TransportError;
 use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
-use socket2::{Domain, Socket, Type};
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::time::Duration;
@@ -95,11 +94,5 @@ fn check_free(address: &Address) -> io::Result<()> {
     if address.transport == Transport::Quic || address.socket.port() == 0 {
         return Ok(());
     }
-    let probe = Socket::new(Domain::for_address(address.socket), Type::STREAM, None)?;
-    probe.set_reuse_address(true)?;
-    if address.socket.is_ipv6() {
-        probe.set_only_v6(true)?;
-    }
-    probe.bind(&address.socket.into())?;
-    probe.listen(1)
+    chinwag_os::net::check_tcp_port_free(address.socket)
 }

@@ -130,7 +130,7 @@ pub enum NetworkError {
     Listen {
         /// The configured address.
         address: Address,
-        /// The system's error; `AddrInUse` if another program uses the port.
+        /// The system's error.
         source: std::io::Error,
     },
     /// The key, the TLS or the Noise configuration is unusable.

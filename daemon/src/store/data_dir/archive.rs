@@ -131,7 +131,7 @@ impl DataDir {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {
-        fs::rename(from, to).and_then(|()| sync_dir(self.path())).map_err(|e| {
+        chinwag_os::fs::rename(from, to).and_then(|()| sync_dir(self.path())).map_err(|e| {
             Failure::new(Kind::Storage, format!("cannot rename {} to {}", from.display(), to.display()))
                 .because(e.to_string())
         })

@@ -4,6 +4,7 @@ use super::{DataDir, read_small};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Keypair, OverlayId, OverlayName, RootCode, hex};
 use chinwag_os::fs::Access;
+use chinwag_os::hints::quote;
 use std::path::Path;
 
 /// The name of the file that marks a data directory as superseded: a newer process, started from a copy of the directory, uses
@@ -126,7 +127,7 @@ impl DataDir {
             .because(format!("{} was copied, and the copy was started", self.path().display()))
             .because("two daemons cannot share one identity, so this copy no longer starts")
             .hint("make this machine a member of its own: chinwag join TOKEN --data NEW_DIR")
-            .hint(format!("if the other copy is gone permanently: rm {}", file.display()))
+            .hint(format!("if the other copy is gone permanently: rm {}", quote(&file)))
     }
 
     fn read_or_create_key(&self, file: &str, entropy: impl FnOnce() -> [u8; 32]) -> Result<Keypair, Failure> {
@@ -143,8 +144,11 @@ impl DataDir {
     pub(super) fn read_key(&self, file: &str) -> Result<Option<Keypair>, Failure> {
         let path = self.path().join(file);
         let Some(text) = read_small(&path)? else { return Ok(None) };
-        if let Some(access) =
-            path.metadata().ok().map(|meta| Access::of(&meta)).filter(|access| !access.is_private())
+        if let Some(access) = path
+            .metadata()
+            .and_then(|meta| Access::of(&path, &meta))
+            .ok()
+            .filter(|access| !access.is_private())
         {
             return Err(Failure::new(
                 Kind::Permission,

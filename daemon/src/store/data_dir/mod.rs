@@ -37,7 +37,7 @@ pub(crate) use defaults::default_name;
 pub use keys::{remove_root, root_of};
 
 use chinwag_api::{Failure, Kind};
-use chinwag_os::fs::{create_private_dir_all, open_private, replace, sync_dir};
+use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir, try_lock};
 use chinwag_os::lock;
 use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -81,7 +81,7 @@ pub(crate) fn format_mismatch_failure(path: &Path, found: u64, ours: u64) -> Fai
 /// A usage error if the path is not UTF-8.
 pub fn check_utf8(dir: &Path) -> Result<(), Failure> {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let existing = dir.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
+    let existing = dir.ancestors().find_map(|ancestor| real_path(ancestor).ok());
     match existing.iter().chain([&dir]).find(|path| path.to_str().is_none()) {
         None => Ok(()),
         Some(path) => {
@@ -105,7 +105,7 @@ impl DataDir {
         };
         check_utf8(dir)?;
         create_private_dir_all(dir).map_err(|e| failed("create", e))?;
-        let dir = dir.canonicalize().map_err(|e| failed("open", e))?;
+        let dir = real_path(dir).map_err(|e| failed("open", e))?;
         let mut lock = open_private(&dir.join("lock")).map_err(|e| failed("write to", e))?;
         match lock_with_timeout(&lock) {
             Ok(()) => {}
@@ -210,7 +210,7 @@ impl DataDir {
 fn lock_with_timeout(lock: &File) -> Result<(), TryLockError> {
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
-        match lock.try_lock() {
+        match try_lock(lock) {
             Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
                 std::thread::sleep(LOCK_TIMEOUT / 20)
             }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::store::state::journal_path;
 use chinwag_base::{Keypair, Role};
-use std::os::unix::fs::PermissionsExt;
+use chinwag_os::fs::Access;
 
 fn entropy() -> impl FnMut() -> [u8; 32] {
     let mut n = 0;
@@ -26,8 +26,8 @@ fn key_and_credentials_survive_reopening_and_are_private() {
     let again = data_dir.init_overlay("other".parse().unwrap(), true, entropy()).unwrap_err();
     assert!(again.to_string().contains("already belongs to overlay home"), "{again}");
     for file in ["identity.key", "root.key", "overlay.toml", "lock"] {
-        let mode = fs::metadata(dir.path().join(file)).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode, 0o600, "{file}");
+        let path = dir.path().join(file);
+        assert!(Access::of(&path, &path.metadata().unwrap()).unwrap().is_private(), "{file}");
     }
 }
 
@@ -123,6 +123,10 @@ fn damaged_files_are_reported_and_not_overwritten() {
     }
     fs::write(dir.path().join("identity.key"), "zz").unwrap();
     assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("not a key"));
-    fs::set_permissions(dir.path().join("identity.key"), fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::PermissionsExt as _;
+        fs::set_permissions(dir.path().join("identity.key"), fs::Permissions::from_mode(0o644)).unwrap();
+        assert!(data_dir.keypair(|| [1; 32]).unwrap_err().to_string().contains("mode 644"));
+    }
 }

@@ -3,6 +3,7 @@
 use crate::store::data_dir::format_mismatch_failure;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::open_private;
+use chinwag_os::hints::quote;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
@@ -143,8 +144,9 @@ pub(crate) fn unusable_database_failure(path: &Path, why: &str) -> Failure {
         .because("it was not changed")
         .hint("if the disk is full, free some space and start again")
         .hint(format!(
-            "if it is damaged, move it aside: mv {0} {0}.damaged; the other members will send the keys again",
-            path.display()
+            "if it is damaged, move it aside: mv {} {}; the other members will send the keys again",
+            quote(path),
+            quote(format!("{}.damaged", path.display()))
         ))
 }
 

@@ -183,7 +183,8 @@ impl Journal {
 }
 
 fn file_id_and_len(path: &Path) -> io::Result<(FileId, u64)> {
-    std::fs::metadata(path).map(|meta| (FileId::of(&meta), meta.len()))
+    let meta = std::fs::metadata(path)?;
+    Ok((FileId::of(path, &meta)?, meta.len()))
 }
 
 /// The copies of the journal's id in a database; none in a new one.

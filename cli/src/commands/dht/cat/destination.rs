@@ -30,19 +30,17 @@ impl Destination {
     /// If `path` can't be written.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let name = format!(".chinwag-{:08x}.part", rand::random::<u32>());
-        let create = |part: &Path, mut options: OpenOptions| {
-            options.read(true).write(true).create_new(true).open(part)
-        };
         let (file, on_finish) = match OpenOptions::new().write(true).open(path) {
             Ok(file) if !file.metadata()?.is_file() => (file, Finish::Direct),
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             Err(_) if !path.is_symlink() => {
                 let part = path.with_file_name(name);
-                (create(&part, OpenOptions::new())?, Finish::Rename(part))
+                (File::create_new(&part)?, Finish::Rename(part))
             }
             _ => {
                 let unnamed = |part: PathBuf| {
-                    create(&part, private_options()).and_then(|file| fs::remove_file(part).map(|()| file))
+                    let file = private_options().read(true).write(true).create_new(true).open(&part)?;
+                    fs::remove_file(part).map(|()| file)
                 };
                 // A file may be writable although its directory isn't.
                 let file = unnamed(path.with_file_name(&name))
@@ -65,7 +63,9 @@ impl Destination {
     pub(super) fn finish(mut self) -> io::Result<()> {
         match &self.on_finish {
             Finish::Direct => Ok(()),
-            Finish::Rename(part) => self.file.sync_all().and_then(|()| fs::rename(part, &self.path)),
+            Finish::Rename(part) => {
+                self.file.sync_all().and_then(|()| chinwag_os::fs::rename(part, &self.path))
+            }
             Finish::Copy => {
                 self.file.rewind()?;
                 let mut target = File::create(&self.path)?;
@@ -86,6 +86,7 @@ impl Drop for Destination {
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
     use std::io::Write as _;
