@@ -18,6 +18,9 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+/// The number of free ports that are tried for port 0.
+const FREE_PORT_CANDIDATES: usize = 3;
+
 /// Opens the Kademlia gateway, if `--open` is set.
 pub(super) async fn start_gateway(
     data_dir: &DataDir,
@@ -59,7 +62,15 @@ pub(super) async fn start_transport(
         ports.dedup();
         ports.into_iter().map(wildcard_addresses).collect()
     } else {
-        [config.listen.iter().flat_map(|listen| addresses_to_bind(*listen)).collect()].into()
+        // Another program can take a free port between its choice and the bind, so port 0 gets several candidates.
+        let is_port_zero = |listen: &Listen| match listen {
+            Listen::Socket(socket) => socket.port() == 0,
+            Listen::Port(port) => *port == 0,
+            Listen::Multiaddr(_) => false,
+        };
+        let count = if config.listen.iter().any(is_port_zero) { FREE_PORT_CANDIDATES } else { 1 };
+        let candidate = |_| config.listen.iter().flat_map(|listen| addresses_to_bind(*listen)).collect();
+        (0..count).map(candidate).collect()
     };
     let (mut failure, mut udp_fault) = (None, None);
     while let Some(mut listen) = candidates.pop_front() {
@@ -82,7 +93,7 @@ pub(super) async fn start_transport(
                 candidates.push_front(listen);
             }
             Err(NetworkError::Listen { source, .. })
-                if config.listen.is_empty() && is_port_taken(&source) =>
+                if (config.listen.is_empty() || !candidates.is_empty()) && is_port_taken(&source) =>
             {
                 udp_fault = None;
                 failure =
