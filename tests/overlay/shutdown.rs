@@ -134,7 +134,9 @@ async fn up_succeeds_if_the_daemon_already_runs() {
     assert!(one.exits(0).out.starts_with("✓ solo is ") && two.exits(0).out.starts_with("✓ "));
 
     let output = env.run("up --data solo --init home").await.exits(4);
-    output.assert_stderr("it does not belong to home yet").assert_stderr("try: chinwag init home");
+    output
+        .assert_stderr("it does not belong to home yet")
+        .assert_stderr("try: chinwag init --data solo home");
     env.run("init home").await.exits(0);
     env.run("up --data solo --init home").await.exits(0);
     env.run("up --data solo --init work").await.exits(4).assert_stderr("already belongs to overlay home");

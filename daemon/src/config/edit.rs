@@ -37,7 +37,11 @@ pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
         text = changed;
     }
     if !changes.iter().all(|change| matches!(change.action(), Action::Unset | Action::UnsetTag(_))) {
-        file::parse(&text, path).map_err(|failure| failure.because("the file was not changed"))?;
+        file::check(&text).map_err(|failure| {
+            let earlier = file::parse(before.as_deref().unwrap_or_default(), path).err();
+            let same = earlier.filter(|earlier| earlier.message.ends_with(&failure.message));
+            same.unwrap_or(failure).because("the file was not changed")
+        })?;
     }
     let edit = Edit { path: path.to_owned(), before, after: text };
     if edit.has_changed() {

@@ -24,18 +24,30 @@ pub(super) fn read(path: &Path) -> Result<Option<String>, Failure> {
 /// Parses the text of the file, with defaults for the settings that it omits. `path` is for error messages.
 pub(crate) fn parse(text: &str, path: &Path) -> Result<Config, Failure> {
     toml::from_str(text).map_err(|error| {
-        let offset = error.span().map_or(0, |span| span.start);
-        let (line, column) = line_and_column(text, offset);
-        let message = printable(error.message().lines().next().unwrap_or_default());
-        let message = message.replace("expected a boolean", "expected true or false");
-        let mut failure = match key_at(text, offset) {
-            None => Failure::new(Kind::BadRequest, message),
-            Some(key) if setting_names().contains(&key) => invalid_value(&key, &message),
-            Some(key) => unknown_setting(&key, |name| format!("{name} = …")),
-        };
+        let (line, column) = line_and_column(text, offset_of(&error));
+        let mut failure = describe(text, &error);
         failure.message = format!("{}:{line}:{column}: {}", path.display(), failure.message);
         failure
     })
+}
+
+/// Checks a text that is not in a file yet, so the error has no position.
+pub(super) fn check(text: &str) -> Result<(), Failure> {
+    toml::from_str::<Config>(text).map(drop).map_err(|error| describe(text, &error))
+}
+
+fn describe(text: &str, error: &toml::de::Error) -> Failure {
+    let message = printable(error.message().lines().next().unwrap_or_default());
+    let message = message.replace("expected a boolean", "expected true or false");
+    match key_at(text, offset_of(error)) {
+        None => Failure::new(Kind::BadRequest, message),
+        Some(key) if setting_names().contains(&key) => invalid_value(&key, &message),
+        Some(key) => unknown_setting(&key, |name| format!("{name} = …")),
+    }
+}
+
+fn offset_of(error: &toml::de::Error) -> usize {
+    error.span().map_or(0, |span| span.start)
 }
 
 /// The error for a value of the setting `name`. `why` lists the allowed values.

@@ -22,6 +22,7 @@ pub(super) struct SetArgs {
     #[arg(add = setting_names())]
     setting: String,
     /// The value, as for the flag: on or off for a switch, commas in a list
+    #[arg(allow_negative_numbers = true)]
     value: String,
 }
 
