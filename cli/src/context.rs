@@ -1,11 +1,11 @@
 //! The global flags, and the context in which every command runs.
 
-use crate::complete;
 use crate::invocation::Invocation;
 use crate::render::output::{Color, Output};
 use crate::select::{self, NAME_ENV, OVERLAY_ENV, Selector};
+use crate::{complete, stopped};
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Client, Failure};
+use chinwag_api::{Client, Failure, Kind};
 use chinwag_base::{Name, OverlayName};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -63,6 +63,8 @@ impl Global {
 pub(crate) struct Context {
     pub(crate) global: Global,
     pub(crate) runtime: Runtime,
+    /// The default data directory, if the environment names one.
+    pub(crate) default_data: Option<PathBuf>,
     pub(crate) out: Output,
     /// The start of the process, for the durations that commands print.
     pub(crate) started: Instant,
@@ -77,14 +79,34 @@ impl Context {
 
     /// Asks a question to which the default answer is no.
     pub(crate) fn confirm(&mut self, question: &str) -> std::io::Result<bool> {
-        self.out.message(&format!("{question} [y/N]"))?;
+        self.ask(&format!("{question} [y/N]"), false)
+    }
+
+    /// Asks a question to which the default answer is yes.
+    pub(crate) fn confirm_by_default(&mut self, question: &str) -> std::io::Result<bool> {
+        self.ask(&format!("{question} [Y/n]"), true)
+    }
+
+    /// An empty line is the answer `default`. The end of the input is no.
+    fn ask(&mut self, prompt: &str, default: bool) -> std::io::Result<bool> {
+        self.out.message(prompt)?;
         let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer)?;
-        Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+        let has_answer = std::io::stdin().read_line(&mut answer)? > 0;
+        Ok(match answer.trim().to_ascii_lowercase().as_str() {
+            "" => has_answer && default,
+            word => word == "y" || word == "yes",
+        })
     }
 
     /// A client of the daemon that the flags choose, or of the default one.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        select::daemon(&self.global.selector(), &self.runtime)
+        let selector = self.global.selector();
+        select::daemon(&selector, &self.runtime).map_err(|failure| match failure.kind {
+            Kind::Unreachable => {
+                let members = stopped::members(self.default_data.as_deref(), &self.runtime);
+                stopped::with_start_hints(failure, &members, &selector)
+            }
+            _ => failure,
+        })
     }
 }

@@ -2,14 +2,14 @@
 
 use chinwag_api::{Failure, Finding, InitReply, Overlay};
 use chinwag_base::{OverlayName, RootCode};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
-pub(crate) use chinwag_daemon::{Background, DaemonArgs, command, failure_in_log, log_file, run};
+pub(crate) use chinwag_daemon::{Background, DaemonArgs, command, failure_in_log, log_file, program, run};
 
 /// Creates an overlay in the data directory of `args`, which no daemon uses.
 pub(crate) fn init_overlay(
@@ -40,6 +40,11 @@ pub(crate) fn examine(data: &Path) -> Vec<Finding> {
     chinwag_os::process::raise_open_files_limit();
     findings.extend(chinwag_daemon::doctor::examine_limits());
     findings
+}
+
+/// A path as a daemon reports it: absolute, and without links if it exists.
+pub(crate) fn canonical(path: &Path) -> PathBuf {
+    chinwag_os::fs::real_path(path).or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
 }
 
 /// The length of a background daemon's log file.

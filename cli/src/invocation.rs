@@ -86,7 +86,7 @@ impl Invocation {
     /// Inserts the program's path and the daemon's flags into each command of a hint.
     pub(crate) fn localize_hint(&self, text: &str) -> String {
         // Leave hints for another machine unchanged: this machine's path and flags don't apply there.
-        if text.contains(" on ") || text.contains(" there") {
+        if text.replace("autostart on", "").contains(" on ") || text.contains(" there") {
             return text.to_owned();
         }
         let mut localized = String::with_capacity(text.len());
@@ -120,7 +120,7 @@ impl Invocation {
         match command {
             "lab" | "completions" => (String::new(), ""),
             "up" => (name.clone(), data),
-            "config" | "init" | "join" | "doctor" => (format!("{name}{selector_flags}"), data),
+            "autostart" | "config" | "init" | "join" | "doctor" => (format!("{name}{selector_flags}"), data),
             _ => (format!("{name}{selector_flags}"), ""),
         }
     }

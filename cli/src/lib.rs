@@ -20,6 +20,7 @@
 //! | `process` | signals, and waiting for a process to end |
 //! | `daemon` | the only imports of `chinwag-daemon` |
 //! | `select` | selection among the running daemons |
+//! | `stopped` | the members on this machine whose daemons are not running |
 //! | `complete` | shell completion |
 //! | `context` | global flags, and the context of a command |
 //! | `progress` | progress bars |
@@ -54,6 +55,7 @@ mod render;
 mod run;
 mod select;
 mod start;
+mod stopped;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "top")]

@@ -27,7 +27,13 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
             return finish(Err(failure.into()), &mut out);
         }
     };
-    let mut context = Context { global, runtime: Runtime::of_user(), out, started };
+    let mut context = Context {
+        global,
+        runtime: Runtime::of_user(),
+        default_data: daemon::default_dir().ok(),
+        out,
+        started,
+    };
     let result = runtime.block_on(dispatch(command, &mut context));
     finish(result, &mut context.out)
 }
@@ -40,6 +46,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Down(args) => args.run(context).await,
         Command::Restart(args) => args.run(context).await,
         Command::Config(args) => args.run(context).await,
+        Command::Autostart(args) => args.run(context).await,
         Command::Lab(args) => args.run(context).await,
         Command::Init(args) => args.run(context).await,
         Command::Invite(args) => args.run(context).await,

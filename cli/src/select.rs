@@ -30,6 +30,14 @@ pub(crate) struct Selector {
     pub(crate) socket: Option<PathBuf>,
 }
 
+impl Selector {
+    /// Whether `-n` and `--overlay` allow a daemon with this name and overlay.
+    pub(crate) fn matches(&self, name: &Name, overlay: Option<&OverlayName>) -> bool {
+        self.name.as_ref().is_none_or(|wanted| wanted == name)
+            && self.overlay.as_ref().is_none_or(|wanted| Some(wanted) == overlay)
+    }
+}
+
 /// The daemon that the flags choose, or the default one.
 ///
 /// # Errors
@@ -105,8 +113,7 @@ pub(crate) fn data_of(daemon: &Client, runtime: &Runtime) -> Option<PathBuf> {
 }
 
 fn matches_selector(entry: &Entry, selector: &Selector) -> bool {
-    selector.name.as_ref().is_none_or(|name| entry.name == *name)
-        && selector.overlay.as_ref().is_none_or(|overlay| entry.overlay_name.as_ref() == Some(overlay))
+    selector.matches(&entry.name, entry.overlay_name.as_ref())
 }
 
 /// The only matching daemon, or the one in the default data directory.

@@ -6,6 +6,7 @@
 //! The files named `windows.rs` have the workspace's only `unsafe` code: `std` has no calls for access control lists, job objects
 //! and the inheritance of handles.
 
+pub mod autostart;
 pub mod clock;
 pub mod dirs;
 pub mod fs;

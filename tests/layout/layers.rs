@@ -27,6 +27,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
             "process",
             "daemon",
             "select",
+            "stopped",
             "complete",
             "context",
             "progress",

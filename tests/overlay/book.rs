@@ -21,7 +21,7 @@ const NOT_RUN: [(&str, usize); 12] = [
     ("not run: it needs a public address", 1),
     ("not run: it needs docker", 2),
     ("not run: it needs several networks", 1),
-    ("not run: it needs systemd", 1),
+    ("not run: it needs systemd", 2),
     ("not run: it teaches the reader's own shell", 1),
     ("not run: it would need a malicious member", 1),
     ("not run: it would need a member that goes", 2),

@@ -20,6 +20,7 @@
 mod addresses;
 mod admission;
 mod as_root;
+mod autostart;
 mod backup;
 mod book;
 mod browser;

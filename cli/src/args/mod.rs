@@ -35,6 +35,7 @@ pub(crate) enum Command {
     Up(Box<commands::up::UpArgs>),
     Down(commands::down::DownArgs),
     Restart(commands::restart::RestartArgs),
+    Autostart(commands::autostart::AutostartArgs),
     Config(commands::config::ConfigArgs),
     Lab(commands::lab::LabArgs),
     Init(commands::init::InitArgs),
@@ -73,7 +74,7 @@ pub(crate) enum Command {
 
 /// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Daemon", &["up", "down", "restart", "config", "lab"]),
+    ("Daemon", &["up", "down", "restart", "autostart", "config", "lab"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
     ("Keys", &["get", "set", "del", "incr", "sadd", "srem", "keys", "watch"]),

@@ -1,14 +1,15 @@
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::{daemon, process};
-use chinwag_api::{Exit, Status, StopRequest, human};
+use crate::{daemon, start};
+use chinwag_api::{Exit, Status, human};
 use chinwag_base::key::printable;
 use chinwag_os::fs::real_path;
 use chinwag_os::hints::quote;
 
 /// Stop the daemon; it stays a member of its overlay
 ///
-/// The other members see it as stopped at once, and keep the writes that it misses. `chinwag up` starts it again.
+/// The other members see it as stopped at once, and keep the writes that it misses. `chinwag up` starts it again, and with
+/// autostart on so does the next login.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag down\n  chinwag -n atwork down  # one of several daemons")]
 pub(crate) struct DownArgs {}
@@ -18,8 +19,7 @@ impl DownArgs {
         let client = context.client()?;
         let status = client.status().await?;
         let up = up_command(context, &status);
-        let reply = client.stop(StopRequest { restart: false }).await?;
-        process::wait_for_exit(&reply).await?;
+        let reply = start::stop(&client).await?;
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }

@@ -1,3 +1,4 @@
+use super::autostart::AutostartFlag;
 use super::config;
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
@@ -10,10 +11,10 @@ use std::path::PathBuf;
 
 /// Create an overlay, with this machine as its first member
 ///
-/// Starts the daemon in the background, unless it is already running.
+/// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  chinwag init home\n  chinwag -n atwork init work --data work  # a second overlay"
+    after_help = "Examples:\n  chinwag init home\n  chinwag init home --autostart on\n  chinwag -n atwork init work --data work  # a second overlay"
 )]
 pub(crate) struct InitArgs {
     /// The overlay's name: lower-case letters and digits
@@ -25,15 +26,18 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     keep_root: bool,
     /// Only prepare the data directory, for example for `chinwagd`
-    #[arg(long)]
+    #[arg(long, conflicts_with = "autostart")]
     no_start: bool,
+    #[command(flatten)]
+    autostart: AutostartFlag,
     #[command(flatten)]
     settings: SettingFlags,
 }
 
 impl InitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let running = select::find_for_init_or_join(
+        self.autostart.check(self.data.as_deref())?;
+        let mut running = select::find_for_init_or_join(
             &context.global.selector(),
             self.data.as_deref(),
             &context.runtime,
@@ -42,7 +46,7 @@ impl InitArgs {
         let args =
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
-        let reply = match running {
+        let reply = match &running {
             Some(client) => client.init(&InitRequest { name: self.overlay, keep_root: self.keep_root }).await,
             None => daemon::init_overlay(&args, self.overlay, self.keep_root),
         };
@@ -64,13 +68,17 @@ impl InitArgs {
         let is_alone = context.runtime.list().is_ok_and(|listing| listing.live.is_empty());
         let mut name = reply.name;
         if !is_running && !self.no_start {
-            let started = start::start(&args).map_err(|failure| {
+            let started = start::start(context, &args).await.map_err(|failure| {
                 failure.because("the overlay was created, but its daemon is not running").hint("chinwag up")
             })?;
             if !context.out.is_json() {
                 started.print(context)?;
             }
             name = started.entry.name.to_string();
+            running = Some(started.client());
+        }
+        if let Some(client) = &running {
+            self.autostart.offer(context, client).await?;
         }
         let invite = match is_running || is_alone || context.global.name.is_some() {
             true => "chinwag invite".to_owned(),

@@ -1,11 +1,12 @@
 mod own_keys;
 
+use super::autostart::AutostartFlag;
 use super::config;
 use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::text;
-use crate::{process, progress, select, start};
+use crate::{progress, select, start};
 use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Schema, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
@@ -24,7 +25,8 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Join an overlay with an invite
 ///
-/// Starts the daemon in the background, unless it is already running. On a member of the same overlay, an invite reconnects it to
+/// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
+/// On a member of the same overlay, an invite reconnects it to
 /// the others when all addresses have changed.
 ///
 /// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag data import`.
@@ -47,6 +49,8 @@ pub(crate) struct JoinArgs {
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
     #[command(flatten)]
+    autostart: AutostartFlag,
+    #[command(flatten)]
     settings: SettingFlags,
 }
 
@@ -65,11 +69,30 @@ impl Schema for Joined {
     const SCHEMA: &'static str = JoinReply::SCHEMA;
 }
 
+impl Joined {
+    fn print(&self, context: &mut Context) -> std::io::Result<()> {
+        context.out.done(&summary(&self.reply, self.was_member))?;
+        if let Some(Unsent { keys, file }) = &self.reply.unsent {
+            let (keys, file) = (text::count(*keys, "key"), printable(file));
+            let import = context.out.localize_hint(&format!("chinwag data import {file}"));
+            context.out.note(&format!(
+                "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \
+                 review the file, and to write them again: {import}"
+            ))?;
+        }
+        if let Some(outcome) = &self.own_keys {
+            context.out.note(&outcome.summary(&self.reply.overlay.name))?;
+        }
+        Ok(())
+    }
+}
+
 impl JoinArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let token = self.words.join(" ");
         // Parse the token first, so that a typing error fails before a daemon starts or dials.
         let overlay = daemon::parse_invite(&token)?.overlay_name;
+        self.autostart.check(self.data.as_deref())?;
         let running = select::find_for_init_or_join(
             &context.global.selector(),
             self.data.as_deref(),
@@ -79,29 +102,21 @@ impl JoinArgs {
         let args = DaemonArgs { data: self.data.clone(), ..args };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
         let joined = match &running {
-            Some(client) => self.join(context, client, token, overlay.as_str()).await,
+            Some(client) => self
+                .join(context, client, token, overlay.as_str())
+                .await
+                .map(|joined| (joined, client.clone())),
             None => self.start_and_join(context, &args, token, overlay.as_str()).await,
         };
         if joined.is_err() {
             saved.undo().await;
         }
-        let joined = joined?;
+        let (joined, client) = joined?;
         saved.report(&mut context.out)?;
-        if context.out.json(&joined)? {
-            return Ok(Exit::Yes);
+        if !context.out.json(&joined)? {
+            joined.print(context)?;
         }
-        context.out.done(&summary(&joined.reply, joined.was_member))?;
-        if let Some(Unsent { keys, file }) = &joined.reply.unsent {
-            let (keys, file) = (text::count(*keys, "key"), printable(file));
-            let import = context.out.localize_hint(&format!("chinwag data import {file}"));
-            context.out.note(&format!(
-                "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \
-                 review the file, and to write them again: {import}"
-            ))?;
-        }
-        if let Some(outcome) = &joined.own_keys {
-            context.out.note(&outcome.summary(&joined.reply.overlay.name))?;
-        }
+        self.autostart.offer(context, &client).await?;
         Ok(Exit::Yes)
     }
 
@@ -112,17 +127,15 @@ impl JoinArgs {
         args: &DaemonArgs,
         token: String,
         overlay: &str,
-    ) -> Result<Joined, Abort> {
-        let started = start::start(args)?;
+    ) -> Result<(Joined, Client), Abort> {
+        let started = start::start(context, args).await?;
         let client = started.client();
         let joined = self.join(context, &client, token, overlay).await;
         if joined.is_err() && !started.was_running {
             // The daemon was started for this join only. A failure to stop it must not hide the join's error.
-            if let Ok(stopping) = client.stop(chinwag_api::StopRequest::default()).await {
-                let _ = process::wait_for_exit(&stopping).await;
-            }
+            let _ = start::stop(&client).await;
         }
-        joined
+        Ok((joined?, client))
     }
 
     async fn join(

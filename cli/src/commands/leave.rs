@@ -1,3 +1,4 @@
+use super::autostart;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
@@ -15,6 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 ///
 /// The daemon first hands over the writes and DHT records that only this machine has, which needs another member online
 /// that is not a reader. It then erases its identity, and moves its data to a directory named left-* in the data directory.
+/// Autostart is turned off.
 ///
 /// Members that this machine invited stay in the overlay. Joining again needs a new invite. To go offline and stay a
 /// member, use `chinwag down`.
@@ -30,6 +32,7 @@ pub(crate) struct LeaveArgs {
 impl LeaveArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
+        let data = client.status().await?.data;
         if client.pending_handoff().await?.is_last_admin {
             context.out.message(
                 "! This is the last admin. After it has left, only the root code can make another member an admin.",
@@ -54,6 +57,7 @@ impl LeaveArgs {
         if !context.out.json(&reply)? {
             report(context, &reply)?;
         }
+        autostart::remove_after_leave(context, &data)?;
         Ok(Exit::Yes)
     }
 }

@@ -1,6 +1,7 @@
 //! The commands, one file each. A new command also needs its lines in `args/mod.rs` and `run.rs`.
 
 mod after;
+pub(crate) mod autostart;
 pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod data;

@@ -1,5 +1,6 @@
 use crate::context::Context;
 use crate::exit::Abort;
+use crate::start::Service;
 use crate::{daemon, select};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
@@ -21,9 +22,22 @@ impl RestartArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let client = context.client()?;
         let before = client.status().await?;
-        let log = daemon::log_len(&before.data);
-        let reply = client.stop(StopRequest { restart: true }).await?;
-        let status = wait_until_restarted(context, &client, &before, &reply, log).await?;
+        let (reply, status) = match Service::of_process(&before.data, before.pid) {
+            Some(service) => {
+                service.check()?;
+                let entry = service.start(&context.runtime, Some(before.pid)).await?;
+                (
+                    StopReply { name: before.name.clone(), pid: before.pid },
+                    Client::new(entry.socket).status().await?,
+                )
+            }
+            None => {
+                let log = daemon::log_len(&before.data);
+                let reply = client.stop(StopRequest { restart: true }).await?;
+                let status = wait_until_restarted(context, &client, &before, &reply, log).await?;
+                (reply, status)
+            }
+        };
         if context.out.json(&reply)? {
             return Ok(Exit::Yes);
         }

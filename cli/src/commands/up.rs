@@ -11,7 +11,8 @@ use std::path::PathBuf;
 /// Start the daemon in the background
 ///
 /// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already running. The log goes
-/// to chinwagd.log in the data directory. To run a daemon in the foreground, use the program `chinwagd`.
+/// to chinwagd.log in the data directory. With autostart on, the service manager runs the daemon.
+/// To run a daemon in the foreground, use the program `chinwagd`.
 #[derive(Debug, Default, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon"
@@ -35,6 +36,9 @@ pub(crate) struct UpArgs {
         conflicts_with = "init"
     )]
     join: Option<String>,
+    /// Stands for CHINWAG_RUNTIME_DIR in an autostart entry on Windows
+    #[arg(long, value_name = "DIR", hide = true)]
+    runtime_dir: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingFlags,
 }
@@ -62,9 +66,15 @@ impl UpArgs {
         // CHINWAG_NAME selects a daemon, and must not rename one.
         let name = context.global.name.as_ref().filter(|_| context.global.invocation.has_name());
         let environment = DaemonArgs::from_env(name, self.init.as_ref())?;
-        let args = DaemonArgs { data: self.data, config: self.config, join: self.join, ..environment };
+        let args = DaemonArgs {
+            data: self.data,
+            config: self.config,
+            join: self.join,
+            runtime_dir: self.runtime_dir,
+            ..environment
+        };
         let saved = config::save(&self.settings, &args, None).await?;
-        let started = start::start(&args);
+        let started = start::start(context, &args).await;
         match &started {
             // After a timeout the daemon is still starting, with these settings.
             Err(failure) if failure.kind != Kind::Timeout => saved.undo().await,

@@ -60,6 +60,7 @@ fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: 
     Context {
         global: cli.global.clone(),
         runtime: Runtime::at(runtime),
+        default_data: None,
         out: Output::from_writers(data, prose, json),
         started: Instant::now(),
     }

@@ -11,8 +11,9 @@ pub use launch::program;
 use crate::config::{Config, DaemonArgs};
 use crate::engine::StopMode;
 use crate::store::data_dir::{Credentials, DataDir};
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Exit, Failure, Kind};
 use chinwag_base::{NodeId, OverlayName, RootCode};
+use chinwag_os::autostart::launchd;
 use chinwag_os::{clock, process, reaper};
 use clap::{CommandFactory, Parser};
 use launch::Launch;
@@ -56,7 +57,9 @@ pub fn run(args: &DaemonArgs) -> ExitCode {
     };
     result.unwrap_or_else(|failure| {
         let _ = writeln!(io::stderr(), "{}", failure.report());
-        ExitCode::from(failure.exit().code())
+        // A usage error would recur at every start, and launchd has no list of exit codes that end its restarts.
+        let is_final = failure.exit() == Exit::Usage && launchd::runs_this_process();
+        if is_final { ExitCode::SUCCESS } else { ExitCode::from(failure.exit().code()) }
     })
 }
 

@@ -121,6 +121,11 @@ impl TestEnv {
         &self.runtime
     }
 
+    /// The first directory in `PATH`, for scripts that stand in for the machine's programs. A test creates it.
+    pub(crate) fn stubs(&self) -> PathBuf {
+        self.path().join("stubs")
+    }
+
     /// The data directory of the daemon of this name.
     pub(crate) fn data_dir(&self, name: &str) -> PathBuf {
         self.path().join(name)
@@ -131,7 +136,9 @@ impl TestEnv {
         let mut command = Command::new(program);
         // Put the binaries in PATH, or the commands that chinwag suggests would contain their full path.
         let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap().display();
-        command.env_clear().env("PATH", format!("{programs}:/usr/local/bin:/usr/bin:/bin"));
+        command
+            .env_clear()
+            .env("PATH", format!("{}:{programs}:/usr/local/bin:/usr/bin:/bin", self.stubs().display()));
         command.env("HOME", self.path()).env("CHINWAG_RUNTIME_DIR", &self.runtime);
         command.env("TZ", "UTC").env("RUST_BACKTRACE", "0").current_dir(self.path());
         command

@@ -19,6 +19,7 @@
 //! | `unsent-ID.jsonl` | writes that this machine never sent before its eviction | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `port` | the last listening port | 0600 |
+//! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |
 //! | `lock` | locked by the process that uses the directory | 0600 |
 //!

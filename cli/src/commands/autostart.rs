@@ -1,0 +1,88 @@
+mod offer;
+mod status;
+mod switch;
+
+pub(super) use offer::AutostartFlag;
+pub(super) use switch::remove_after_leave;
+
+use crate::context::Context;
+use crate::exit::Abort;
+use crate::{daemon, select, stopped};
+use chinwag_api::{Exit, Failure, Kind};
+use status::Report;
+use std::path::PathBuf;
+
+/// Start the daemon at each login
+///
+/// Uses a systemd user unit on Linux, a LaunchAgent on macOS, and the user's Run key on Windows. Each data directory has its
+/// own entry. The daemon reads its settings from config.toml.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  chinwag autostart on\n  chinwag autostart status")]
+pub(crate) struct AutostartArgs {
+    #[command(subcommand)]
+    action: Option<Action>,
+    /// The daemon's data directory [default: that of the selected daemon]
+    #[arg(long, global = true, value_name = "DIR", env = "CHINWAG_DATA")]
+    data: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Start the daemon now and at each login
+    ///
+    /// Prints the entry that it writes. A running daemon restarts under the service manager. Repeat it after you move the
+    /// program.
+    #[command(after_help = "Examples:\n  chinwag autostart on\n  chinwag autostart on --data work")]
+    On,
+    /// Don't start the daemon at login
+    ///
+    /// A running daemon continues in the background until `chinwag down`.
+    #[command(after_help = "Examples:\n  chinwag autostart off")]
+    Off,
+    /// Show whether the daemon starts at login
+    ///
+    /// The exit code is 1 if autostart is off or can't work, for example because the program was moved.
+    #[command(after_help = "Examples:\n  chinwag autostart status")]
+    Status,
+}
+
+impl AutostartArgs {
+    pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let data = self.data_dir(context)?;
+        daemon::check_utf8(&data)?;
+        match self.action {
+            Some(Action::On) => switch::on(context, &data, switch::Detail::Text).await?,
+            Some(Action::Off) => switch::off(context, &data).await?,
+            Some(Action::Status) | None => return Report::read(context, &data)?.print(context),
+        }
+        if context.out.is_json() {
+            Report::read(context, &data)?.print(context)?;
+        }
+        Ok(Exit::Yes)
+    }
+
+    /// `--data`, else the directory of the selected daemon, whether it runs or not, else the default directory.
+    fn data_dir(&self, context: &Context) -> Result<PathBuf, Failure> {
+        if let Some(data) = &self.data {
+            return Ok(data.clone());
+        }
+        let selector = context.global.selector();
+        let running = select::find(&selector, &context.runtime);
+        if let Ok(Some(client)) = &running
+            && let Some(data) = select::data_of(client, &context.runtime)
+        {
+            return Ok(data);
+        }
+        let members = stopped::members(context.default_data.as_deref(), &context.runtime);
+        match members.iter().find(|member| selector.matches(&member.name, Some(&member.overlay))) {
+            _ if selector.socket.is_some() => {}
+            Some(member) if running.as_ref().err().is_none_or(|e| e.kind == Kind::Unreachable) => {
+                return Ok(member.data.clone());
+            }
+            _ if matches!(running, Ok(None)) && members.is_empty() => return daemon::default_dir(),
+            _ => {}
+        }
+        let unknown = Failure::new(Kind::BadRequest, "the data directory of this daemon is unknown");
+        Err(running.err().unwrap_or(unknown).hint("--data DIR"))
+    }
+}

@@ -1,0 +1,79 @@
+//! The members on this machine whose daemons are not running, so that an error can name the command that starts them.
+//!
+//! A reboot empties the runtime directory. So the default data directory has a list of the others that the user has started.
+
+use crate::daemon::{self, Background, DaemonArgs};
+use crate::select::Selector;
+use chinwag_api::Failure;
+use chinwag_api::runtime::Runtime;
+use chinwag_base::{Name, OverlayName};
+use chinwag_os::autostart::Autostart;
+use chinwag_os::fs::{create_private_dir_all, replace};
+use chinwag_os::hints::quote;
+use std::path::{Path, PathBuf};
+
+/// The list's file: one path a line, the latest first.
+const LIST_FILE: &str = "other-directories";
+/// The length of the list. An error with more hints would be hard to read.
+const DIRS_MAX: usize = 8;
+
+/// A member whose daemon is not running.
+pub(crate) struct Member {
+    pub(crate) name: Name,
+    pub(crate) overlay: OverlayName,
+    pub(crate) data: PathBuf,
+    is_default: bool,
+}
+
+/// Adds the canonical directory `data` to the list in the directory `default`. Errors are ignored: only hints need the list.
+pub(crate) fn remember(default: Option<&Path>, data: &Path) {
+    let Some(default) = default.filter(|default| daemon::canonical(default) != data) else { return };
+    let others = listed(default).into_iter().filter(|dir| dir != data && dir.is_dir());
+    let dirs = [data.to_owned()].into_iter().chain(others).take(DIRS_MAX);
+    let text: String = dirs.map(|dir| format!("{}\n", dir.display())).collect();
+    let _ = create_private_dir_all(default).and_then(|()| replace(&default.join(LIST_FILE), text.as_bytes()));
+}
+
+fn listed(default: &Path) -> Vec<PathBuf> {
+    std::fs::read_to_string(default.join(LIST_FILE)).unwrap_or_default().lines().map(PathBuf::from).collect()
+}
+
+/// The stopped members of the directory `default` and of its list, in this order.
+pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> {
+    let Some(default) = default.map(daemon::canonical) else { return Vec::new() };
+    let running: Vec<PathBuf> = runtime.list_all().into_iter().flatten().flatten().map(|e| e.data).collect();
+    let member = |data: PathBuf| {
+        let overlay = daemon::overlay_of(&data)?;
+        let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
+        let name = Background::new(args).ok()?.config().name.clone();
+        Some(Member { name, overlay, is_default: data == default, data })
+    };
+    let dirs = [default.clone()].into_iter().chain(listed(&default));
+    dirs.filter(|data| !running.contains(data)).filter_map(member).collect()
+}
+
+/// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`.
+pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selector: &Selector) -> Failure {
+    let (selected, others): (Vec<&Member>, _) =
+        members.iter().partition(|member| selector.matches(&member.name, Some(&member.overlay)));
+    if selected.is_empty() && others.is_empty() {
+        return failure;
+    }
+    // `chinwag -n NAME up` would rename the member of the default directory.
+    failure.tries.retain(|hint| selected.is_empty() && hint != "chinwag up");
+    for member in if selected.is_empty() { &others } else { &selected } {
+        let Member { name, overlay, data, .. } = member;
+        failure = failure.because(format!("{name}, a member of {overlay}, is stopped: {}", data.display()));
+    }
+    let flag = |member: &Member| match member.is_default {
+        true => String::new(),
+        false => format!(" --data {}", quote(member.data.as_os_str())),
+    };
+    failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
+    match selected[..] {
+        [only] if matches!(Autostart::of(&only.data).read(), Ok(None)) => {
+            failure.hint(format!("chinwag autostart on{}, to start it at each login too", flag(only)))
+        }
+        _ => failure,
+    }
+}
