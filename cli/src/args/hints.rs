@@ -8,6 +8,7 @@ type Guesses = [(&'static [&'static str], &'static str)];
 const COMMANDS: &Guesses = &[
     (&["start", "run", "serve"], "chinwag up"),
     (&["stop", "shutdown", "quit", "kill"], "chinwag down"),
+    (&["service", "install"], "chinwag autostart on"),
     (&["settings", "configure"], "chinwag config show"),
     (&["root"], "chinwag config root-code"),
     (&["create", "new"], "chinwag init NAME"),

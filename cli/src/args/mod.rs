@@ -66,7 +66,7 @@ pub(crate) enum Command {
     Completions(commands::completions::CompletionsArgs),
     /// Run a daemon in the foreground, like `chinwagd`
     // `up`, `lab` and autostart entries run it, so that a machine needs only this program.
-    #[command(hide = true)]
+    #[command(hide = true, after_help = "Examples:\n  chinwag daemon --data /var/lib/chinwag")]
     Daemon(Box<crate::daemon::DaemonArgs>),
     #[command(hide = true)]
     Man(commands::man::ManArgs),

@@ -26,20 +26,19 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Join an overlay with an invite
 ///
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
-/// On a member of the same overlay, an invite reconnects it to
-/// the others when all addresses have changed.
 ///
-/// An evicted machine gets a new key and the overlay's state. Writes that it never sent are saved to a file for `chinwag data import`.
+/// If this daemon has keys of its own, they are saved to a file first. Choose what happens to them with --merge or --leave-
+/// keys; without either, `join` asks on a terminal and fails elsewhere.
 ///
-/// Keys that this daemon holds already are saved to a file first. `--merge` or `--leave-keys` decides about them; without
-/// either, `join` asks on a terminal and refuses elsewhere.
+/// A member can also use an invite to find the others again after all their addresses have changed. An evicted machine
+/// joins as a new member, and the writes that it never sent are saved to a file for `chinwag data import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {
-    /// The invite, cw2…; spaces and line breaks from a mail or a chat are ignored
+    /// The invite, which starts with cw2; spaces and line breaks in it are ignored
     #[arg(required = true, num_args = 1.., value_name = "TOKEN")]
     words: Vec<String>,
-    /// Merge this daemon's own keys into the overlay, except those that have another value there
+    /// Add this daemon's own keys to the overlay, except those that have a different value there
     #[arg(long)]
     merge: bool,
     /// Join without this daemon's own keys

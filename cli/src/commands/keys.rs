@@ -21,7 +21,7 @@ pub(crate) struct KeysArgs {
     /// Also show each key's type and value
     #[arg(long, short)]
     long: bool,
-    /// Only keys on which concurrent writes have left several values or types
+    /// List only keys that have several values or types after concurrent writes
     #[arg(long)]
     conflicts: bool,
     /// Show at most this many keys

@@ -2,13 +2,14 @@ use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::{Exit, Failure, Kind};
 
-/// Watch the members and the latest writes
+/// Show a live dashboard of members and writes
 ///
-/// Shows the last 15 minutes and the last minute of each member: a full bar is in sync, a flat one is down. Press ? for the keys.
+/// Each member has a bar chart of its last 15 minutes and its last minute: a full bar is in sync, a flat one is down. Press
+/// ? for the keyboard shortcuts.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag top\n  chinwag top --once  # one frame, for a script")]
 pub(crate) struct TopArgs {
-    /// Print one frame and exit: with 0 if all members agree, else with 1
+    /// Print one frame, and exit with 0 if all members are in sync, else with 1
     #[arg(long)]
     once: bool,
 }

@@ -14,8 +14,7 @@ use std::time::Duration;
 /// here. If the daemon stops, the watch ends with exit code 3.
 ///
 /// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps the last 4,096
-/// changes since its start. If these do not reach back far enough, the watch says so and shows the current value of
-/// each key (`now`).
+/// changes since its start. If the position is older, the watch says so and shows the current value of each key.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag watch
@@ -27,10 +26,10 @@ pub(crate) struct WatchArgs {
     /// Begin with the current value of each key, and miss no change in between
     #[arg(long, conflicts_with = "position")]
     current: bool,
-    /// End after this many changes
+    /// Exit after this many changes
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Continue after this position, which a watch with --json has shown
+    /// Continue after this `position` from an earlier watch with --json
     #[arg(long, value_name = "POSITION")]
     position: Option<String>,
     /// If the daemon stops, wait until it is back, and continue

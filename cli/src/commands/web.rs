@@ -11,10 +11,9 @@ use std::sync::{Arc, OnceLock};
 
 /// Show the overlay in a browser
 ///
-/// Prints the address of a page that shows the members, the latest writes and the keys as this machine's daemon sees
-/// them, live and for the last 15 minutes. Ctrl-C ends it. Only this machine can open the page, and only with the whole
-/// address. To see it from elsewhere, use SSH: `chinwag web --port 7180` here and `ssh -L 7180:127.0.0.1:7180 HOST`
-/// there.
+/// Prints the address of a page that shows the members, the keys and the latest writes, live and for the last 15 minutes.
+/// Runs until Ctrl-C. The page opens only on this machine, and only with the whole address. To open it from another
+/// machine, use --port 7180 here and `ssh -L 7180:127.0.0.1:7180 HOST` there.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag web\n  chinwag web --port 7180")]
 pub(crate) struct WebArgs {

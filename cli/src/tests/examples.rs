@@ -38,6 +38,7 @@ fn tree(name: &str, command: &clap::Command) -> Vec<(String, clap::Command)> {
 fn every_command_has_an_example_that_parses() {
     for (name, command) in tree("chinwag", &Cli::command()) {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        assert!(help.starts_with("Examples:\n") && help.contains(&name), "`{name}` has no example");
         for (at, _) in help.match_indices(" chinwag ") {
             let words = words(&help[at + 1..]);
             if let Err(error) = Cli::command().try_get_matches_from(&words) {

@@ -80,7 +80,7 @@ impl<'a> Dht<'a> {
             format!("saved, but on {} of {} owners", reply.holders, reply.owners),
         )
         .because(format!("offline: {}", reply.offline.join(", ")))
-        .because("the write stands and keeps spreading, so don't repeat it"))
+        .because("the write is saved and keeps replicating, so don't repeat it"))
     }
 
     /// Reads a record; `None` if it doesn't exist.

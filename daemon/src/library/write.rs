@@ -118,5 +118,5 @@ fn wait_not_met(reply: &WriteReply) -> Error {
     };
     Error::new(ErrorKind::WaitNotMet, format!("saved here, but on {} of {} members", reply.holders, reply.of))
         .because(why)
-        .because("the write stands and keeps spreading, so don't repeat it")
+        .because("the write is saved and keeps replicating, so don't repeat it")
 }

@@ -18,35 +18,29 @@ const DELETIONS_MAX: usize = 2 * BatchSize::BATCH_WRITES;
 /// The most attempts to write a batch whose keys other clients keep changing.
 const BATCH_ATTEMPTS_MAX: usize = 8;
 
-/// Write the lines that `export` printed
+/// Import keys from `chinwag data export` or `consul kv export`
 ///
-/// The whole file is read and verified first. If it is damaged, cut short or empty, nothing is written and the exit code is 1.
-/// Lines without a `checksum`, such as those written by hand, are not verified.
+/// The whole file is verified first. If it is damaged, truncated or empty, nothing is written and the exit code is 1. Lines
+/// without a `checksum`, such as those written by hand, are not verified.
 ///
-/// Each line is written with its type: a register's value, a counter's sum as one increment, a set's elements, a flag, a
-/// map's fields. They are ordinary writes of this daemon, in batches of all or nothing. The first line that fails ends
-/// the import, and the error names it. A key that exists is an error, unless --existing says otherwise. A set or a map of
-/// more than 256 writes takes several batches.
+/// Keys are written in batches. A key that already exists is an error, unless --existing says otherwise. The first error
+/// ends the import and names its line, and earlier batches stay written. To continue, run it again with `--existing skip`,
+/// or with `--existing overwrite` if the file has sets of more than 256 elements, which may have been written in part.
 ///
-/// Each value with an expiry gets the time that is left, and expired ones are left out. Skipped are values that were bound
-/// to a daemon, and all but the first of concurrent values or types. Then their keys are named, and the exit code is 1.
-///
-/// The output of `consul kv export` is read too: each pair becomes a register. Skipped, with exit code 1, are flags other than 0,
-/// and keys and values beyond chinwag's limits.
-///
-/// After an error, earlier batches stay written: continue with `--existing skip`, or with `--existing overwrite` if there
-/// are sets of more than 256 elements, which can be written in part.
+/// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with --ephemeral
+/// are skipped, and of concurrent values only the first is imported. From Consul, flags other than 0 are skipped, and so
+/// are keys and values beyond chinwag's limits. If anything is skipped, its key is listed and the exit code is 1.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag data import keys.jsonl --existing skip\n  consul kv export app/ | chinwag data import"
 )]
 pub(crate) struct ImportArgs {
-    /// The file; without it, or with -, standard input
+    /// The file to import [default: standard input]
     file: Option<PathBuf>,
-    /// For a key that exists: fail, skip or overwrite
+    /// What to do with a key that already exists
     #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
     existing: Existing,
-    /// Accept an export of which lines are missing, as after grep or head
+    /// Accept an export with missing lines, such as the output of grep or head
     #[arg(long)]
     partial: bool,
     #[command(flatten)]
