@@ -36,7 +36,7 @@ const REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 11] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 12] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
@@ -57,6 +57,10 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 11] = [
     ),
     (8002858, "the last member waited out the advertised stalls of a peer whose host refused connections"),
     (8001696, "a guest whose time is over receives no updates, so it can't learn of a crash in time"),
+    (
+        9000676,
+        "the repair of a damaged cell waited for a member that was permanently gone, and no admin evicted it",
+    ),
 ];
 
 #[test]
