@@ -144,7 +144,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
         json.out.starts_with(&format!(r#"{{"schema":"chinwag.dht_add/1","hash":"{hash}","bytes":600000,"#))
     );
 
-    let got = env.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
+    let got = env.chinwag(&["dht", "cat", &hash, "-o", &path("out")]).await;
     assert_eq!((got.exit.as_str(), got.out.as_str()), ("0", ""), "{}", got.err);
     assert!(std::fs::read(path("out")).unwrap() == bytes);
 
@@ -152,7 +152,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
     let gone = BlobHash::of(&bytes[2 * 262_144..]).to_string();
     blobs.lock().unwrap().remove(&gone);
     std::fs::write(path("out"), "as it was").unwrap();
-    let got = env.chinwag(&["dht", "cat", &hash, "-O", &path("out")]).await;
+    let got = env.chinwag(&["dht", "cat", &hash, "-o", &path("out")]).await;
     assert_eq!(got.exit, "2", "{}", got.err);
     assert!(got.err.contains("524288 of 600000 bytes were received"), "{}", got.err);
     assert_eq!(std::fs::read(path("out")).unwrap(), b"as it was");
@@ -160,7 +160,7 @@ async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
     assert_eq!(names.len(), 2, "{names:?}");
 
     // `--blob` fetches only the blob with this hash, which is the file's manifest.
-    let one = env.chinwag(&["dht", "cat", &hash, "--blob", "-O", &path("manifest")]).await;
+    let one = env.chinwag(&["dht", "cat", &hash, "--blob", "-o", &path("manifest")]).await;
     assert_eq!(one.exit, "0", "{}", one.err);
     assert!(std::fs::read(path("manifest")).unwrap().starts_with(b"chinwag file 1\n"));
     assert_eq!(env.chinwag(&["dht", "cat", &hash, "--json"]).await.exit, "2");

@@ -11,6 +11,8 @@ const IN_PAGES: [&str; 4] = ["`", "$ ", "| ", "try: "];
 const IN_CODE: [&str; 5] = ["`", "hint(\"", "hint(format!(\"", "or: ", "], \""];
 /// Text that ends a quoted command.
 const ENDS: [&str; 14] = ["`", "\n", "   ", ", ", "; ", ": ", " |", " &", " >", " 2>", " <", " #", "$(", "…"];
+/// Further ends in code: the end of a string literal, an interpolated value, and a remark on where to run the command.
+const ENDS_IN_CODE: [&str; 6] = ["\")", "\",", "\\`", "${", "{", " on another "];
 
 /// Splits the command at the start of `text` into words, as a shell would.
 fn words(text: &str) -> Vec<String> {
@@ -88,9 +90,8 @@ fn every_command_that_the_book_or_a_hint_quotes_exists() {
         let found = match path.extension().and_then(|extension| extension.to_str()) {
             Some("md") => unknown_commands(&mut parser, &read(), &IN_PAGES),
             Some("rs" | "js") if !is_test => {
-                // The end of a string literal ends a command too.
-                let code =
-                    read().split("#[cfg(test)]").next().unwrap().replace("\")", "\n").replace("\",", "\n");
+                let code = read().split("#[cfg(test)]").next().unwrap().to_owned();
+                let code = ENDS_IN_CODE.iter().fold(code, |code, end| code.replace(end, "\n"));
                 unknown_commands(&mut parser, &code, &IN_CODE)
             }
             _ => continue,

@@ -68,7 +68,7 @@ fn context(cli: &Cli, runtime: &Path, data: impl Write + Send + 'static, prose: 
 
 fn parse(line: &[&str]) -> Cli {
     let words = std::iter::once("chinwag").chain(line.iter().copied());
-    Cli::from_arg_matches(&Cli::command_with_grouped_help().get_matches_from(words)).unwrap()
+    Cli::from_arg_matches(&Cli::command_with_grouped_help().try_get_matches_from(words).unwrap()).unwrap()
 }
 
 async fn chinwag(runtime: &Path, line: &[&str]) -> CmdOutput {
