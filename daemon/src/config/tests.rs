@@ -83,14 +83,15 @@ fn a_flag_overrides_only_the_same_setting_in_the_config_file() {
 #[test]
 fn an_env_variable_overrides_the_config_file_and_a_flag_overrides_both() {
     // Setting a variable is unsafe, so the test uses a variable that cargo sets.
-    let log = |words: &[&str]| {
-        let matches = command().mut_arg("log", |flag| flag.env("CARGO_PKG_NAME")).get_matches_from(words);
-        let mut config = parse_file("log = 'file'").unwrap();
+    let hook = |words: &[&str]| {
+        let matches =
+            command().mut_arg("on_member", |flag| flag.env("CARGO_PKG_NAME")).get_matches_from(words);
+        let mut config = parse_file("on_member = 'file'").unwrap();
         DaemonArgs::from_arg_matches(&matches).unwrap().settings.apply(&mut config);
-        config.log
+        config.on_member.unwrap()
     };
-    assert_eq!(log(&["chinwagd"]), std::env::var("CARGO_PKG_NAME").as_deref().unwrap_or("file"));
-    assert_eq!(log(&["chinwagd", "--log", "flag"]), "flag");
+    assert_eq!(hook(&["chinwagd"]), std::env::var("CARGO_PKG_NAME").as_deref().unwrap_or("file"));
+    assert_eq!(hook(&["chinwagd", "--on-member", "flag"]), "flag");
 }
 
 #[test]
