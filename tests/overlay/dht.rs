@@ -111,7 +111,7 @@ async fn record_put_on_one_member_is_readable_on_all() {
     .await;
 
     // A deleted record is absent on every member.
-    env.run("-n gamma dht del app/config --w 3").await.exits(0);
+    env.run("-n gamma dht del app/config --wait 3").await.exits(0);
     for daemon in &daemons {
         assert_eq!(get(daemon, "app/config").await, Err(Kind::NoSuchKey), "{}", daemon.name);
     }

@@ -579,9 +579,9 @@ async fn watch_with_reconnect_survives_a_daemon_restart() {
     let env = TestEnv::new();
     let mut alpha = env.start("alpha").await;
     alpha.write(vec![set("before", "1")]).await.unwrap();
-    // The text output doesn't signal when a watch is ready, unless it begins with a reset.
+    // The text output doesn't signal when a watch is ready, unless it begins with the current values.
     let mut watch = tokio::process::Command::from(env.chinwag());
-    watch.args(["watch", "--reconnect", "--count", "2", "--after", "0000000000000001.0"]);
+    watch.args(["watch", "--reconnect", "--count", "2", "--current"]);
     let mut watch = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut out = BufReader::new(watch.stdout.take().unwrap());
     read_until(&mut out, "now    before").await;
