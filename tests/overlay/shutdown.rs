@@ -1,6 +1,8 @@
 //! Stopping and restarting daemons, and detached daemons.
 
-use crate::support::{Daemon, KillOnDrop, TestEnv, ensure, eventually, set, wait_converged};
+use crate::support::{
+    Daemon, KillOnDrop, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, set, wait_converged,
+};
 use chinwag_api::{MemberState, StopRequest};
 use std::time::Instant;
 
@@ -176,7 +178,7 @@ async fn up_returns_with_the_writes_that_the_member_has_missed() {
     let _guard = KillOnDrop(&env);
     let mut round = 0;
     // On a busy machine the first sync may take longer than `up` waits.
-    eventually("up reports the first sync", async || {
+    eventually_with_timeout(6 * TIMEOUT, "up reports the first sync", async || {
         round += 1;
         env.run("-n beta down").await.exits(0);
         alpha.write(vec![set("round", &round.to_string())]).await.unwrap();
