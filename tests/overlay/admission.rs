@@ -289,6 +289,7 @@ async fn join_with_local_keys_requires_merge_or_leave_keys() {
     assert_eq!(alpha.get("lunch").await, Ok(register("pizza")));
     assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
     let (_, command) = output.err.split_once("chinwag data import").unwrap();
+    let command = command.lines().next().unwrap();
     env.run(&format!("-n beta data import {command}")).await.exits(0);
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(alpha.get("lunch").await, Ok(register("salad")));

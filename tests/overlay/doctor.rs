@@ -96,7 +96,7 @@ async fn doctor_checks_the_data_directory_without_a_daemon() {
     let doctor = ["doctor", "--json", "--data", data.to_str().unwrap()];
     let found = parse_report(env.cli(doctor).await);
     assert_eq!(problems(&found), [finding_for(&found, "daemon")], "a machine of an overlay needs a daemon");
-    assert!(finding_for(&found, "daemon").message.contains("missing in overlay home"), "{found:#?}");
+    assert!(finding_for(&found, "daemon").message.contains("offline in overlay home"), "{found:#?}");
     assert_eq!(finding_for(&found, "daemon").tries, [format!("chinwag up --data {}", data.display())]);
     assert!(finding_for(&found, "grant").message.contains("admin of home"), "{found:#?}");
 

@@ -187,7 +187,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
     alpha.client.evict(&evict_request("evicted")).await.unwrap();
     let former = [
         (evicted, "was evicted from home", "join again with a new key"),
-        (guest, "its time is over", "ask an admin to extend it"),
+        (guest, "its membership has expired", "ask an admin to extend it"),
     ];
     for (mut daemon, why, hint) in former {
         let name = daemon.name.clone();
@@ -228,7 +228,7 @@ async fn the_grant_command_keeps_role_and_expiry_unless_a_flag_changes_them() {
     assert!(role == "reader" && end.is_some(), "{role} {end:?}");
     assert_eq!(grant("--role member").await, ("member".to_owned(), end));
     env.run("-n alpha grant guest --role admin").await.exits(2).assert_stderr("--forever");
-    env.run("-n alpha grant guest --for 1h").await.exits(4).assert_stderr("never takes rights away");
+    env.run("-n alpha grant guest --for 1h").await.exits(4).assert_stderr("never lowers a role");
     assert_eq!(grant("--forever").await, ("member".to_owned(), None));
 }
 

@@ -30,7 +30,7 @@ async fn batch_is_atomic() {
         &env,
         "bad",
         &format!(
-            "{good}\n{{\"op\":\"add\",\"key\":\"tags\",\"elements\":[\"a\",\"b\"]}}\n{{\"op\":\"incr\",\"key\":\"title\",\"by\":1}}\n"
+            "{good}\n{{\"op\":\"sadd\",\"key\":\"tags\",\"elements\":[\"a\",\"b\"]}}\n{{\"op\":\"incr\",\"key\":\"title\",\"by\":1}}\n"
         ),
     );
     write_file(&env, "gone", "{\"op\":\"disable\",\"key\":\"m\"}\n{\"op\":\"del\",\"key\":\"tilte\"}\n");
@@ -73,7 +73,7 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
         "both",
         "{\"op\":\"incr\",\"key\":\"n\",\"by\":1}\n{\"op\":\"del\",\"key\":\"lock\",\"if\":{\"value\":\"bob\"}}\n",
     );
-    write_file(&env, "none", "{\"op\":\"add\",\"key\":\"s\",\"elements\":[],\"if\":\"absent\"}\n");
+    write_file(&env, "none", "{\"op\":\"sadd\",\"key\":\"s\",\"elements\":[],\"if\":\"absent\"}\n");
     assert_transcript(
         &env,
         r#"

@@ -132,7 +132,7 @@ async fn standalone_json_output_matches_its_transcript() {
         ? 4
 
         $ chinwag --json members
-        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..],"grants":[{"name":"alpha",[..],"role":"admin",[..]}]}
+        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
         {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite
@@ -178,7 +178,7 @@ async fn three_member_output_matches_its_transcript() {
         gossip   [..]queue 0/8192
         address  /ip4/127.0.0.1/tcp/[..]  /ip4/127.0.0.1/udp/[..]/quic-v1
         $ chinwag -n beta members
-        NAME    STATE  LAST SEEN  BEHIND  ADDRESS [..] φ [..] RTT  ROLE
+        NAME    STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT  ROLE
         beta *  alive          –       0  127.0.0.1:[..] member
         alpha   alive [..] 127.0.0.1:[..] admin
         gamma   alive [..] 127.0.0.1:[..] member

@@ -388,7 +388,13 @@ mod tests {
         assert_eq!(values_after(&bus, &start).unwrap().len(), WATCH_KEPT_MAX);
         publish_set(&bus, "one more");
         let why = values_after(&bus, &start).unwrap_err();
-        assert_eq!(why, format!("{} changes came since, and {WATCH_KEPT_MAX} are kept", WATCH_KEPT_MAX + 1));
+        assert_eq!(
+            why,
+            format!(
+                "there have been {} changes since, and only {WATCH_KEPT_MAX} are kept",
+                WATCH_KEPT_MAX + 1
+            )
+        );
         assert_eq!(read(&mut slow)[..2], ["missed 1", "1"]);
     }
 

@@ -118,7 +118,7 @@ pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantR
             format!("{name} already has this role, for at least as long"),
         )
         .because("a grant never lowers a role or shortens a membership")
-        .hint(format!("to do that: chinwag evict {name}, and then chinwag invite")));
+        .hint(format!("chinwag evict {name}, and then chinwag invite")));
     }
     engine.send(Command::Input(Input::AccessChanges(access_changes).into()))?;
     let by = engine.id();
