@@ -83,7 +83,7 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
 #[tokio::test]
 async fn ls_prints_all_pages_as_one_table() {
     let env = TestEnv::with_daemon(|request| {
-        let second = request.path.contains("after=");
+        let second = request.path.contains("cursor=");
         let row = |key: Option<&str>, rank| DhtRow {
             key: key.map(Into::into),
             hash: key.is_none().then(|| BlobHash::from_bytes([0xab; 32])),

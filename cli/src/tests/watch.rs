@@ -49,7 +49,7 @@ async fn a_watch_resumes_from_its_position_after_a_reconnect() {
         }
     });
     let result =
-        env.chinwag(&["watch", "k", "--reconnect", "--count", "3", "--after", "00000000000000a7.2"]).await;
+        env.chinwag(&["watch", "k", "--reconnect", "--count", "3", "--position", "00000000000000a7.2"]).await;
     let line = |value: &str| format!("–  set    k  \"{value}\"  alpha  +0 ms\n");
     let now = "              now    k  7\n";
     assert_eq!(result.out, line("a") + &line("b") + now + &line("c"), "{result:?}");
