@@ -15,9 +15,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// Each reason for which a console block is skipped, with the expected number of such blocks. Update it when you add one.
-const NOT_RUN: [(&str, usize); 12] = [
+const NOT_RUN: [(&str, usize); 13] = [
     ("not run: it builds the programs that all other transcripts run", 1),
     ("not run: it is what runs this", 1),
+    ("not run: it needs a DNS name", 1),
     ("not run: it needs a public address", 1),
     ("not run: it needs docker", 2),
     ("not run: it needs several networks", 1),

@@ -60,3 +60,11 @@ async fn del_lists_the_keys_of_a_pattern_on_a_terminal_and_halves_a_write_that_i
     let expected = "a1 deleted\na2 deleted\n2 keys deleted · on 2 of 3 members after 188 ms\n";
     assert_eq!(env.chinwag(&["del", "a*", "--no-undo"]).await, output(0, expected, ""));
 }
+
+#[tokio::test]
+async fn a_flag_is_on_or_off_and_only_on_can_expire() {
+    let env = TestEnv::with_daemon(|_| FakeResponse::ok(&keys(&[])));
+    assert_eq!(env.chinwag(&["set", "k", "yes", "--flag"]).await.exit, "2");
+    assert_eq!(env.chinwag(&["set", "k", "off", "--flag", "--ttl", "1m"]).await.exit, "2");
+    assert!(env.fakes[0].requests().is_empty());
+}
