@@ -21,6 +21,8 @@ const COMMANDS: &Guesses = &[
     (&["peers", "nodes", "member", "roles", "grants"], "chinwag members"),
     (&["log", "events", "journal", "monitor"], "chinwag logs -f"),
     (&["ui", "dashboard"], "chinwag web    or: chinwag top"),
+    (&["history", "audit"], "chinwag trace KEY    or: chinwag logs"),
+    (&["conflicts", "conflict", "siblings"], "chinwag keys --conflicts"),
     (&["diff", "why"], "chinwag explain MEMBER"),
     (&["check", "verify", "fsck"], "chinwag doctor    or: chinwag doctor --store"),
     (&["ping", "reach", "netcheck", "test"], "chinwag doctor --reach"),
@@ -61,8 +63,39 @@ const DATA_COMMANDS: &Guesses = &[
     (&["check", "verify"], "chinwag doctor --store"),
 ];
 
-/// The guesses for each parent command, which is recognized by this text in its usage line. The first match applies.
-const GUESSES: [(&str, &Guesses); 3] = [(" dht ", DHT_COMMANDS), (" data ", DATA_COMMANDS), ("", COMMANDS)];
+const AUTOSTART_COMMANDS: &Guesses = &[
+    (&["enable", "install", "add", "start"], "chinwag autostart on"),
+    (&["disable", "uninstall", "remove", "rm", "stop"], "chinwag autostart off"),
+    (&["show", "list", "ls", "check"], "chinwag autostart status"),
+];
+
+const CONFIG_COMMANDS: &Guesses = &[
+    (&["list", "ls", "dump", "view", "path"], "chinwag config show"),
+    (&["get", "read"], "chinwag config show SETTING"),
+    (&["put", "write", "add", "edit", "enable", "disable"], "chinwag config set SETTING VALUE"),
+    (&["del", "delete", "rm", "remove", "reset"], "chinwag config unset SETTING"),
+    (&["root"], "chinwag config root-code"),
+];
+
+/// The guesses for each parent command. They apply to no other parent.
+const GUESSES: [(&str, &Guesses); 5] = [
+    ("", COMMANDS),
+    ("autostart", AUTOSTART_COMMANDS),
+    ("config", CONFIG_COMMANDS),
+    ("dht", DHT_COMMANDS),
+    ("data", DATA_COMMANDS),
+];
+
+/// The commands that take a name and one value, each with its usage, and with how to write a value of several words.
+const SETTERS: [(&str, &str, &str); 3] = [
+    ("set", "chinwag set KEY VALUE", "quote a value with spaces: chinwag set KEY \"TWO WORDS\""),
+    ("dht put", "chinwag dht put KEY VALUE", "quote a value with spaces: chinwag dht put KEY \"TWO WORDS\""),
+    (
+        "config set",
+        "chinwag config set SETTING VALUE",
+        "join a list with commas: chinwag config set SETTING A,B",
+    ),
+];
 
 /// Replaces a usage error by one with a hint, if a hint is known.
 pub(crate) fn with_hint(mut error: clap::Error) -> clap::Error {
@@ -94,23 +127,44 @@ fn hint_for_usage_error(error: &clap::Error) -> Option<(String, &'static str)> {
         Some(ContextValue::StyledStr(text)) => Some(text.to_string()),
         _ => None,
     };
-    let usage = text(ContextKind::Usage)?;
+    let command = command_of(&text(ContextKind::Usage)?);
+    let setter = SETTERS.into_iter().find(|(name, ..)| command == *name);
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let typed = text(ContextKind::InvalidSubcommand)?;
-            let (_, guesses) = GUESSES.iter().find(|(parent, _)| usage.contains(parent))?;
+            let (_, guesses) = GUESSES.iter().find(|(parent, _)| command == *parent)?;
             let (_, hint) = guesses.iter().find(|(names, _)| names.contains(&typed.as_str()))?;
             Some((format!("unknown command `{typed}`"), hint))
         }
-        ErrorKind::MissingRequiredArgument if usage.contains(" srem ") => Some((
+        ErrorKind::MissingRequiredArgument if command == "srem" => Some((
             "`srem` needs a key and the elements to remove from its set".into(),
             "chinwag srem KEY ELEMENT    or: chinwag del KEY",
         )),
+        ErrorKind::MissingRequiredArgument => {
+            let (_, usage, _) = setter?;
+            let Some(ContextValue::Strings(missing)) = error.get(ContextKind::InvalidArg) else {
+                return None;
+            };
+            let message =
+                format!("`{command}` needs a name and a value, with a space between them and no `=`");
+            missing.iter().any(|name| name == "<VALUE>").then_some((message, usage))
+        }
         ErrorKind::UnknownArgument if text(ContextKind::InvalidArg)? == "--watch" => {
             Some(("unknown option `--watch`".into(), "chinwag top    or: chinwag watch"))
         }
+        ErrorKind::UnknownArgument => {
+            let (_, _, hint) = setter?;
+            let extra = text(ContextKind::InvalidArg).filter(|extra| !extra.starts_with('-'))?;
+            Some((format!("`{command}` takes one value, but `{extra}` follows it"), hint))
+        }
         _ => None,
     }
+}
+
+/// The command in a usage line: `config set` in `Usage: chinwag config set <SETTING> <VALUE>`. Empty for the top level.
+fn command_of(usage: &str) -> String {
+    let is_name = |word: &&str| word.starts_with(|c: char| c.is_ascii_lowercase());
+    usage.split_whitespace().skip(2).take_while(is_name).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -143,6 +197,12 @@ mod tests {
         for (line, hint) in [
             ("chinwag srem greeting", "or: chinwag del KEY"),
             ("chinwag members --watch", "try: chinwag top"),
+            ("chinwag set msg hello world", "try: quote a value with spaces"),
+            ("chinwag config set tags a=1 b=2", "try: join a list with commas"),
+            ("chinwag set a=b", "try: chinwag set KEY VALUE"),
+            ("chinwag config set mdns=off", "try: chinwag config set SETTING VALUE"),
+            ("chinwag set k v --flga", "'--flag'"),
+            ("chinwag autostart upload", "unrecognized subcommand"),
             ("chinwag stauts", "'status'"),
             ("chinwag data exprot", "'export'"),
         ] {
