@@ -166,6 +166,9 @@ fn names(entries: &[Entry]) -> String {
     names.join(", ")
 }
 
+/// The hints of the error that no daemon runs.
+pub(crate) const START_HINTS: [&str; 2] = ["chinwag up", "chinwag lab 3"];
+
 fn not_running_failure(runtime: &Runtime) -> Failure {
     let closed = runtime.elsewhere().iter().find_map(|place| match place.check() {
         Err(RuntimeError::Foreign { path, .. }) => Some(path),
@@ -192,5 +195,5 @@ fn not_running_failure(runtime: &Runtime) -> Failure {
     for stale in listing.stale.iter().take(STALE_FILES_SHOWN_MAX) {
         failure = failure.because(format!("{}: {}", stale.file, stale.why));
     }
-    failure.hint("chinwag up").hint("chinwag lab 3")
+    START_HINTS.into_iter().fold(failure, Failure::hint)
 }

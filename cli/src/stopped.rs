@@ -3,11 +3,11 @@
 //! A reboot empties the runtime directory. So the default data directory has a list of the others that the user has started.
 
 use crate::daemon::{self, Background, DaemonArgs};
-use crate::select::Selector;
+use crate::select::{self, Selector};
 use chinwag_api::Failure;
 use chinwag_api::runtime::Runtime;
 use chinwag_base::{Name, OverlayName};
-use chinwag_os::autostart::Autostart;
+use chinwag_os::autostart::{self, Autostart};
 use chinwag_os::fs::{create_private_dir_all, replace};
 use chinwag_os::hints::quote;
 use std::path::{Path, PathBuf};
@@ -52,11 +52,16 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
     dirs.filter(|data| !running.contains(data)).filter_map(member).collect()
 }
 
-/// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`.
+/// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`. If there are no
+/// members, adds the commands that make this machine one.
 pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selector: &Selector) -> Failure {
     let (selected, others): (Vec<&Member>, _) =
         members.iter().partition(|member| selector.matches(&member.name, Some(&member.overlay)));
     if selected.is_empty() && others.is_empty() {
+        if failure.tries == select::START_HINTS {
+            let first = ["chinwag init NAME", "chinwag join TOKEN"];
+            failure.tries = first.into_iter().chain(select::START_HINTS).map(String::from).collect();
+        }
         return failure;
     }
     // `chinwag -n NAME up` would rename the member of the default directory.
@@ -71,7 +76,9 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
     };
     failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
     match selected[..] {
-        [only] if matches!(Autostart::of(&only.data).read(), Ok(None)) => {
+        [only]
+            if matches!(Autostart::of(&only.data).read(), Ok(None)) && autostart::check_manager().is_ok() =>
+        {
             failure.hint(format!("chinwag autostart on{}, to start it at each login too", flag(only)))
         }
         _ => failure,

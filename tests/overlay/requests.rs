@@ -19,10 +19,15 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
         let output = env.run(line).await.exits(3);
         assert_eq!(output.out, "");
         let expected = "error: no chinwagd is running for this user\n".to_owned() + &searched;
-        assert_eq!(output.err, expected + "  try: chinwag up    or: chinwag lab 3\n", "{line}");
+        assert_eq!(
+            output.err,
+            expected
+                + "  try: chinwag init NAME    or: chinwag join TOKEN    or: chinwag up    or: chinwag lab 3\n",
+            "{line}"
+        );
         eprintln!("`{line}` reported that no daemon runs after {:?}", output.took);
     }
-    env.run("-n alpha members").await.exits(3).assert_stderr("try: chinwag -n alpha up");
+    env.run("-n alpha members").await.exits(3).assert_stderr("or: chinwag -n alpha up");
     let output = env.run("status --json").await.exits(3);
     let error: serde_json::Value = serde_json::from_str(&output.err).unwrap();
     assert_eq!(

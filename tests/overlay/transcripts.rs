@@ -145,7 +145,7 @@ async fn standalone_json_output_matches_its_transcript() {
         $ chinwag --json leave --force
         {"schema":"chinwag.leave/1","name":"alpha","pid":[..],"confirmed":false,"lost_writes":6,"lost_records":0,"archive":"[..]"}
         $ chinwag --json leave
-        ! {"schema":"chinwag.error/1","kind":"unreachable","message":"no chinwagd is running for this user","because":["looked in [..]/run: empty"],"try":["chinwag up","chinwag lab 3"],"exit":3}
+        ! {"schema":"chinwag.error/1","kind":"unreachable","message":"no chinwagd is running for this user","because":["looked in [..]/run: empty"],"try":["chinwag init NAME","chinwag join TOKEN","chinwag up","chinwag lab 3"],"exit":3}
         ? 3
         "#,
     )

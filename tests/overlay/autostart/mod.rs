@@ -223,6 +223,8 @@ async fn after_a_reboot_a_command_names_the_command_that_starts_the_member() {
     env.run("down").await.exits(0);
     let up = format!("try: chinwag up --data {}", env.data_dir("work").display());
     env.run("get k").await.exits(3).assert_stderr("ada, a member of home, is stopped").assert_stderr(&up);
+    let has_manager = env.run("autostart status").await.err.contains("autostart on");
+    assert_eq!(env.run("get k").await.err.contains("autostart on"), has_manager);
     let other = env.run("-n bob get k").await.exits(3);
     assert!(!other.err.contains("bob up"), "{other:?}");
 }

@@ -111,7 +111,14 @@ impl Report {
             (true, 0) => autostart::caveat(),
             (true, _) if !self.data.is_dir() => Some("To remove the entry: chinwag autostart off".to_owned()),
             (true, _) => Some("To write the entry again: chinwag autostart on".to_owned()),
-            (false, _) => Some("To start the daemon at each login: chinwag autostart on".to_owned()),
+            (false, _) => match switch::check_manager(&self.data) {
+                Ok(()) => Some("To start the daemon at each login: chinwag autostart on".to_owned()),
+                Err(failure) => {
+                    context.out.note(&format!("! {}", failure.message))?;
+                    failure.tries.iter().try_for_each(|hint| context.out.note(&format!("  try: {hint}")))?;
+                    None
+                }
+            },
         };
         if let Some(note) = note {
             context.out.note(&context.out.localize_hint(&note))?;
