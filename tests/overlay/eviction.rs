@@ -112,6 +112,22 @@ async fn member_evicted_while_offline_rejoins_with_one_command() {
 }
 
 #[tokio::test]
+async fn an_eviction_with_the_root_code_names_the_next_steps() {
+    let env = TestEnv::new();
+    let init = env.run("init home --no-start --data alpha --json").await.exits(0).json();
+    let code = env.path().join("code");
+    std::fs::write(&code, format!("{}\n", init["root"].as_str().unwrap())).unwrap();
+    let alpha = env.start("alpha").await;
+    let beta = env.start_with("beta", &[], &["--join", &alpha.invite().await]).await;
+    wait_converged(&[&alpha, &beta]).await;
+    let mut evict = env.chinwag();
+    evict.args(["-n", "beta", "evict", "alpha", "--root", "--yes"]).stdin(std::fs::File::open(code).unwrap());
+    let output = evict.output().unwrap();
+    let err = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && err.contains("This machine is an admin now"), "{output:?}");
+}
+
+#[tokio::test]
 async fn root_code_evicts_the_only_admin() {
     let env = TestEnv::new();
     let output = env.run("init home --no-start --data alpha --json").await.exits(0).json();

@@ -9,6 +9,15 @@ use chinwag_api::{EvictRequest, Evicted, Exit, Failure, Kind, Renewed, human};
 use chinwag_base::key::printable;
 use clap::builder::NonEmptyStringValueParser;
 
+/// The root code always leaves this machine an admin, and its usual occasion is a theft.
+const AFTER_ROOT_EVICTION: [&str; 5] = [
+    "This machine is an admin now. If the evicted machine was stolen:",
+    "  change every password and token that the overlay's keys contain",
+    "  look for members that you don't know: chinwag members",
+    "  look for changed values: chinwag data snapshots",
+    "  make a second admin: chinwag grant MEMBER --role admin",
+];
+
 /// Remove a member from the overlay permanently
 ///
 /// Use this for a machine that was stolen or should no longer have access. All members disconnect from it, including those
@@ -97,6 +106,11 @@ impl EvictArgs {
             text::count(*connected as u64, "connected member"),
             human::duration_ms(*after_ms as f64)
         ))?;
+        if self.root {
+            for line in AFTER_ROOT_EVICTION {
+                context.out.note(&context.out.localize_hint(line))?;
+            }
+        }
         Ok(Exit::Yes)
     }
 }

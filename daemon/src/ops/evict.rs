@@ -80,7 +80,7 @@ async fn count_acks(engine: &Engine, evicted: NodeId) -> Result<(usize, usize), 
 fn parse_root_code(code: &str, overlay: &Credentials) -> Result<RootCode, Failure> {
     let code: RootCode = code.parse().map_err(|e: RootCodeError| {
         Failure::new(Kind::BadRequest, e.to_string())
-            .hint("type it as `chinwag config root-code` has shown it")
+            .hint("type it as `chinwag init` or `chinwag config root-code` has shown it")
     })?;
     if OverlayId::of_root(&code.0.id()) != overlay.overlay() {
         return Err(Failure::new(
