@@ -40,7 +40,7 @@ async fn config_edits_the_file_of_a_stopped_daemon() {
 async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restart() {
     let env = TestEnv::new();
     let [mut alpha] = env.overlay(["alpha"]).await;
-    assert_eq!(env.run("config set tags.role db").await.exits(0).err, "");
+    assert_eq!(env.run("config set tags.role db").await.exits(0).err, "The change is in effect.\n");
     eventually("the tag is announced", async || {
         let tags = alpha.member("alpha").await.ok_or("no member")?.tags;
         ensure(tags.get("role").is_some_and(|role| role == "db"), || format!("{tags:?}"))
@@ -63,6 +63,18 @@ async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restar
     assert!(alpha.client.reload_config().await.is_err());
     env.run("config set relay off").await.exits(0);
     assert_eq!(alpha.client.config().await.unwrap().invalid, None);
+}
+
+#[tokio::test]
+async fn a_restart_with_an_address_that_the_machine_lacks_names_the_way_back() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    env.run("-n ada init home --data ada --listen 127.0.0.1:0").await.exits(0);
+    // RFC 5737 reserves this address for documentation.
+    env.run("config set listen 203.0.113.9:7171").await.exits(0);
+    env.run("restart").await.exits(4).assert_stderr("cannot listen on").assert_stderr("ada unset listen");
+    env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
+    env.run("up --data ada").await.exits(0);
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use crate::start::Service;
 use crate::{daemon, select};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
+use chinwag_os::hints::quote;
 use std::time::{Duration, Instant};
 
 /// The timeout for a daemon's start. It is long because a daemon may have to load a million keys first.
@@ -68,8 +69,21 @@ async fn wait_until_restarted(
             let what = format!("{} has stopped, and did not start again", printable(&reply.name));
             let mut failure = Failure::new(why.kind, what).because(why.message);
             failure.because.extend(why.because);
-            failure.tries = why.tries;
-            return Err(failure.hint("chinwag up"));
+            // Only its directory selects a stopped daemon.
+            let default = context.default_data.as_deref().map(daemon::canonical);
+            let data = match default == Some(daemon::canonical(&before.data)) {
+                true => String::new(),
+                false => format!(" --data {}", quote(before.data.as_os_str())),
+            };
+            let config = format!("chinwag config{data} ");
+            failure.tries = why.tries.iter().map(|hint| hint.replace("chinwag config ", &config)).collect();
+            let up = format!("chinwag up{data}");
+            if failure.tries.is_empty() {
+                return Err(failure.hint(up));
+            }
+            return Err(
+                failure.because(context.out.localize_hint(&format!("once that is mended, start it: {up}")))
+            );
         }
         // The daemon may have another name now, and so another socket.
         let renamed = select::find_at(&before.data, &context.runtime)?;

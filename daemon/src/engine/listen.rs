@@ -8,7 +8,7 @@ use crate::net::kad::{self, BlobStore};
 use crate::net::transport::{self, Network, NetworkConfig, NetworkError};
 use crate::store::data_dir::DataDir;
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, SettingSource};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Keypair};
 use chinwag_crdt::Verifier;
@@ -142,9 +142,18 @@ fn listen_failure(config: &Config, error: NetworkError) -> Failure {
     };
     let port = address.socket.port();
     if !is_port_taken(&source) {
-        return Failure::new(Kind::Taken, format!("cannot listen on {address}"))
-            .because(source.to_string())
-            .hint("use another address: --listen IP:PORT");
+        let failure =
+            Failure::new(Kind::Taken, format!("cannot listen on {address}")).because(source.to_string());
+        let setting = config.settings().settings.into_iter().find(|setting| setting.name == "listen");
+        return match setting.map(|setting| setting.source) {
+            Some(SettingSource::File | SettingSource::Default) => {
+                failure.hint("chinwag config set listen IP:PORT").hint("chinwag config unset listen")
+            }
+            Some(SettingSource::Environment) => {
+                failure.hint("use another address in CHINWAG_LISTEN, or unset it")
+            }
+            _ => failure.hint("use another address: --listen IP:PORT"),
+        };
     }
     let listing = config.runtime_dir.as_ref().and_then(|dir| Runtime::at(dir).list().ok());
     let holder = listing

@@ -175,6 +175,8 @@ pub fn failure_in_log(data: &Path, offset: u64, exit_code: Option<i32>) -> Failu
         let failure = Failure::new(kind, "the daemon exited during startup, without an error message");
         return lines.last().map_or(failure.clone(), |last| failure.because(*last));
     };
+    // Only a parent learns the exit code. A daemon that has said why it doesn't start has not crashed.
+    let kind = if exit_code.is_none() { Kind::Refused } else { kind };
     let message = lines[first].trim_start_matches("error: ");
     lines[first + 1..].iter().fold(Failure::new(kind, message), |failure, line| {
         match line.trim().strip_prefix("try: ") {

@@ -101,6 +101,15 @@ impl Saved {
         self.edit.has_changed()
     }
 
+    /// Whether a running daemon uses the file's values of all changed settings.
+    pub(super) fn is_in_effect(&self) -> bool {
+        let is_used = |setting: &Setting| {
+            setting.after_restart.is_none()
+                && matches!(setting.source, SettingSource::File | SettingSource::Default)
+        };
+        self.daemon.is_some() && self.settings().is_ok_and(|listing| listing.settings.iter().all(is_used))
+    }
+
     /// The changed settings.
     ///
     /// # Errors

@@ -63,6 +63,9 @@ fn finish(context: &mut Context, saved: &Saved, message: &str) -> Result<Exit, A
     if !context.out.json(&settings)? {
         context.out.done(message)?;
         saved.report_effect(&mut context.out)?;
+        if saved.has_changed() && saved.is_in_effect() {
+            context.out.note("The change is in effect.")?;
+        }
     }
     Ok(Exit::Yes)
 }

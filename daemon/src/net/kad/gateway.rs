@@ -76,6 +76,7 @@ impl KadGateway {
             Failure::new(Kind::Taken, format!("the Kademlia gateway cannot listen on {address}"))
                 .because(error.to_string())
                 .hint("another address: --open IP:PORT (port 0: any free one)")
+                .hint("chinwag config unset open")
         })?;
         let shared = Arc::new(Shared { listening: Mutex::new(listening), established: AtomicUsize::new(0) });
         let (stop, stopped) = watch::channel(false);
