@@ -3,14 +3,18 @@
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, incr, set};
 
+/// Splits a printed command whose arguments have no spaces.
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').map(|word| word.trim_matches('\'').trim_matches('"')).collect()
+}
+
 /// Runs `del` with these arguments, then the undo command that it prints, and checks that all keys are as before.
 async fn assert_undoes(env: &TestEnv, args: &[&str], subcommand: &str) {
     let keys = async || env.run("keys -l").await.exits(0).out;
     let before = keys().await;
     let deleted = env.cli([&["del", "--json"], args].concat()).await.exits(0).json();
     assert_ne!(keys().await, before);
-    let undo: Vec<&str> =
-        deleted["undo"].as_str().unwrap().split(' ').map(|word| word.trim_matches('\'')).collect();
+    let undo = words(deleted["undo"].as_str().unwrap());
     assert_eq!(undo[..3], ["chinwag", "data", subcommand]);
     env.cli(&undo[1..]).await.exits(0);
     assert_eq!(keys().await, before);
@@ -29,6 +33,29 @@ async fn the_command_that_del_prints_undoes_it() {
     assert_undoes(&env, &["n", "s", "user", "absent"], "import").await;
     assert_undoes(&env, &["user", "--field", "city"], "import").await;
     assert_undoes(&env, &["many/*", "k"], "restore").await;
+}
+
+#[tokio::test]
+async fn an_undo_keeps_and_names_newer_values() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    let many = (0..11).map(|n| set(format!("many/{n}"), "old"));
+    alpha.write(many.chain([set("few/0", "old"), set("few/1", "old")]).collect()).await.unwrap();
+    for prefix in ["many", "few"] {
+        let (pattern, newer, other) = (format!("{prefix}/*"), format!("{prefix}/0"), format!("{prefix}/1"));
+        let deleted = env.cli(["del", "--json", pattern.as_str()]).await.exits(0).json();
+        alpha.write(vec![set(newer.clone(), "new")]).await.unwrap();
+        let undo = words(deleted["undo"].as_str().unwrap());
+        let out = env.cli(&undo[1..]).await.exits(0).out;
+        assert!(out.contains(&format!("1 kept ({newer})")), "{out}");
+        assert_eq!(env.run(&format!("get {newer}")).await.exits(0).out.trim_end(), "new");
+        assert_eq!(env.run(&format!("get {other}")).await.exits(0).out.trim_end(), "old");
+    }
+    env.run("data snapshots").await.exits(0).assert_stderr("replaced-by-del-");
+    env.run("get few/*").await.exits(1).assert_stderr("try: chinwag keys -l few/");
+    alpha.write(vec![set("two words", "v")]).await.unwrap();
+    let hint = format!("try: chinwag get {}", chinwag_os::hints::quote("two words"));
+    env.cli(["get", "two wordz"]).await.exits(1).assert_stderr(&hint);
 }
 
 #[tokio::test]
@@ -52,8 +79,8 @@ async fn commands_share_one_pattern_rule_and_del_takes_no_key_for_a_prefix() {
         ! 1 key exported
         $ chinwag del cfg2 cfg/
         ! error: cfg/ is not a key, but the beginning of keys
-        !   nothing was deleted: del deletes several keys only for a wildcard, as in 'cfg/*'
-        !   try: chinwag keys 'cfg/*'
+        !   nothing was deleted: del deletes several keys only for a wildcard, as in [..]cfg/*[..]
+        !   try: chinwag keys [..]cfg/*[..]
         ? 2
         $ chinwag del 'cfg/*' --if absent
         ! error: --field, --kind and --if apply to one key, not to several or to a pattern

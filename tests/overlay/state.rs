@@ -242,7 +242,7 @@ async fn export_and_import_preserve_all_values() {
         .assert_stderr("line 1: ")
         .assert_stderr("already exists")
         .assert_stderr("lines 1 to ")
-        .assert_stderr("try: chinwag data import --existing skip");
+        .assert_stderr(" --existing skip    or: chinwag data import ");
     beta.write(vec![
         set("text", "other"),
         WriteOp::Del { key: "zero".into(), kind: None },
@@ -297,12 +297,12 @@ async fn importing_a_field_keeps_the_other_fields() {
         $ chinwag data import value
         ! error: line 1: m[a] already exists
         !   it is "1"
-        !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
+        !   try: chinwag data import value --existing skip    or: chinwag data import value --existing overwrite
         ? 6
         $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag data import map --existing skip
-        0 keys imported · 1 kept
+        0 keys imported · 1 kept (m[n])
         $ chinwag data import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag get m
@@ -405,12 +405,12 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         ! error: line 3: a already exists
         !   it is "1"
         !   1 key before this line was written
-        !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
+        !   try: chinwag data import twice --existing skip    or: chinwag data import twice --existing overwrite
         ? 6
         $ chinwag data import set
         ! error: line 1: a already exists
         !   it is "1"
-        !   try: chinwag data import --existing skip    or: chinwag data import --existing overwrite
+        !   try: chinwag data import set --existing skip    or: chinwag data import set --existing overwrite
         ? 6
         $ chinwag data import set --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]

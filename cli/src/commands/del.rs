@@ -1,5 +1,5 @@
 mod selection;
-mod undo;
+pub(super) mod undo;
 
 use super::pattern::RULE;
 use super::write::{self, FieldArgs, IfArgs, WaitArgs};
@@ -107,7 +107,8 @@ impl DelArgs {
         let undo = if self.no_undo {
             Undo::default()
         } else {
-            let prepared = Undo::prepare(&client, &selection, &self.keys, is_partial).await;
+            let prepared =
+                Undo::prepare(&client, &selection, &self.keys, &self.field.field, self.kind.is_some()).await;
             prepared.map_err(|failure| match failure.kind {
                 Kind::Storage => {
                     failure.because("nothing was deleted").hint("add --no-undo to delete without saving")

@@ -157,8 +157,8 @@ fn append_field_rows(fields: &BTreeMap<String, Content>, above: &str, rows: &mut
 
 /// Formats a key and its field path as command-line arguments: `user --field address`.
 fn key_arguments(key: &str, field: &[String]) -> String {
-    let fields: String = field.iter().map(|name| format!(" --field {}", printable(name))).collect();
-    format!("{}{fields}", printable(key))
+    let fields: String = field.iter().map(|name| format!(" --field {}", text::argument(name))).collect();
+    format!("{}{fields}", text::argument(key))
 }
 
 fn binary_value_failure(verb: &str, typed: &str, bytes: usize) -> Failure {

@@ -72,7 +72,7 @@ impl Joined {
     fn print(&self, context: &mut Context) -> std::io::Result<()> {
         context.out.done(&summary(&self.reply, self.was_member))?;
         if let Some(Unsent { keys, file }) = &self.reply.unsent {
-            let (keys, file) = (text::count(*keys, "key"), printable(file));
+            let (keys, file) = (text::count(*keys, "key"), text::argument(file));
             let import = context.out.localize_hint(&format!("chinwag data import {file}"));
             context.out.note(&format!(
                 "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \

@@ -148,7 +148,7 @@ async fn interrupted_write_failure(client: &Client, request: &WriteRequest, begu
         )
         .because(format!("{holders} of {of} members have it so far")),
         None => Failure::new(Kind::Interrupted, "interrupted: this machine has not confirmed the write")
-            .hint(format!("chinwag get {}", printable(last.op.key()))),
+            .hint(format!("chinwag get {}", text::argument(last.op.key()))),
     }
 }
 

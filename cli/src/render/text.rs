@@ -43,6 +43,11 @@ pub(crate) fn names(names: &[String]) -> String {
     list(&shown)
 }
 
+/// Formats a path, key or pattern as one argument of a suggested command.
+pub(crate) fn argument(word: impl AsRef<std::ffi::OsStr>) -> String {
+    printable(&chinwag_os::hints::quote(word)).into_owned()
+}
+
 /// The first address, without its transport.
 pub(crate) fn address(addresses: &[Address]) -> String {
     addresses.first().map_or_else(|| UNKNOWN.into(), |a| a.socket.to_string())

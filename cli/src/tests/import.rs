@@ -122,11 +122,12 @@ async fn the_existing_flag_makes_import_fail_skip_or_overwrite_an_existing_key()
         ("c", || Content::Conflict { contents: vec![value("1"), Content::Counter { count: Count(1) }] }),
     ];
     let (result, asked) = import(stored, &lines(), "fail").await;
-    let error = "error: line 2: b already exists\n  it is there\n  lines 1 to 4 were not written\n  try: chinwag data import --existing skip    or: chinwag data import --existing overwrite\n";
-    assert_eq!((result, asked.len()), (output(6, "", error), 1));
+    let error = "error: line 2: b already exists\n  it is there\n  lines 1 to 4 were not written\n  try: chinwag data import ";
+    assert!(result.exit == "6" && result.out.is_empty() && result.err.starts_with(error), "{result:?}");
+    assert_eq!(asked.len(), 1);
 
     let (result, asked) = import(stored, &lines(), "skip").await;
-    assert_eq!(result, output(0, "2 keys imported · 2 kept · on 2 of 3 members after 94 ms\n", ""));
+    assert_eq!(result, output(0, "2 keys imported · 2 kept (b and c) · on 2 of 3 members after 94 ms\n", ""));
     let rest = NEW_KEYS_REQUEST.replace(r#"{"op":"incr","key":"b","by":2,"if":"absent"},{"op":"sadd","key":"c","elements":["x"],"if":"absent"},"#, "");
     assert_eq!(asked, [NEW_KEYS_REQUEST, &rest]);
 
@@ -195,12 +196,22 @@ async fn a_map_is_imported_field_by_field_unless_it_exists() {
     );
     assert!(asked.is_empty());
     let (result, asked) = import(stored, &lines, "skip").await;
-    assert_eq!((result.out.as_str(), asked.len()), ("0 keys imported · 1 kept\n", 0));
+    assert_eq!((result.out.as_str(), asked.len()), ("0 keys imported · 1 kept (user)\n", 0));
     let (result, asked) = import(stored, &lines, "overwrite").await;
     assert!(result.out.starts_with("1 key imported (1 overwritten)"), "{result:?}");
     let version = r#"{"version":"9c1fa07e000000000000000000000000"}"#;
     assert_eq!(asked[0], format!(r#"{{"ops":[{{"op":"del","key":"user","kind":"map","if":{version}}}]}}"#));
     assert_eq!(asked[1..], [format!(r#"{{"ops":[{fields}]}}"#)]);
+}
+
+#[tokio::test]
+async fn skipped_concurrent_values_are_shown_with_their_file() {
+    let two = Content::Register { value: "x".into(), siblings: vec![sibling("x"), sibling("y")] };
+    let (result, _) = import(&[], &[cell("a", two)], "skip").await;
+    assert_eq!(result.exit, "1");
+    for text in ["\n  a had \"x\"", "\"y\"\n  all of them are still in "] {
+        assert!(result.err.contains(text), "{result:?}");
+    }
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@
 use crate::store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Key, Name, NodeId};
+use chinwag_os::hints::quote;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The minimum length of a prefix or suffix by which a user can select a node id.
@@ -103,8 +104,8 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
 
 /// A key as the arguments of a command: its root, and `--field NAME` for each field.
 pub(crate) fn key_as_arguments(key: &Key) -> String {
-    let fields: String = key.fields().map(|name| format!(" --field {name}")).collect();
-    format!("{}{fields}", key.root_str())
+    let fields: String = key.fields().map(|name| format!(" --field {}", quote(name))).collect();
+    format!("{}{fields}", quote(key.root_str()))
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use chinwag_base::{Key, WallTime};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp};
 use chinwag_os::clock;
+use chinwag_os::hints::quote;
 use owners::Owners;
 use request::{ask_owners, no_such_record};
 
@@ -113,7 +114,7 @@ async fn no_such_cell(engine: &Engine, key: &Key) -> Result<Failure, Failure> {
         .await?;
     let failure = no_such_record(&RecordKey::Cell(key.clone()));
     Ok(match most_similar(key.as_str(), &candidates) {
-        Some(similar) => failure.hint(format!("chinwag dht get {similar}")),
+        Some(similar) => failure.hint(format!("chinwag dht get {}", quote(similar))),
         None => failure,
     })
 }

@@ -16,6 +16,7 @@ use chinwag_api::event::Level;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, text_file};
 use chinwag_base::{Address, Invite, Keypair, NodeId};
 use chinwag_os::clock;
+use chinwag_os::hints::quote;
 use redeem::{identify_inviter, redeem};
 use std::path::Path;
 use std::sync::Arc;
@@ -218,13 +219,13 @@ pub(crate) fn wrong_overlay_failure(
     } else {
         format!("overlay {other}")
     };
-    let dir = data_dir.path().display();
+    let (dir, old) = (quote(data_dir.path()), quote(format!("{}-old", data_dir.path().display())));
     Failure::new(
         Kind::HasOverlay,
         format!("this daemon already belongs to overlay {own}, and the invite is to {other}"),
     )
     .hint("join with a second daemon and its own data directory: --data DIR")
-    .hint(format!("abandon {own} on this machine, then join again: chinwag down && mv {dir} {dir}-old"))
+    .hint(format!("abandon {own} on this machine, then join again: chinwag down && mv {dir} {old}"))
 }
 
 /// The error for a joining daemon whose store has keys: they could overwrite the overlay's values on all members.
@@ -234,5 +235,5 @@ fn has_keys_failure(data_dir: &DataDir, keys: usize) -> Failure {
         format!("this daemon holds {keys} {} of its own", if keys == 1 { "key" } else { "keys" }),
     )
     .because("the overlay may have other values for them, which only `chinwag join` compares")
-    .hint(format!("chinwag join TOKEN --merge --data {}", data_dir.path().display()))
+    .hint(format!("chinwag join TOKEN --merge --data {}", quote(data_dir.path())))
 }

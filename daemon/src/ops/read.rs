@@ -14,6 +14,7 @@ use chinwag_base::Key;
 use chinwag_base::limits::QUERY_STEP_VALUES_MAX;
 use chinwag_crdt::KeyContent;
 use chinwag_node::Node;
+use chinwag_os::hints::quote;
 use tokio::task::yield_now;
 
 /// A request for one key, or for one field of a map.
@@ -73,12 +74,17 @@ fn no_such_key(key: &Key, candidates: &[Key], may_be_unescaped: bool) -> Failure
             failure = failure.because(format!("a slash within a key is %2F in a path: {path}"));
         }
         if exists {
-            return failure.hint(format!("chinwag get {joined}"));
+            return failure.hint(format!("chinwag get {}", quote(joined)));
         }
     }
+    // `cfg`, `cfg/` and `cfg/*` probably mean all keys below `cfg/`.
+    let prefix = format!("{}/", key.root_str().trim_end_matches(['*', '/']));
+    if !key.has_fields() && candidates.iter().any(|other| other.as_str().starts_with(&prefix)) {
+        return failure.hint(format!("chinwag keys -l {}", quote(prefix)));
+    }
     match most_similar(key.root_str(), candidates).filter(|similar| similar != key.root_str()) {
-        Some(similar) => failure.hint(format!("chinwag get {similar}")),
-        None if key.has_fields() => failure.hint(format!("chinwag get {}", key.root_str())),
+        Some(similar) => failure.hint(format!("chinwag get {}", quote(similar))),
+        None if key.has_fields() => failure.hint(format!("chinwag get {}", quote(key.root_str()))),
         None => failure,
     }
 }

@@ -1,4 +1,4 @@
-use super::backup::{self, BatchSize, Completeness, Omitted, Plan};
+use super::backup::{self, BatchSize, Completeness, ConcurrentValues, Omitted, Plan};
 use crate::commands::write::{WaitArgs, format_replication};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -87,16 +87,32 @@ impl ImportArgs {
         if cells.is_empty() && omitted.is_empty() {
             return Err(Failure::new(Kind::NoSuchKey, "the input has no keys").into());
         }
-        let mut import = Import::new(client, self.existing, self.wait);
+        let mut import = Import::new(client, self.existing, self.wait.clone());
         import.done.omitted = omitted;
+        let concurrent = ConcurrentValues::of(&cells);
         for (line, cell) in cells {
-            import.add_line(line, &cell).await.map_err(|failure| import.with_progress(failure))?;
+            import
+                .add_line(line, &cell)
+                .await
+                .map_err(|failure| self.with_arguments(import.with_progress(failure)))?;
         }
-        import.flush().await.map_err(|failure| import.with_progress(failure))?;
+        import.flush().await.map_err(|failure| self.with_arguments(import.with_progress(failure)))?;
         if !context.out.json(&import.done)? {
             context.out.line(&import.summary())?;
         }
-        Ok(import.done.omitted.report(&mut context.out)?)
+        let exit = import.done.omitted.report(&mut context.out)?;
+        concurrent.report(&import.done.omitted, self.file.as_deref(), &mut context.out)?;
+        Ok(exit)
+    }
+
+    /// Adds this command's file and `--partial` to the hints that suggest another import.
+    fn with_arguments(&self, mut failure: Failure) -> Failure {
+        let file = self.file.as_ref().map_or_else(String::new, |file| format!(" {}", text::argument(file)));
+        let partial = if self.partial { " --partial" } else { "" };
+        for hint in &mut failure.tries {
+            *hint = hint.replacen("chinwag data import", &format!("chinwag data import{file}{partial}"), 1);
+        }
+        failure
     }
 }
 
@@ -120,6 +136,8 @@ pub(crate) struct Import {
     done: Imported,
     /// The numbers of the lines that were skipped because their key exists. Later batches may have more parts of the last line.
     existing_lines: Vec<u64>,
+    /// The keys or fields of `existing_lines`.
+    kept_keys: Vec<String>,
     last: Option<WriteReply>,
 }
 
@@ -171,7 +189,16 @@ fn deletions_of(content: &Content) -> usize {
 impl Import {
     pub(crate) fn new(client: Client, existing: Existing, wait: WaitArgs) -> Self {
         let (batch, done) = (Vec::new(), Imported::default());
-        Import { client, existing, wait, batch, done, existing_lines: Vec::new(), last: None }
+        Import {
+            client,
+            existing,
+            wait,
+            batch,
+            done,
+            existing_lines: Vec::new(),
+            kept_keys: Vec::new(),
+            last: None,
+        }
     }
 
     /// Adds a line's operations to the batch. A full batch is written first.
@@ -358,6 +385,7 @@ impl Import {
             let exists = |part: &&LinePart| matches!(part.found, KeyState::Present { .. });
             let lines: Vec<u64> = self.batch.iter().filter(exists).map(|part| part.line).collect();
             self.done.kept += lines.len() as u64;
+            self.kept_keys.extend(self.batch.iter().filter(exists).map(LinePart::key_path));
             self.batch.retain(|part| !lines.contains(&part.line));
             self.existing_lines.extend(lines);
         }
@@ -416,7 +444,7 @@ impl Import {
             summary += &format!(" ({} overwritten)", text::thousands(overwritten));
         }
         if kept > 0 {
-            summary += &format!(" · {} kept", text::thousands(kept));
+            summary += &format!(" · {} kept ({})", text::thousands(kept), text::names(&self.kept_keys));
         }
         summary += &omitted.summary();
         match &self.last {

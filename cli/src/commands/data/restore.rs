@@ -1,11 +1,12 @@
-use super::backup::{self, BatchSize, Completeness, Omitted, Plan, Reason};
-use super::snapshots::list_snapshots;
+use super::backup::{self, BatchSize, Completeness, ConcurrentValues, Omitted, Plan, Reason};
+use super::snapshots::{FIRST_SNAPSHOT, list_snapshots};
 use crate::commands::pattern::RULE;
 use crate::commands::write::WaitArgs;
 use crate::complete;
 use crate::context::Context;
 use crate::daemon::snapshots::Snapshot;
 use crate::exit::Abort;
+use crate::render::output::Output;
 use crate::render::text;
 use crate::render::time::now_unix_ms;
 use crate::render::value::summary;
@@ -46,11 +47,24 @@ pub(crate) struct RestoreArgs {
     #[arg(required = true, value_name = "PATTERN", add = complete::keys())]
     #[arg(help = format!("The keys to restore, such as cfg/mail or 'cfg/*'. {RULE}"))]
     patterns: Vec<Pattern>,
+    /// What to do with a key that has another value now
+    #[arg(long, value_enum, value_name = "WHAT", default_value_t)]
+    existing: Existing,
     /// Show what would be restored, and write nothing
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     wait: WaitArgs,
+}
+
+/// The value of `--existing`: what a restore does with a key that differs from the snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
+enum Existing {
+    /// Leave the key as it is, and restore only deleted keys
+    Skip,
+    /// Give the key its old value
+    #[default]
+    Overwrite,
 }
 
 /// The result of a restore or of a dry run.
@@ -62,6 +76,10 @@ struct Restored {
     restored: u64,
     /// Number of keys that already had the snapshot's value.
     unchanged: u64,
+    /// Number of keys with another value that `--existing skip` left as they are.
+    kept: u64,
+    #[serde(skip)]
+    kept_keys: Vec<String>,
     #[serde(flatten)]
     omitted: Omitted,
     /// The file with the overwritten values, if there are any.
@@ -77,6 +95,12 @@ impl RestoreArgs {
         let client = context.client()?;
         let data = client.status().await?.data;
         let snapshots = list_snapshots(&data)?;
+        if snapshots.is_empty() {
+            return Err(Failure::new(Kind::NotFound, "there are no snapshots yet")
+                .because(FIRST_SNAPSHOT)
+                .hint("chinwag data snapshots --take")
+                .into());
+        }
         let snapshot = find_snapshot(&snapshots, &self.snapshot, &Zoned::now())?;
         let is_wanted = |cell: &Cell| self.patterns.iter().any(|pattern| pattern.matches(&cell.key));
         let backup::Export { cells, .. } =
@@ -96,10 +120,17 @@ impl RestoreArgs {
         let done = Restored { snapshot: snapshot.name.clone(), ..Restored::default() };
         let mut restore =
             Restore { client, wait: self.wait, data, waiting: Vec::new(), size: BatchSize::default(), done };
+        let concurrent = ConcurrentValues::of(&cells);
         for (_, was) in cells {
             let now = present.get(&was.key).await?;
             let Plan { ops, omitted } = Plan::new(&was, now.as_ref(), now_unix_ms());
-            restore.done.unchanged += u64::from(ops.is_empty() && omitted.is_empty());
+            let is_unchanged = ops.is_empty() && omitted.is_empty();
+            if self.existing == Existing::Skip && now.is_some() && !is_unchanged {
+                restore.done.kept += 1;
+                restore.done.kept_keys.push(was.key);
+                continue;
+            }
+            restore.done.unchanged += u64::from(is_unchanged);
             restore.done.omitted.append(omitted);
             if ops.is_empty() {
                 continue;
@@ -117,9 +148,12 @@ impl RestoreArgs {
         restore.flush().await?;
         let done = restore.done;
         if !context.out.json(&done)? {
-            context.out.line(&done.summary(self.dry_run))?;
+            let report = done.summary(self.dry_run, &context.out);
+            context.out.line(&report)?;
         }
-        Ok(done.omitted.report(&mut context.out)?)
+        let exit = done.omitted.report(&mut context.out)?;
+        concurrent.report(&done.omitted, Some(&snapshot.path), &mut context.out)?;
+        Ok(exit)
     }
 }
 
@@ -239,19 +273,22 @@ fn append(path: &Path, lines: &str) -> std::io::Result<()> {
 }
 
 impl Restored {
-    fn summary(&self, is_dry_run: bool) -> String {
+    fn summary(&self, is_dry_run: bool, out: &Output) -> String {
         let would_be = if is_dry_run { "would be " } else { "" };
         let restored = text::count(self.restored, "key");
         let mut summary = format!("{restored} {would_be}restored from {}", self.snapshot);
         if self.unchanged > 0 {
             summary += &format!(" · {} unchanged", text::thousands(self.unchanged));
         }
+        if self.kept > 0 {
+            summary += &format!(" · {} kept ({})", text::thousands(self.kept), text::names(&self.kept_keys));
+        }
         summary += &self.omitted.summary();
         match &self.overwritten {
             None => summary,
             Some(path) => {
-                let path = path.display();
-                format!("{summary}\nthe overwritten values: chinwag data import {path} --existing overwrite")
+                let (import, path) = (out.localize_hint("chinwag data import"), text::argument(path));
+                format!("{summary}\nthe overwritten values: {import} {path} --existing overwrite")
             }
         }
     }

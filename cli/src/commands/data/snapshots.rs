@@ -1,3 +1,4 @@
+use crate::commands::del::undo::newest_file_command;
 use crate::context::Context;
 use crate::daemon::snapshots::{self, Snapshot};
 use crate::exit::Abort;
@@ -6,11 +7,16 @@ use crate::render::time;
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use serde::Serialize;
 
+/// Why a daemon may have no snapshot.
+pub(super) const FIRST_SNAPSHOT: &str = "a daemon takes its first one ten minutes after it has started";
+
 /// List snapshots, or take one
 ///
 /// Once a day the daemon saves all keys to a file in its data directory, if any have changed. It keeps every snapshot for
 /// 24 hours, one a day for a week, and one a week for four more weeks. `chinwag data restore` restores keys from a
 /// snapshot.
+///
+/// Also prints the commands that undo a `chinwag del`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data snapshots
@@ -25,6 +31,9 @@ pub(crate) struct SnapshotsArgs {
 #[derive(Debug, Serialize)]
 struct Snapshots {
     snapshots: Vec<Snapshot>,
+    /// The command that undoes the last `del` that saved its keys in a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undo: Option<String>,
 }
 
 impl Schema for Snapshots {
@@ -43,32 +52,39 @@ impl SnapshotsArgs {
             }
             return Ok(Exit::Yes);
         }
-        let snapshots = list_snapshots(&client.status().await?.data)?;
+        let data = client.status().await?.data;
+        let snapshots = list_snapshots(&data)?;
+        let undo = newest_file_command(&data, &context.out);
         let row = |one: &Snapshot| {
             vec![one.name.clone(), time::timestamp(one.at.unix_ms()), human::size(one.bytes)]
         };
         let rows: Vec<Vec<String>> = snapshots.iter().map(row).collect();
-        if !context.out.json(&Snapshots { snapshots })? {
+        if context.out.json(&Snapshots { snapshots, undo: undo.clone() })? {
+            return Ok(Exit::Yes);
+        }
+        if rows.is_empty() {
+            let take = context.out.localize_hint("chinwag data snapshots --take");
+            context.out.note(&format!("no snapshots: {FIRST_SNAPSHOT}\nto take one now: {take}"))?;
+        } else {
             context.out.table(
                 &[("NAME", Align::Left), ("TAKEN", Align::Left), ("SIZE", Align::Right)],
                 &rows,
                 |_| None,
             )?;
+            let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
+            context.out.note(&format!("to bring back deleted keys: {restore}"))?;
+        }
+        if let Some(undo) = undo {
+            context.out.note(&format!("to undo the last del of a few keys: {undo}"))?;
         }
         Ok(Exit::Yes)
     }
 }
 
-/// Lists the snapshots in a data directory, newest first. Fails if there is no snapshot.
+/// Lists the snapshots in a data directory, newest first.
 pub(super) fn list_snapshots(data: &std::path::Path) -> Result<Vec<Snapshot>, Failure> {
-    let snapshots = snapshots::list(data).map_err(|error| {
+    snapshots::list(data).map_err(|error| {
         Failure::new(Kind::Permission, format!("cannot read the snapshots in {}", data.display()))
             .because(error.to_string())
-    })?;
-    if snapshots.is_empty() {
-        return Err(Failure::new(Kind::NotFound, "there are no snapshots yet")
-            .because("a daemon takes its first one ten minutes after it has started")
-            .hint("chinwag data snapshots --take"));
-    }
-    Ok(snapshots)
+    })
 }

@@ -34,15 +34,15 @@ impl Selection {
             };
             key.parse::<Key>().map_err(|why| Failure::new(Kind::BadRequest, why.to_string()))?;
             if key.ends_with('/') && first_match(client, key).await?.is_some_and(|first| first.key != key) {
-                let key = printable(key);
+                let (pattern, key) = (text::argument(format!("{key}*")), printable(key));
                 return Err(Failure::new(
                     Kind::BadRequest,
                     format!("{key} is not a key, but the beginning of keys"),
                 )
                 .because(format!(
-                    "nothing was deleted: del deletes several keys only for a wildcard, as in '{key}*'"
+                    "nothing was deleted: del deletes several keys only for a wildcard, as in {pattern}"
                 ))
-                .hint(format!("chinwag keys '{key}*'")));
+                .hint(format!("chinwag keys {pattern}")));
             }
             selection.keys.entry(key.to_owned()).or_insert(None);
         }

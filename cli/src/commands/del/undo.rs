@@ -25,14 +25,14 @@ pub(super) struct Undo {
     /// The subcommand of `chinwag data` that restores the keys, and its arguments.
     command: Option<(&'static str, Vec<String>)>,
     file: Option<PathBuf>,
-    /// The contents of `file`.
+    /// The keys before the delete, if they are saved in `file`.
     cells: Vec<Cell>,
     /// The daemon's suggestions for named keys that don't exist.
     similar_keys: Vec<String>,
 }
 
 impl Undo {
-    /// Saves the selected keys durably. `is_partial` means that only a field or one type of the key will be deleted.
+    /// Saves the selected keys durably. Only `field` will be deleted if it is not empty, and only one type if `is_one_type`.
     ///
     /// # Errors
     /// `storage` if the file or the snapshot can't be written.
@@ -40,11 +40,12 @@ impl Undo {
         client: &Client,
         selection: &Selection,
         args: &[Pattern],
-        is_partial: bool,
+        field: &[String],
+        is_one_type: bool,
     ) -> Result<Self, Failure> {
         let mut undo = Undo::default();
         if selection.keys().len() > FILE_KEYS_MAX {
-            let mut words = vec![client.snapshot().await?.name];
+            let mut words = vec!["--existing".to_owned(), "skip".to_owned(), client.snapshot().await?.name];
             words.extend(args.iter().any(|arg| arg.as_str().starts_with('-')).then(|| "--".to_owned()));
             words.extend(args.iter().map(Pattern::to_string));
             undo.command = Some(("restore", words));
@@ -61,14 +62,20 @@ impl Undo {
             let data = client.status().await?.data;
             let file =
                 data.join(format!("{FILE_PREFIX}{}.jsonl", Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f")));
-            save(&file, &undo.cells).map_err(|error| {
+            // A field is saved without its map, so that the undo leaves the other fields alone.
+            let only_field = if field.is_empty() || is_one_type {
+                None
+            } else {
+                client.field(&undo.cells[0].key, field, &CellQuery::default()).await.ok()
+            };
+            let saved = if only_field.is_some() { only_field.as_slice() } else { undo.cells.as_slice() };
+            save(&file, saved).map_err(|error| {
                 Failure::new(Kind::Storage, "cannot save the values for an undo")
                     .because(format!("{}: {error}", file.display()))
             })?;
-            let mut words = vec![file.display().to_string()];
-            if is_partial {
-                words.extend(["--existing", "overwrite"].map(String::from));
-            }
+            // If a part of what was saved stays, `skip` would restore nothing.
+            let is_rest_left = is_one_type || (!field.is_empty() && only_field.is_none());
+            let words = import_arguments(&file, if is_rest_left { "overwrite" } else { "skip" });
             (undo.command, undo.file) = (Some(("import", words)), Some(file));
         }
         Ok(undo)
@@ -83,8 +90,7 @@ impl Undo {
             None => {}
         }
         let (subcommand, words) = self.command.as_ref().filter(|_| is_changed)?;
-        let words: Vec<String> = words.iter().map(quote).collect();
-        Some(format!("{} {}", out.localize_hint(&format!("chinwag data {subcommand}")), words.join(" ")))
+        Some(format_command(out, subcommand, words))
     }
 
     /// The saved content of a key or of one of its fields; `None` if it is in a snapshot.
@@ -102,6 +108,30 @@ impl Undo {
     }
 }
 
+/// Returns the command that undoes the last `del` that saved its keys in a file in the data directory `data`.
+pub(crate) fn newest_file_command(data: &Path, out: &Output) -> Option<String> {
+    let newest = list_files(data).pop()?;
+    Some(format_command(out, "import", &import_arguments(&newest, "skip")))
+}
+
+fn import_arguments(file: &Path, existing: &str) -> Vec<String> {
+    vec![file.display().to_string(), "--existing".to_owned(), existing.to_owned()]
+}
+
+fn format_command(out: &Output, subcommand: &str, words: &[String]) -> String {
+    let words: Vec<String> = words.iter().map(quote).collect();
+    format!("{} {}", out.localize_hint(&format!("chinwag data {subcommand}")), words.join(" "))
+}
+
+/// Lists the files that `del` has saved in `dir`, oldest first.
+fn list_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let is_ours = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(FILE_PREFIX);
+    let mut files: Vec<PathBuf> = entries.filter(is_ours).map(|entry| entry.path()).collect();
+    files.sort();
+    files
+}
+
 fn save(path: &Path, cells: &[Cell]) -> io::Result<()> {
     let mut file = private_options().write(true).create_new(true).open(path)?;
     let saved = file.write_all(export::encode(cells).as_bytes()).and_then(|()| file.sync_all());
@@ -111,11 +141,8 @@ fn save(path: &Path, cells: &[Cell]) -> io::Result<()> {
 
 /// Keeps `newest` and the files before it, [`FILES_MAX`] in all. A file that can't be removed is left to the daemon.
 fn remove_old_files(newest: &Path) {
-    let entries = newest.parent().and_then(|dir| fs::read_dir(dir).ok()).into_iter().flatten().flatten();
-    let is_ours = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(FILE_PREFIX);
-    let mut files: Vec<PathBuf> =
-        entries.filter(is_ours).map(|entry| entry.path()).filter(|path| path != newest).collect();
-    files.sort();
+    let mut files = newest.parent().map(list_files).unwrap_or_default();
+    files.retain(|path| path != newest);
     for old in files.iter().rev().skip(FILES_MAX - 1) {
         let _ = fs::remove_file(old);
     }

@@ -68,7 +68,7 @@ pub(super) fn warn_of_offline_owners(out: &mut Output, offline: &[String]) -> st
 
 /// Adds the hint `chinwag dht find` to a `no_such_key` error.
 pub(super) fn with_find_hint(failure: Failure, key: &str) -> Failure {
-    with_key_hint(failure, &format!("chinwag dht find {key} --trace"))
+    with_key_hint(failure, &format!("chinwag dht find {} --trace", text::argument(key)))
 }
 
 /// The ttl of a record; `None` if it never expires.

@@ -4,7 +4,7 @@ mod store;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
-use crate::render::text::{UNKNOWN, count, list};
+use crate::render::text::{UNKNOWN, argument, count, list};
 use crate::{daemon, select};
 use chinwag_api::runtime::{Listing, Runtime};
 use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind};
@@ -114,7 +114,7 @@ fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     };
     let message =
         format!("no daemon is running, so this machine is offline in overlay {overlay}; {unchecked}");
-    let of = if is_named { format!(" --data {}", data.display()) } else { String::new() };
+    let of = if is_named { format!(" --data {}", argument(data.as_os_str())) } else { String::new() };
     Finding::bad("daemon", message, format!("chinwag up{of}"))
 }
 

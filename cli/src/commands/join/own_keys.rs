@@ -132,7 +132,7 @@ impl MergeOutcome {
             count => format!("{} of this daemon's own brought along. ", text::count(count, "key")),
         };
         let Some(file) = &self.saved_to else { return brought.trim_end().to_owned() };
-        let (keys, file) = (text::names(&self.left_behind), file.display());
+        let (keys, file) = (text::names(&self.left_behind), text::argument(file));
         match self.why {
             LeftReason::Requested => {
                 format!("{brought}Left behind: {keys}\n  to bring them later: chinwag data import {file}")

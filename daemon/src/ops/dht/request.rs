@@ -9,6 +9,7 @@ use chinwag_dht::{
 };
 use chinwag_node::{Node, Reply};
 use chinwag_os::clock;
+use chinwag_os::hints::quote;
 use std::time::Duration;
 
 /// Default time for the owners to reply. It is shorter than the CLI's timeout for the daemon.
@@ -143,9 +144,8 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
         }
         DhtError::Record(RecordError::TooLarge { .. }) => Failure::new(Kind::TooLarge, message),
         DhtError::Record(_) => Failure::new(Kind::BadRequest, message),
-        DhtError::Cell(CellError::WrongKind { .. }) => {
-            Failure::new(Kind::WrongKind, message).hint(format!("chinwag dht get {}", record_name(key)))
-        }
+        DhtError::Cell(CellError::WrongKind { .. }) => Failure::new(Kind::WrongKind, message)
+            .hint(format!("chinwag dht get {}", quote(record_name(key)))),
         DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement) => no_such_record(key),
         DhtError::Cell(CellError::ElementTooLong { .. } | CellError::Full) => {
             Failure::new(Kind::TooLarge, message)
