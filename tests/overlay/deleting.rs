@@ -9,13 +9,13 @@ fn words(command: &str) -> Vec<&str> {
 }
 
 /// Runs `del` with these arguments, then the undo command that it prints, and checks that all keys are as before.
-async fn assert_undoes(env: &TestEnv, args: &[&str], subcommand: &str) {
+async fn assert_undoes(env: &TestEnv, args: &[&str]) {
     let keys = async || env.run("keys -l").await.exits(0).out;
     let before = keys().await;
     let deleted = env.cli([&["del", "--json"], args].concat()).await.exits(0).json();
     assert_ne!(keys().await, before);
     let undo = words(deleted["undo"].as_str().unwrap());
-    assert_eq!(undo[..3], ["chinwag", "data", subcommand]);
+    assert_eq!(undo[..3], ["chinwag", "data", "import"]);
     env.cli(&undo[1..]).await.exits(0);
     assert_eq!(keys().await, before);
 }
@@ -29,10 +29,11 @@ async fn the_command_that_del_prints_undoes_it() {
     for field in ["name", "city"] {
         env.cli(["set", "user", "x", "--field", field]).await.exits(0);
     }
-    assert_undoes(&env, &["k"], "import").await;
-    assert_undoes(&env, &["n", "s", "user", "absent"], "import").await;
-    assert_undoes(&env, &["user", "--field", "city"], "import").await;
-    assert_undoes(&env, &["many/*", "k"], "restore").await;
+    assert_undoes(&env, &["k"]).await;
+    assert_undoes(&env, &["n", "s", "user", "absent"]).await;
+    assert_undoes(&env, &["user", "--field", "city"]).await;
+    assert_undoes(&env, &["n", "--kind", "counter"]).await;
+    assert_undoes(&env, &["many/*", "k"]).await;
 }
 
 #[tokio::test]

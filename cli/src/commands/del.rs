@@ -25,8 +25,8 @@ const LISTED_KEYS_MAX: usize = 20;
 
 /// Delete keys
 ///
-/// Saves the values first, and prints the command that undoes the delete. Up to 10 keys are saved in a file in the data
-/// directory, which keeps the last 100 such files for 30 days. Before more keys are deleted, the daemon takes a snapshot.
+/// Saves the values first, and prints the command that undoes the delete. They are saved in a file in the data directory,
+/// which keeps the last 100 such files for 30 days.
 ///
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the same command
 /// continues.
@@ -108,7 +108,7 @@ impl DelArgs {
             Undo::default()
         } else {
             let prepared =
-                Undo::prepare(&client, &selection, &self.keys, &self.field.field, self.kind.is_some()).await;
+                Undo::prepare(&client, &selection, &self.field.field, self.kind.map(CellKind::from)).await;
             prepared.map_err(|failure| match failure.kind {
                 Kind::Storage => {
                     failure.because("nothing was deleted").hint("add --no-undo to delete without saving")

@@ -75,7 +75,7 @@ impl SnapshotsArgs {
             context.out.note(&format!("to bring back deleted keys: {restore}"))?;
         }
         if let Some(undo) = undo {
-            context.out.note(&format!("to undo the last del of a few keys: {undo}"))?;
+            context.out.note(&format!("to undo the last del: {undo}"))?;
         }
         Ok(Exit::Yes)
     }

@@ -1,10 +1,10 @@
 //! Saves the keys that `del` is about to delete, and builds the command that restores them.
 //!
-//! A snapshot copies all keys, which is too much work for the delete of a few. Those are saved in a small export instead.
+//! The keys are saved in an export of their own. A snapshot would not do, because it may be pruned after two days.
 
 use super::selection::Selection;
 use crate::render::output::Output;
-use chinwag_api::{Cell, CellQuery, Client, Content, Failure, Kind, Pattern, export};
+use chinwag_api::{Cell, CellKind, CellQuery, Client, Content, Failure, Kind, export};
 use chinwag_os::fs::private_options;
 use chinwag_os::hints::quote;
 use jiff::Timestamp;
@@ -12,8 +12,6 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The most keys that are saved in a file. Before more are deleted, the daemon takes a snapshot.
-const FILE_KEYS_MAX: usize = 10;
 /// The number of files that are kept, so that a script that deletes keys all day doesn't fill the data directory.
 const FILES_MAX: usize = 100;
 /// The daemon deletes each `replaced-*.jsonl` after thirty days.
@@ -22,35 +20,27 @@ const FILE_PREFIX: &str = "replaced-by-del-";
 /// The saved keys of one `del`. The default has saved nothing.
 #[derive(Debug, Default)]
 pub(super) struct Undo {
-    /// The subcommand of `chinwag data` that restores the keys, and its arguments.
-    command: Option<(&'static str, Vec<String>)>,
+    /// The arguments of the `chinwag data import` that restores the keys.
+    arguments: Vec<String>,
     file: Option<PathBuf>,
-    /// The keys before the delete, if they are saved in `file`.
+    /// The keys before the delete.
     cells: Vec<Cell>,
     /// The daemon's suggestions for named keys that don't exist.
     similar_keys: Vec<String>,
 }
 
 impl Undo {
-    /// Saves the selected keys durably. Only `field` will be deleted if it is not empty, and only one type if `is_one_type`.
+    /// Saves the selected keys durably. Only `field` will be deleted if it is not empty, and only the type `kind` if it is given.
     ///
     /// # Errors
-    /// `storage` if the file or the snapshot can't be written.
+    /// `storage` if the file can't be written.
     pub(super) async fn prepare(
         client: &Client,
         selection: &Selection,
-        args: &[Pattern],
         field: &[String],
-        is_one_type: bool,
+        kind: Option<CellKind>,
     ) -> Result<Self, Failure> {
         let mut undo = Undo::default();
-        if selection.keys().len() > FILE_KEYS_MAX {
-            let mut words = vec!["--existing".to_owned(), "skip".to_owned(), client.snapshot().await?.name];
-            words.extend(args.iter().any(|arg| arg.as_str().starts_with('-')).then(|| "--".to_owned()));
-            words.extend(args.iter().map(Pattern::to_string));
-            undo.command = Some(("restore", words));
-            return Ok(undo);
-        }
         for (key, _) in selection.keys() {
             match client.cell(key, &CellQuery::default()).await {
                 Ok(cell) => undo.cells.push(cell),
@@ -63,20 +53,24 @@ impl Undo {
             let file =
                 data.join(format!("{FILE_PREFIX}{}.jsonl", Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f")));
             // A field is saved without its map, so that the undo leaves the other fields alone.
-            let only_field = if field.is_empty() || is_one_type {
+            let only_field = if field.is_empty() {
                 None
             } else {
                 client.field(&undo.cells[0].key, field, &CellQuery::default()).await.ok()
             };
-            let saved = if only_field.is_some() { only_field.as_slice() } else { undo.cells.as_slice() };
+            let target = only_field.as_ref().unwrap_or(&undo.cells[0]);
+            let only_type = kind.and_then(|kind| one_type_of_conflict(target, kind));
+            // If a part of the key stays, `skip` would report success and restore nothing, and `overwrite` would destroy that
+            // part. `fail` leaves the choice to the user.
+            let is_rest_left = only_type.is_some() || (!field.is_empty() && only_field.is_none());
+            let part = only_type.or(only_field);
+            let saved = if part.is_some() { part.as_slice() } else { undo.cells.as_slice() };
             save(&file, saved).map_err(|error| {
                 Failure::new(Kind::Storage, "cannot save the values for an undo")
                     .because(format!("{}: {error}", file.display()))
             })?;
-            // If a part of what was saved stays, `skip` would restore nothing.
-            let is_rest_left = is_one_type || (!field.is_empty() && only_field.is_none());
-            let words = import_arguments(&file, if is_rest_left { "overwrite" } else { "skip" });
-            (undo.command, undo.file) = (Some(("import", words)), Some(file));
+            undo.arguments = import_arguments(&file, if is_rest_left { "fail" } else { "skip" });
+            undo.file = Some(file);
         }
         Ok(undo)
     }
@@ -89,11 +83,10 @@ impl Undo {
             Some(file) => drop(fs::remove_file(file)),
             None => {}
         }
-        let (subcommand, words) = self.command.as_ref().filter(|_| is_changed)?;
-        Some(format_command(out, subcommand, words))
+        (is_changed && self.file.is_some()).then(|| format_command(out, &self.arguments))
     }
 
-    /// The saved content of a key or of one of its fields; `None` if it is in a snapshot.
+    /// The saved content of a key or of one of its fields; `None` if it was not saved.
     pub(super) fn content(&self, key: &str, field: &[String]) -> Option<&Content> {
         let cell = self.cells.iter().find(|cell| cell.key == key)?;
         field.iter().try_fold(&cell.content, |content, name| match content {
@@ -111,16 +104,23 @@ impl Undo {
 /// Returns the command that undoes the last `del` that saved its keys in a file in the data directory `data`.
 pub(crate) fn newest_file_command(data: &Path, out: &Output) -> Option<String> {
     let newest = list_files(data).pop()?;
-    Some(format_command(out, "import", &import_arguments(&newest, "skip")))
+    Some(format_command(out, &import_arguments(&newest, "skip")))
+}
+
+/// Returns `cell` with only its content of the type `kind`; `None` unless that is one of several types.
+fn one_type_of_conflict(cell: &Cell, kind: CellKind) -> Option<Cell> {
+    let Content::Conflict { contents } = &cell.content else { return None };
+    let content = contents.iter().find(|content| content.kind() == kind)?.clone();
+    Some(Cell { content, ..cell.clone() })
 }
 
 fn import_arguments(file: &Path, existing: &str) -> Vec<String> {
     vec![file.display().to_string(), "--existing".to_owned(), existing.to_owned()]
 }
 
-fn format_command(out: &Output, subcommand: &str, words: &[String]) -> String {
+fn format_command(out: &Output, words: &[String]) -> String {
     let words: Vec<String> = words.iter().map(quote).collect();
-    format!("{} {}", out.localize_hint(&format!("chinwag data {subcommand}")), words.join(" "))
+    format!("{} {}", out.localize_hint("chinwag data import"), words.join(" "))
 }
 
 /// Lists the files that `del` has saved in `dir`, oldest first.
@@ -151,6 +151,16 @@ fn remove_old_files(newest: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_deleted_type_of_a_conflict_is_saved() {
+        let flag = Content::Flag { on: true };
+        let contents = vec![Content::Set { elements: vec!["a".into()] }, flag.clone()];
+        let conflict = Cell::new("k", Content::Conflict { contents });
+        let saved = one_type_of_conflict(&conflict, CellKind::Flag).unwrap();
+        assert_eq!(saved.content, flag);
+        assert!(one_type_of_conflict(&saved, CellKind::Flag).is_none());
+    }
 
     #[test]
     fn the_oldest_files_are_removed_but_never_the_new_one() {
