@@ -8,11 +8,14 @@ use crate::render::text;
 use crate::start::{self, Service};
 use crate::{process, stopped};
 use chinwag_api::runtime::Entry;
-use chinwag_api::{Client, Failure, Kind, SettingSource, StopReply};
+use chinwag_api::{Client, Failure, Kind, Setting, SettingSource, Settings, StopReply};
 use chinwag_os::autostart::{self, Autostart, Job, MANAGER};
 use chinwag_os::hints::quote;
 use std::io;
 use std::path::Path;
+
+/// The setting that a service manager's entry turns off, because a logout must not end the membership.
+const LEAVE_ON_TERMINATE: &str = "leave_on_terminate";
 
 /// How much of a new entry is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,8 +70,21 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
     let is_kept = |entry: &&Entry| MANAGER.is_none() || (is_unchanged && autostart.pid() == Some(entry.pid));
     let kept = running.as_ref().filter(is_kept).cloned();
 
+    // Only a service manager's entry can turn the setting off.
+    if MANAGER.is_none() && background.config().leave_on_terminate {
+        return Err(leaves_at_logout(data).into());
+    }
+    let mut lost = None;
     if let Some(entry) = &running {
-        save_flags(context, entry).await?;
+        let current = Client::new(&entry.socket).config().await?;
+        let leaves = |setting: &Setting| setting.name == LEAVE_ON_TERMINATE && setting.value == "on";
+        if MANAGER.is_none() && current.settings.iter().any(leaves) {
+            let failure = leaves_at_logout(data).hint("restart the daemon without that flag or variable");
+            return Err(failure.into());
+        }
+        save_flags(context, entry, &current)?;
+        // A daemon that the manager already runs gets the same environment again.
+        lost = lost_settings_warning(&current.settings).filter(|_| autostart.pid() != Some(entry.pid));
     }
     let result = match (autostart.install(&text), kept.clone()) {
         (Err(error), _) => Err(failed(format!("cannot install {location}"))(error)),
@@ -100,13 +116,35 @@ pub(super) async fn on(context: &mut Context, data: &Path, detail: Detail) -> Re
             }
         }
     }
-    let mut notes = start::ignored_variables_warning().into_iter().chain(autostart::caveat());
+    let mut notes = lost.into_iter().chain(start::ignored_variables_warning()).chain(autostart::caveat());
     Ok(notes.try_for_each(|note| context.out.note(&note))?)
 }
 
+fn leaves_at_logout(data: &Path) -> Failure {
+    Failure::new(Kind::Refused, format!("autostart cannot be turned on while {LEAVE_ON_TERMINATE} is on"))
+        .because("each logout would end the membership")
+        .hint(format!("chinwag config unset {LEAVE_ON_TERMINATE} --data {}", text::argument(data)))
+}
+
+/// Names the settings that a running daemon has from its environment, which a start at login doesn't have.
+fn lost_settings_warning(settings: &[Setting]) -> Option<String> {
+    let set_by_entry = ["data", "runtime_dir", LEAVE_ON_TERMINATE];
+    let names: Vec<String> = settings
+        .iter()
+        .filter(|setting| setting.source == SettingSource::Environment)
+        .map(|setting| setting.name.clone())
+        .filter(|name| !set_by_entry.contains(&name.as_str()))
+        .collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "! The daemon had {} from its environment, which autostart doesn't keep. To save a setting: chinwag config set",
+            text::list(&names)
+        )
+    })
+}
+
 /// Saves the settings that a running daemon has from its command line, such as `chinwagd --listen`. The entry has no flags.
-async fn save_flags(context: &mut Context, daemon: &Entry) -> Result<(), Abort> {
-    let current = Client::new(&daemon.socket).config().await?;
+fn save_flags(context: &mut Context, daemon: &Entry, current: &Settings) -> Result<(), Abort> {
     let file = config::file_path(&daemon.data, None);
     if current.file.as_deref().map(daemon::canonical) != Some(daemon::canonical(&file)) {
         let message = format!("{} does not read its settings from {}", daemon.name, file.display());
@@ -216,4 +254,26 @@ fn remove(autostart: &Autostart) -> Result<(), Failure> {
 
 fn failed(message: String) -> impl FnOnce(io::Error) -> Failure {
     move |error| Failure::new(Kind::Permission, message).because(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_names_only_settings_from_the_environment_that_are_lost() {
+        let setting = |name: &str, source| Setting {
+            name: name.into(),
+            value: "on".into(),
+            source,
+            after_restart: None,
+        };
+        let settings = [
+            setting("mdns", SettingSource::Environment),
+            setting("relay", SettingSource::Flag),
+            setting(LEAVE_ON_TERMINATE, SettingSource::Environment),
+        ];
+        assert!(lost_settings_warning(&settings).unwrap().contains("had mdns from"));
+        assert_eq!(lost_settings_warning(&settings[1..]), None);
+    }
 }
