@@ -6,7 +6,7 @@ use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use crate::render::value::{key_path, quoted_value, summary};
-use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Sibling};
+use chinwag_api::{Cell, CellQuery, Content, Exit, Failure, Kind, Pattern, Sibling};
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
 
@@ -135,7 +135,10 @@ pub(crate) fn print(
             }
             let kind = contents.first().map_or("TYPE".into(), |c| c.kind().to_string());
             let cure = match verb {
-                "get" => format!("delete all but one: chinwag del {typed} --kind {kind}"),
+                "get" => {
+                    let escaped = key_arguments(&Pattern::escape(key), field);
+                    format!("delete all but one: chinwag del {escaped} --kind {kind}")
+                }
                 _ => format!("delete it and put it again: chinwag dht del {typed}"),
             };
             context.out.note(&format!("{named} was written concurrently as several types; {cure}"))?;

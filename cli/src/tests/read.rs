@@ -40,6 +40,8 @@ async fn get_escapes_values_on_a_terminal_unless_raw() {
     let result = env.chinwag(&["get", "k"]).await;
     assert_eq!((result.exit.as_str(), result.out.as_str()), ("1", "counter   7\nset       \"a\" \"b\"\n"));
     assert!(result.err.contains("chinwag del k --kind counter"), "{}", result.err);
+    let result = env.chinwag(&["get", "k*"]).await;
+    assert!(result.err.contains(r"k\*"), "del would read a bare * as a wildcard: {}", result.err);
 }
 
 #[tokio::test]

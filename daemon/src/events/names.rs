@@ -5,7 +5,7 @@
 
 use crate::store::convert::{ID_SUFFIX_CHARS, id_suffix};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Key, Name, NodeId};
+use chinwag_base::{Key, Name, NodeId, Pattern};
 use chinwag_os::hints::quote;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,8 +104,17 @@ pub(crate) fn find(members: &[(NodeId, String)], query: &str) -> Result<NodeId, 
 
 /// A key as the arguments of a command: its root, and `--field NAME` for each field.
 pub(crate) fn key_as_arguments(key: &Key) -> String {
+    with_fields(key.root_str(), key)
+}
+
+/// Like [`key_as_arguments`], for a command that reads `*` and `?` as wildcards.
+pub(crate) fn key_as_pattern_arguments(key: &Key) -> String {
+    with_fields(&Pattern::escape(key.root_str()), key)
+}
+
+fn with_fields(root: &str, key: &Key) -> String {
     let fields: String = key.fields().map(|name| format!(" --field {}", quote(name))).collect();
-    format!("{}{fields}", quote(key.root_str()))
+    format!("{}{fields}", quote(root))
 }
 
 #[cfg(test)]

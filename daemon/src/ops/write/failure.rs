@@ -1,6 +1,6 @@
 //! Converts the gossip protocol's write errors to the API's.
 
-use crate::events::names::key_as_arguments;
+use crate::events::names::{key_as_arguments, key_as_pattern_arguments};
 use chinwag_api::{Bytes, Failure, Kind};
 use chinwag_crdt::{ActualContent, OpError};
 use chinwag_gossip::WriteError;
@@ -55,8 +55,10 @@ pub(super) fn write_failure(error: WriteError) -> Failure {
                 None => failure,
             }
         }
-        (Kind::Conflict, WriteError::Op(OpError::Conflict { key, .. })) => failure
-            .hint(format!("chinwag del {} --kind TYPE    deletes one of the types", key_as_arguments(&key))),
+        (Kind::Conflict, WriteError::Op(OpError::Conflict { key, .. })) => failure.hint(format!(
+            "chinwag del {} --kind TYPE    deletes one of the types",
+            key_as_pattern_arguments(&key)
+        )),
         (_, WriteError::Op(OpError::WrongKind { is, wanted, .. })) => failure
             .because(format!(
                 "{} makes a {is}, {} a {wanted}",
