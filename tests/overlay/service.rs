@@ -172,7 +172,7 @@ async fn sighup_reloads_the_log_filter_and_lists_settings_that_need_a_restart() 
     daemon.wait_for_log("there is no setting `lgo`").await;
     std::fs::write(&file, "log = \"chinwag=loud\"\n").unwrap();
     daemon.signal(Signal::HUP);
-    daemon.wait_for_log("`chinwag=loud` is not a log filter").await;
+    daemon.wait_for_log("config.toml:1:7: invalid value for `log`: not a log filter").await;
     daemon.status().await.expect("an invalid config file doesn't stop the daemon");
     daemon.stop().await;
 }
