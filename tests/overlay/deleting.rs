@@ -52,7 +52,8 @@ async fn an_undo_keeps_and_names_newer_values() {
         assert_eq!(env.run(&format!("get {newer}")).await.exits(0).out.trim_end(), "new");
         assert_eq!(env.run(&format!("get {other}")).await.exits(0).out.trim_end(), "old");
     }
-    env.run("data snapshots").await.exits(0).assert_stderr("replaced-by-del-");
+    let listed = env.run("data snapshots").await.exits(0).assert_stderr("replaced-by-del-");
+    listed.assert_stderr("2 keys: few/0, few/1\n").assert_stderr("11 keys: many/0, many/1, ");
     env.run("get few/*").await.exits(1).assert_stderr("try: chinwag keys -l few/");
     alpha.write(vec![set("two words", "v")]).await.unwrap();
     let hint = format!("try: chinwag get {}", chinwag_os::hints::quote("two words"));

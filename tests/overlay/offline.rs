@@ -43,7 +43,8 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
     .await;
     let words = "this machine seems to be offline: no member has answered for ";
     envs[2].run("members").await.exits(0).assert_stderr(words);
-    assert!(envs[2].run("status").await.out.contains(words));
+    let status = envs[2].run("status").await.out;
+    assert!(status.contains(words) && status.contains("members  3 · state unknown"), "{status}");
     let output = envs[2].run("explain alpha").await.exits(0);
     assert!(output.out.starts_with("This machine seems to be offline"), "{output:#?}");
     assert!(!output.out.contains("did not run for a while"), "{output:#?}");

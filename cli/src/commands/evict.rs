@@ -14,7 +14,7 @@ const AFTER_ROOT_EVICTION: [&str; 5] = [
     "This machine is an admin now. If the evicted machine was stolen:",
     "  change every password and token that the overlay's keys contain",
     "  look for members that you don't know: chinwag members",
-    "  look for changed values: chinwag data snapshots",
+    "  look for changed values: chinwag data restore yesterday \"*\" --dry-run",
     "  make a second admin: chinwag grant MEMBER --role admin",
 ];
 

@@ -58,6 +58,10 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         members +=
             &format!("     highest φ {:.1} ({}, down at {})", phi.phi, printable(&phi.name), phi.down_at);
     }
+    // An offline daemon withholds its verdicts, so its counts and φ say nothing about the others.
+    if status.problems.iter().any(|problem| problem.kind == "offline") {
+        members = format!("members  {} · state unknown while this machine is offline", status.in_sync.of);
+    }
     lines.push(members);
 
     let keys = text::count(status.keys, "key");

@@ -114,9 +114,9 @@ async fn members_show_the_connected_address_and_remote_problems() {
     };
     let env = daemon_with(members, Vec::new());
     let out = "\
-NAME    STATE  LAST SEEN  BEHIND  ADDRESS           φ  RTT  HEALTH
-beta *  alive          –       –  127.0.0.1:7171    –    –
-cy      alive          –       –  192.168.1.5:7171  –    –  disk full
+NAME    STATE    LAST SEEN  BEHIND  ADDRESS           φ  RTT  HEALTH
+beta *  alive            –       –  127.0.0.1:7171    –    –
+cy      unknown          –       –  192.168.1.5:7171  –    –  disk full
 ";
     assert_eq!(env.chinwag(&["members"]).await, output(0, out, &format!("! {offline}\n")));
 }

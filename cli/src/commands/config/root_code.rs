@@ -79,7 +79,17 @@ pub(crate) fn read_code(context: &mut Context) -> Result<String, Abort> {
     } else {
         io::stdin().lock().read_line(&mut code)?;
     }
-    Ok(code.trim().to_owned())
+    Ok(require_code(&code)?)
+}
+
+/// Trims the line that was read, and fails if it is empty.
+fn require_code(line: &str) -> Result<String, Failure> {
+    match line.trim() {
+        "" => Err(Failure::new(Kind::BadRequest, "no root code was given")
+            .because("it is read from the first line of standard input")
+            .hint("type it when asked in a terminal, or pipe it into the command")),
+        code => Ok(code.to_owned()),
+    }
 }
 
 /// Reads a line from a terminal in raw mode, which leaves line editing and Ctrl-C to the program. `None` if it is cancelled.
@@ -105,6 +115,12 @@ fn read_raw_line(input: impl BufRead) -> io::Result<Option<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_line_is_reported_as_a_missing_code() {
+        assert_eq!(require_code(" \n").unwrap_err().message, "no root code was given");
+        assert_eq!(require_code("cwroot\n").unwrap(), "cwroot");
+    }
 
     #[test]
     fn the_root_code_prompt_supports_editing_and_cancelling() {

@@ -1,10 +1,11 @@
-use crate::commands::del::undo::newest_file_command;
+use crate::commands::del::undo::{FILE_PREFIX, SavedDelete, recent_deletes};
 use crate::context::Context;
 use crate::daemon::snapshots::{self, Snapshot};
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
 use chinwag_api::{Exit, Failure, Kind, Schema, human};
+use chinwag_base::key::printable;
 use serde::Serialize;
 
 /// Why a daemon may have no snapshot.
@@ -16,7 +17,8 @@ pub(super) const FIRST_SNAPSHOT: &str = "a daemon takes its first one ten minute
 /// 24 hours, one a day for a week, and one a week for four more weeks. `chinwag data restore` restores keys from a
 /// snapshot.
 ///
-/// Also prints the commands that undo a `chinwag del`.
+/// Also lists the last 10 deletes that `chinwag del` made on this machine, each with the command that
+/// undoes it. A delete can be undone only on the machine that made it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag data snapshots
@@ -31,9 +33,10 @@ pub(crate) struct SnapshotsArgs {
 #[derive(Debug, Serialize)]
 struct Snapshots {
     snapshots: Vec<Snapshot>,
-    /// The command that undoes the last `del` that saved its keys in a file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    undo: Option<String>,
+    /// The latest deletes on this machine, newest first.
+    deletes: Vec<SavedDelete>,
+    /// The number of saved deletes that are not listed.
+    older_deletes: usize,
 }
 
 impl Schema for Snapshots {
@@ -54,12 +57,13 @@ impl SnapshotsArgs {
         }
         let data = client.status().await?.data;
         let snapshots = list_snapshots(&data)?;
-        let undo = newest_file_command(&data, &context.out);
+        let (deletes, older_deletes) = recent_deletes(&data, &context.out);
         let row = |one: &Snapshot| {
             vec![one.name.clone(), time::timestamp(one.at.unix_ms()), human::size(one.bytes)]
         };
         let rows: Vec<Vec<String>> = snapshots.iter().map(row).collect();
-        if context.out.json(&Snapshots { snapshots, undo: undo.clone() })? {
+        let listing = Snapshots { snapshots, deletes, older_deletes };
+        if context.out.json(&listing)? {
             return Ok(Exit::Yes);
         }
         if rows.is_empty() {
@@ -74,11 +78,34 @@ impl SnapshotsArgs {
             let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
             context.out.note(&format!("to bring back deleted keys: {restore}"))?;
         }
-        if let Some(undo) = undo {
-            context.out.note(&format!("to undo the last del: {undo}"))?;
+        if listing.deletes.is_empty() {
+            context.out.note("no deletes are saved on this machine")?;
+        } else {
+            context.out.note("\ndeletes on this machine, newest first:")?;
         }
+        for delete in &listing.deletes {
+            let at = delete.at_unix_ms.map_or_else(|| text::UNKNOWN.to_owned(), time::timestamp);
+            context.out.note(&format!("  {at}  {}\n    undo: {}", format_keys(delete), delete.undo))?;
+        }
+        if older_deletes > 0 {
+            let older = text::count(older_deletes as u64, "older delete");
+            let files = data.join(format!("{FILE_PREFIX}*.jsonl"));
+            context.out.note(&format!("  {older}: see the files {}", files.display()))?;
+        }
+        context.out.note("the undo of a delete is on the machine that made it")?;
         Ok(Exit::Yes)
     }
+}
+
+/// Formats the keys of a delete: `14 keys: a, b, c, …`.
+fn format_keys(delete: &SavedDelete) -> String {
+    if delete.first_keys.is_empty() {
+        return "its keys can't be read".to_owned();
+    }
+    let names: Vec<String> = delete.first_keys.iter().map(|key| printable(key).into_owned()).collect();
+    let at_least = if delete.complete { "" } else { "at least " };
+    let more = if delete.keys > names.len() as u64 { ", …" } else { "" };
+    format!("{at_least}{}: {}{more}", text::count(delete.keys, "key"), names.join(", "))
 }
 
 /// Lists the snapshots in a data directory, newest first.

@@ -8,14 +8,22 @@ use chinwag_api::{Cell, CellKind, CellQuery, Client, Content, Failure, Kind, exp
 use chinwag_os::fs::private_options;
 use chinwag_os::hints::quote;
 use jiff::Timestamp;
+use serde::Serialize;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 /// The number of files that are kept, so that a script that deletes keys all day doesn't fill the data directory.
 const FILES_MAX: usize = 100;
 /// The daemon deletes each `replaced-*.jsonl` after thirty days.
-const FILE_PREFIX: &str = "replaced-by-del-";
+pub(crate) const FILE_PREFIX: &str = "replaced-by-del-";
+/// The number of deletes that are listed.
+const LISTED_MAX: usize = 10;
+/// The number of keys that are named for each listed delete.
+const NAMED_MAX: usize = 3;
+/// How much of each file is read for the list.
+const READ_BYTES_MAX: u64 = 1 << 20;
 
 /// The saved keys of one `del`. The default has saved nothing.
 #[derive(Debug, Default)]
@@ -101,10 +109,50 @@ impl Undo {
     }
 }
 
-/// Returns the command that undoes the last `del` that saved its keys in a file in the data directory `data`.
-pub(crate) fn newest_file_command(data: &Path, out: &Output) -> Option<String> {
-    let newest = list_files(data).pop()?;
-    Some(format_command(out, &import_arguments(&newest, "skip")))
+/// An earlier `del` whose keys are still saved.
+#[derive(Debug, Serialize)]
+pub(crate) struct SavedDelete {
+    /// When the keys were saved, if that is known.
+    pub(crate) at_unix_ms: Option<u64>,
+    /// The first few keys, not escaped.
+    pub(crate) first_keys: Vec<String>,
+    /// The number of keys that were read from the file.
+    pub(crate) keys: u64,
+    /// Whether the whole file was read. If not, it may have more keys.
+    pub(crate) complete: bool,
+    /// The command that restores the keys.
+    pub(crate) undo: String,
+}
+
+/// Returns the latest deletes that are saved in the data directory `data`, newest first, and the number of older ones.
+pub(crate) fn recent_deletes(data: &Path, out: &Output) -> (Vec<SavedDelete>, usize) {
+    let files = list_files(data);
+    let describe = |file: &PathBuf| {
+        let (keys, complete) = read_keys(file, READ_BYTES_MAX);
+        let saved = fs::metadata(file).and_then(|metadata| metadata.modified()).ok();
+        let since_epoch = saved.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        SavedDelete {
+            at_unix_ms: since_epoch.map(|time| time.as_millis() as u64),
+            first_keys: keys.iter().take(NAMED_MAX).cloned().collect(),
+            keys: keys.len() as u64,
+            complete,
+            undo: format_command(out, &import_arguments(file, "skip")),
+        }
+    };
+    (files.iter().rev().take(LISTED_MAX).map(describe).collect(), files.len().saturating_sub(LISTED_MAX))
+}
+
+/// Returns the keys in the first `bytes_max` bytes of an export, and whether that was the whole file.
+fn read_keys(path: &Path, bytes_max: u64) -> (Vec<String>, bool) {
+    let mut start = Vec::new();
+    let read = fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut start));
+    // Only the key is parsed, because the limit may cut off a large value.
+    let key_of = |line: &str| -> Option<String> {
+        let (_, rest) = line.split_once("\"key\":")?;
+        serde_json::Deserializer::from_str(rest).into_iter::<String>().next()?.ok()
+    };
+    let keys: Vec<String> = String::from_utf8_lossy(&start).lines().filter_map(key_of).collect();
+    (keys, read.is_ok_and(|bytes| (bytes as u64) < bytes_max))
 }
 
 /// Returns `cell` with only its content of the type `kind`; `None` unless that is one of several types.
@@ -160,6 +208,16 @@ mod tests {
         let saved = one_type_of_conflict(&conflict, CellKind::Flag).unwrap();
         assert_eq!(saved.content, flag);
         assert!(one_type_of_conflict(&saved, CellKind::Flag).is_none());
+    }
+
+    #[test]
+    fn keys_are_read_up_to_the_limit_even_from_a_cut_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("saved.jsonl");
+        let large = Content::Set { elements: vec!["x".into(); 1_000] };
+        save(&path, &[Cell::new("a", large), Cell::new("b", Content::Flag { on: true })]).unwrap();
+        assert_eq!(read_keys(&path, 200), (vec!["a".to_owned()], false));
+        assert_eq!(read_keys(&path, READ_BYTES_MAX), (vec!["a".to_owned(), "b".to_owned()], true));
     }
 
     #[test]

@@ -122,7 +122,8 @@ impl MembersArgs {
         if members.members.is_empty() {
             return context.out.note("no member matches");
         }
-        table::print_members(&mut context.out, &members.members, grants, self.long)?;
+        let is_offline = members.problems.iter().any(|problem| problem.kind == "offline");
+        table::print_members(&mut context.out, &members.members, grants, self.long, is_offline)?;
         if !members.former.is_empty() {
             context.out.line("")?;
             table::print_former_members(&mut context.out, &members.former, grants)?;

@@ -46,6 +46,7 @@ pub(super) fn print_members(
     members: &[Member],
     grants: &[GrantRow],
     long: bool,
+    is_offline: bool,
 ) -> io::Result<()> {
     let any = |is: fn(&Member) -> bool| members.iter().any(is);
     let mut shown = COLUMNS.to_vec();
@@ -64,7 +65,16 @@ pub(super) fn print_members(
     let columns: Vec<(&str, Align)> = shown.iter().map(|(name, side, _)| (*name, *side)).collect();
     let row = |member: &Member| {
         let grant = grants.iter().find(|grant| grant.id == member.id);
-        shown.iter().map(|(.., format)| cell(format(member, grant))).collect()
+        // An offline daemon withholds its verdicts. It still hears the members on its own machine.
+        let is_local = member.is_self || member.address.is_some_and(|at| at.is_loopback());
+        let is_unknown =
+            is_offline && !is_local && matches!(member.state, MemberState::Alive | MemberState::Suspect);
+        let value = |(name, _, format): &Column| match *name {
+            "STATE" if is_unknown => Some("unknown".to_owned()),
+            "φ" if is_unknown => None,
+            _ => format(member, grant),
+        };
+        shown.iter().map(value).map(cell).collect()
     };
     let rows: Vec<Vec<String>> = members.iter().map(row).collect();
     out.table(&columns, &rows, |row| match &members[row] {
