@@ -19,10 +19,44 @@ const DIRS_MAX: usize = 8;
 
 /// A member whose daemon is not running.
 pub(crate) struct Member {
-    pub(crate) name: Name,
-    pub(crate) overlay: OverlayName,
+    /// `None` if an invalid configuration file hides the name.
+    name: Option<Name>,
+    overlay: OverlayName,
     pub(crate) data: PathBuf,
     is_default: bool,
+    /// The error of its configuration file.
+    invalid: Option<Failure>,
+}
+
+impl Member {
+    /// Whether `-n` and `--overlay` allow this member.
+    pub(crate) fn matches(&self, selector: &Selector) -> bool {
+        match &self.name {
+            Some(name) => selector.matches(name, Some(&self.overlay)),
+            None => {
+                selector.name.is_none()
+                    && selector.overlay.as_ref().is_none_or(|wanted| *wanted == self.overlay)
+            }
+        }
+    }
+}
+
+/// The flag, after a space, that selects the directory `data`. Empty for the directory `default`.
+pub(crate) fn data_flag(default: Option<&Path>, data: &Path) -> String {
+    let data = daemon::canonical(data);
+    match default.is_some_and(|default| daemon::canonical(default) == data) {
+        true => String::new(),
+        false => format!(" --data {}", quote(data.as_os_str())),
+    }
+}
+
+/// The name in an invalid configuration file, if its line is intact.
+fn name_in_invalid_file(data: &Path) -> Option<Name> {
+    let text = std::fs::read_to_string(daemon::config::file_path(data, None)).ok()?;
+    let top_level = text.lines().take_while(|line| !line.starts_with('['));
+    let (_, value) =
+        top_level.filter_map(|line| line.split_once('=')).find(|(key, _)| key.trim() == "name")?;
+    value.split(['"', '\'']).nth(1)?.parse().ok()
 }
 
 /// Adds the canonical directory `data` to the list in the directory `default`. Errors are ignored: only hints need the list.
@@ -45,8 +79,11 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
     let member = |data: PathBuf| {
         let overlay = daemon::overlay_of(&data)?;
         let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
-        let name = Background::new(args).ok()?.config().name.clone();
-        Some(Member { name, overlay, is_default: data == default, data })
+        let (name, invalid) = match Background::new(args) {
+            Ok(background) => (Some(background.config().name.clone()), None),
+            Err(failure) => (name_in_invalid_file(&data), Some(failure)),
+        };
+        Some(Member { name, overlay, is_default: data == default, data, invalid })
     };
     let dirs = [default.clone()].into_iter().chain(listed(&default));
     dirs.filter(|data| !running.contains(data)).filter_map(member).collect()
@@ -55,8 +92,7 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
 /// Replaces the hints of the error that no daemon runs with the commands that start the selected `members`. If there are no
 /// members, adds the commands that make this machine one.
 pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selector: &Selector) -> Failure {
-    let (selected, others): (Vec<&Member>, _) =
-        members.iter().partition(|member| selector.matches(&member.name, Some(&member.overlay)));
+    let (selected, others): (Vec<&Member>, _) = members.iter().partition(|member| member.matches(selector));
     if selected.is_empty() && others.is_empty() {
         if failure.tries == select::START_HINTS {
             let first = ["chinwag init NAME", "chinwag join TOKEN"];
@@ -67,8 +103,17 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
     // `chinwag -n NAME up` would rename the member of the default directory.
     failure.tries.retain(|hint| selected.is_empty() && hint != "chinwag up");
     for member in if selected.is_empty() { &others } else { &selected } {
-        let Member { name, overlay, data, .. } = member;
-        failure = failure.because(format!("{name}, a member of {overlay}, is stopped: {}", data.display()));
+        let Member { name, overlay, data, invalid, .. } = member;
+        let who = match name {
+            Some(name) => format!("{name}, a member of {overlay},"),
+            None => format!("a member of {overlay}"),
+        };
+        failure = failure.because(format!("{who} is stopped: {}", data.display()));
+        if let Some(invalid) = invalid {
+            failure = failure.because(format!("it cannot start: {}", invalid.message));
+            failure.because.extend(invalid.because.iter().cloned());
+            failure = failure.hint(format!("correct {}", daemon::config::file_path(data, None).display()));
+        }
     }
     let flag = |member: &Member| match member.is_default {
         true => String::new(),

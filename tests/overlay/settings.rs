@@ -17,7 +17,7 @@ fn pair(value: &str, source: &str) -> (String, String) {
 #[tokio::test]
 async fn config_edits_the_file_of_a_stopped_daemon() {
     let env = TestEnv::new();
-    env.run("config set mdns off --data ada").await.exits(0);
+    env.run("config set mdns off --data ada").await.exits(0).assert_stderr("not running. To start it: ");
     let file = env.data_dir("ada").join("config.toml");
     fs::write(&file, format!("# mine\n{}", fs::read_to_string(&file).unwrap())).unwrap();
     env.run("config set mdns maybe --data ada").await.exits(2).assert_stderr("`mdns`: expected on or off");
@@ -75,6 +75,25 @@ async fn a_restart_with_an_address_that_the_machine_lacks_names_the_way_back() {
     env.run("restart").await.exits(4).assert_stderr("cannot listen on").assert_stderr("ada unset listen");
     env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
     env.run("up --data ada").await.exits(0);
+}
+
+#[tokio::test]
+async fn restart_refuses_an_invalid_file_and_starts_a_stopped_member() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    env.run("-n ada init home --data ada --listen 127.0.0.1:0").await.exits(0);
+    let file = env.data_dir("ada").join("config.toml");
+    let valid = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!("{valid}relay = \n")).unwrap();
+    env.run("restart").await.exits(2).assert_stderr("config.toml:").assert_stderr("try: correct ");
+    env.run("down").await.exits(0);
+
+    let output = env.run("status").await.exits(3).assert_stderr("ada, a member of home, is stopped");
+    assert!(output.err.contains("config.toml:") && !output.err.contains("init NAME"), "{output:?}");
+
+    fs::write(&file, valid).unwrap();
+    env.run("-n bob restart").await.exits(3);
+    assert!(env.run("--overlay home restart").await.exits(0).out.starts_with("✓ ada is running"));
 }
 
 #[tokio::test]

@@ -74,7 +74,7 @@ impl AutostartArgs {
             return Ok(data);
         }
         let members = stopped::members(context.default_data.as_deref(), &context.runtime);
-        match members.iter().find(|member| selector.matches(&member.name, Some(&member.overlay))) {
+        match members.iter().find(|member| member.matches(&selector)) {
             _ if selector.socket.is_some() => {}
             Some(member) if running.as_ref().err().is_none_or(|e| e.kind == Kind::Unreachable) => {
                 return Ok(member.data.clone());

@@ -1,10 +1,11 @@
+use super::up::UpArgs;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::start::Service;
-use crate::{daemon, select};
+use crate::{daemon, select, stopped};
 use chinwag_api::{Client, Exit, Failure, Kind, Status, StopReply, StopRequest, human};
 use chinwag_base::key::printable;
-use chinwag_os::hints::quote;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The timeout for a daemon's start. It is long because a daemon may have to load a million keys first.
@@ -15,18 +16,37 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Restart the daemon
 ///
 /// The daemon reads config.toml again, and runs the program that is installed now. It stays a member of its overlay.
+///
+/// If config.toml is invalid, the daemon keeps running. A stopped member is started.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag restart  # after an upgrade")]
 pub(crate) struct RestartArgs {}
 
 impl RestartArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let client = context.client()?;
+        let client = match context.client() {
+            Ok(client) => client,
+            Err(failure) if failure.kind == Kind::Unreachable => {
+                let data = only_stopped_member(context).ok_or(failure)?;
+                return UpArgs::start_at(context, data).await;
+            }
+            Err(failure) => return Err(failure.into()),
+        };
         let before = client.status().await?;
+        check_config(&client, &before).await?;
         let (reply, status) = match Service::of_process(&before.data, before.pid) {
             Some(service) => {
                 service.check()?;
-                let entry = service.start(&context.runtime, Some(before.pid)).await?;
+                let entry = match service.start(&context.runtime, Some(before.pid)).await {
+                    Ok(entry) => entry,
+                    Err(why) => {
+                        let is_gone = matches!(select::find_at(&before.data, &context.runtime), Ok(None));
+                        return Err(Abort::Failure(match is_gone && why.kind != Kind::Timeout {
+                            true => not_started_again(context, &before, why),
+                            false => why,
+                        }));
+                    }
+                };
                 (
                     StopReply { name: before.name.clone(), pid: before.pid },
                     Client::new(entry.socket).status().await?,
@@ -54,6 +74,43 @@ impl RestartArgs {
     }
 }
 
+/// The data directory of the stopped member that the flags select, unless they select none or several.
+fn only_stopped_member(context: &Context) -> Option<PathBuf> {
+    let selector = context.global.selector();
+    let mut members = stopped::members(context.default_data.as_deref(), &context.runtime);
+    members.retain(|member| member.matches(&selector));
+    let last = members.pop()?;
+    members.is_empty().then_some(last.data)
+}
+
+/// Fails if the daemon would not start again with its configuration file. Only the daemon knows its file and its flags.
+async fn check_config(client: &Client, status: &Status) -> Result<(), Failure> {
+    // A daemon that can't answer this may need the restart most.
+    let Ok(settings) = client.config().await else { return Ok(()) };
+    let (Some(why), Some(file)) = (settings.invalid, settings.file) else { return Ok(()) };
+    let what = format!("{} was not restarted, because it would not start again", printable(&status.name));
+    Err(Failure::new(Kind::BadRequest, what)
+        .because(why)
+        .because("it keeps running with its old settings")
+        .hint(format!("correct {}", file.display())))
+}
+
+/// The error for a daemon that has stopped, and whose next start has failed with `why`.
+fn not_started_again(context: &Context, before: &Status, why: Failure) -> Failure {
+    let what = format!("{} has stopped, and did not start again", printable(&before.name));
+    let mut failure = Failure::new(why.kind, what).because(why.message);
+    failure.because.extend(why.because);
+    // Only its directory selects a stopped daemon.
+    let data = stopped::data_flag(context.default_data.as_deref(), &before.data);
+    let config = format!("chinwag config{data} ");
+    failure.tries = why.tries.iter().map(|hint| hint.replace("chinwag config ", &config)).collect();
+    let up = format!("chinwag up{data}");
+    if failure.tries.is_empty() {
+        return failure.hint(up);
+    }
+    failure.because(context.out.localize_hint(&format!("once that is mended, start it: {up}")))
+}
+
 /// Waits until the daemon answers with a new generation number, which shows that it has restarted.
 async fn wait_until_restarted(
     context: &Context,
@@ -66,24 +123,7 @@ async fn wait_until_restarted(
     while begun.elapsed() < START_TIMEOUT {
         if !chinwag_os::process::is_running(reply.pid) {
             let why = daemon::failure_in_log(&before.data, log, None);
-            let what = format!("{} has stopped, and did not start again", printable(&reply.name));
-            let mut failure = Failure::new(why.kind, what).because(why.message);
-            failure.because.extend(why.because);
-            // Only its directory selects a stopped daemon.
-            let default = context.default_data.as_deref().map(daemon::canonical);
-            let data = match default == Some(daemon::canonical(&before.data)) {
-                true => String::new(),
-                false => format!(" --data {}", quote(before.data.as_os_str())),
-            };
-            let config = format!("chinwag config{data} ");
-            failure.tries = why.tries.iter().map(|hint| hint.replace("chinwag config ", &config)).collect();
-            let up = format!("chinwag up{data}");
-            if failure.tries.is_empty() {
-                return Err(failure.hint(up));
-            }
-            return Err(
-                failure.because(context.out.localize_hint(&format!("once that is mended, start it: {up}")))
-            );
+            return Err(not_started_again(context, before, why));
         }
         // The daemon may have another name now, and so another socket.
         let renamed = select::find_at(&before.data, &context.runtime)?;

@@ -64,7 +64,17 @@ impl UpArgs {
             return Err(self.selector_error(context.global.overlay.as_ref()).into());
         }
         // CHINWAG_NAME selects a daemon, and must not rename one.
-        let name = context.global.name.as_ref().filter(|_| context.global.invocation.has_name());
+        let name = context.global.name.clone().filter(|_| context.global.invocation.has_name());
+        self.start(context, name.as_ref()).await
+    }
+
+    /// Does what `chinwag up --data DATA` does.
+    pub(crate) async fn start_at(context: &mut Context, data: PathBuf) -> Result<Exit, Abort> {
+        let config = DaemonArgs::from_env(None, None)?.config;
+        UpArgs { data: Some(data), config, ..UpArgs::default() }.start(context, None).await
+    }
+
+    async fn start(self, context: &mut Context, name: Option<&Name>) -> Result<Exit, Abort> {
         let environment = DaemonArgs::from_env(name, self.init.as_ref())?;
         let args = DaemonArgs {
             data: self.data,

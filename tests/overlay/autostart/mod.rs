@@ -115,6 +115,19 @@ async fn up_down_and_restart_go_through_the_manager_until_autostart_is_off() {
 }
 
 #[tokio::test]
+async fn a_failed_restart_under_the_manager_says_that_the_daemon_has_stopped() {
+    let env = TestEnv::new();
+    let _manager = Manager::install(&env);
+    init_ada(&env, "ada").await;
+    env.run("autostart on --data ada").await.exits(0);
+    fs::write(env.stubs().join("await-exit"), "").unwrap();
+    // RFC 5737 reserves this address for documentation.
+    env.run("config set listen 203.0.113.9:7171").await.exits(0);
+    let output = env.run("restart").await.exits(4).assert_stderr("ada has stopped, and did not start again");
+    output.assert_stderr("cannot listen on").assert_stderr("chinwag up --data ");
+}
+
+#[tokio::test]
 async fn join_with_autostart_is_one_command_and_leave_removes_only_its_entry() {
     let env = TestEnv::new();
     let manager = Manager::install(&env);

@@ -4,6 +4,7 @@ use super::show::shown;
 use crate::context::Context;
 use crate::daemon::config::{self, Change};
 use crate::exit::Abort;
+use crate::stopped;
 use chinwag_api::Exit;
 use chinwag_base::key::printable;
 use clap_complete::{ArgValueCandidates, CompletionCandidate};
@@ -31,7 +32,7 @@ impl SetArgs {
         let saved = Saved::new(&[Change::set(&self.setting, &self.value)?], target).await?;
         let message =
             format!("saved {} = {} in {}", printable(&self.setting), shown(&self.value), saved.file());
-        finish(context, &saved, &message)
+        finish(context, target, &saved, &message)
     }
 }
 
@@ -54,17 +55,26 @@ impl UnsetArgs {
             true => format!("removed {setting} from {file}"),
             false => format!("{setting} is not set in {file}; nothing changed"),
         };
-        finish(context, &saved, &message)
+        finish(context, target, &saved, &message)
     }
 }
 
-fn finish(context: &mut Context, saved: &Saved, message: &str) -> Result<Exit, Abort> {
+fn finish(context: &mut Context, target: Target<'_>, saved: &Saved, message: &str) -> Result<Exit, Abort> {
     let settings = saved.settings()?;
     if !context.out.json(&settings)? {
         context.out.done(message)?;
         saved.report_effect(&mut context.out)?;
         if saved.has_changed() && saved.is_in_effect() {
             context.out.note("The change is in effect.")?;
+        }
+        if target.daemon.is_none() {
+            let data = stopped::data_flag(context.default_data.as_deref(), target.data);
+            let next = match target.file {
+                // Such a file usually belongs to a system service, which `up` doesn't start.
+                Some(_) => "It reads the file at its next start.".to_owned(),
+                None => format!("To start it: {}", context.out.localize_hint(&format!("chinwag up{data}"))),
+            };
+            context.out.note(&format!("The daemon is not running. {next}"))?;
         }
     }
     Ok(Exit::Yes)
