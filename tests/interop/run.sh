@@ -6,7 +6,8 @@
 # Installs the packages that are pinned beside the program into WORK-DIR, never into the tree. Exits with the program's
 # code, or with 77 if the language or a package is missing; the last line says which.
 set -euo pipefail
-program=$1 work=$2/interop-$1
+# npm rejects its lock file if the path has a symbolic link.
+program=$1 work=$(realpath -m "$2/interop-$1")
 shift 2
 cd "$(dirname "$0")/$program"
 mkdir -p "$work"
