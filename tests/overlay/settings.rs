@@ -71,9 +71,11 @@ async fn a_restart_with_an_address_that_the_machine_lacks_names_the_way_back() {
     let _guard = KillOnDrop(&env);
     env.run("-n ada init home --data ada --listen 127.0.0.1:0").await.exits(0);
     // RFC 5737 reserves this address for documentation.
-    env.run("config set listen 203.0.113.9:7171").await.exits(0);
+    let output = env.run("config set listen 203.0.113.9:7171").await.exits(0);
+    output.assert_stderr("does not have the address 203.0.113.9").assert_stderr("config unset listen");
     env.run("restart").await.exits(4).assert_stderr("cannot listen on").assert_stderr("ada unset listen");
-    env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
+    let output = env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
+    assert!(!output.err.contains("does not have the address"), "{output:?}");
     env.run("up --data ada").await.exits(0);
 }
 
