@@ -28,6 +28,8 @@ const LISTED_KEYS_MAX: usize = 20;
 /// Saves the values first, and prints the command that undoes the delete. They are saved in a file in the data directory,
 /// which keeps the last 100 such files for 30 days.
 ///
+/// `chinwag data snapshots` lists recent deletes, each with its undo.
+///
 /// A key that doesn't exist is not an error. Many keys are deleted in several writes; after an error, the same command
 /// continues.
 #[derive(Debug, clap::Args)]
@@ -132,6 +134,11 @@ impl DelArgs {
         }
         if let Some(command) = command {
             context.out.note(&format!("undo: {command}"))?;
+            if undo.is_partial() {
+                context.out.note(
+                    "! The undo restores only the first of concurrent values. Its file has all of them.",
+                )?;
+            }
         }
         result?;
         done.iter().try_for_each(|reply| self.wait.check_met(reply))?;

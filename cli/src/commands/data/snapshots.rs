@@ -11,7 +11,7 @@ use serde::Serialize;
 /// Why a daemon may have no snapshot.
 pub(super) const FIRST_SNAPSHOT: &str = "a daemon takes its first one ten minutes after it has started";
 
-/// List snapshots, or take one
+/// List snapshots and recent deletes, or take a snapshot
 ///
 /// Once a day the daemon saves all keys to a file in its data directory, if any have changed. It keeps every snapshot for
 /// 24 hours, one a day for a week, and one a week for four more weeks. `chinwag data restore` restores keys from a
