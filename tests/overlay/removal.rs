@@ -117,7 +117,7 @@ async fn eviction_of_a_stopped_member_survives_a_lost_store() {
     shut_down(&mut ada).await;
     ada.restart().await;
     assert_eq!(ada.member("thief").await.unwrap().state, MemberState::Stopped);
-    env.run("-n ada evict thief --yes").await.exits(0);
+    env.run("-n ada evict thief --yes").await.exits(0).assert_stderr("change every password");
     ada.kill_9();
     std::fs::remove_file(env.data_dir("ada").join("store.redb")).unwrap();
     ada.restart().await;

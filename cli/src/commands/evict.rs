@@ -110,6 +110,10 @@ impl EvictArgs {
             for line in AFTER_ROOT_EVICTION {
                 context.out.note(&context.out.localize_hint(line))?;
             }
+        } else {
+            context.out.note(
+                "If the machine was stolen, change every password and token that the overlay's keys contain.",
+            )?;
         }
         Ok(Exit::Yes)
     }
