@@ -71,11 +71,11 @@ async fn check_counts(env: &TestEnv, ada: &Daemon) {
         let output = env.run(line).await.exits(code);
         assert!(texts.iter().all(|text| output.out.contains(text)), "{output:?}");
     };
-    assert_shows("-n ada status", 0, &["1 of 3 online · 2 writes are only on this machine"]).await;
+    assert_shows("-n ada status", 0, &["1 of 3 online · 2 writes may be only on this machine"]).await;
     assert_shows(
         "-n ada top --once",
         1,
-        &["bob and cleo are stopped.", "1 of 3 online", "2 writes are only on this machine"],
+        &["bob and cleo are stopped.", "1 of 3 online", "2 writes may be only on this machine"],
     )
     .await;
     assert_shows("-n ada trace k", 1, &["bob", "cleo", "offline, and has not confirmed it"]).await;

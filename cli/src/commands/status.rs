@@ -125,7 +125,7 @@ fn shown_addresses(addresses: &[Address]) -> Vec<String> {
         .collect()
 }
 
-/// Formats the sync state: `3 of 3 members in sync`, or `1 of 3 online · 2 writes are only on this machine`.
+/// Formats the sync state: `3 of 3 members in sync`, or `1 of 3 online · 2 writes may be only on this machine`.
 fn sync_state(status: &Status) -> String {
     let (SyncCount { members: in_sync, of }, online) = (status.in_sync, status.members.online());
     if of <= 1 {

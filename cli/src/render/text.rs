@@ -26,10 +26,11 @@ pub(crate) fn list(words: &[String]) -> String {
     }
 }
 
-/// Formats the count of unreplicated writes: `2 writes are only on this machine`. `None` for zero.
+/// Formats the count of unreplicated writes: `2 writes may be only on this machine`. `None` for zero.
+///
+/// The count may be too high after a crash, because acknowledgements are stored lazily.
 pub(crate) fn format_unreplicated_writes(writes: u64) -> Option<String> {
-    let are = if writes == 1 { "is" } else { "are" };
-    (writes > 0).then(|| format!("{} {are} only on this machine", count(writes, "write")))
+    (writes > 0).then(|| format!("{} may be only on this machine", count(writes, "write")))
 }
 
 /// Escapes and lists the first few names of keys or members: `a, b and 3 more`.

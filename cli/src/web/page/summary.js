@@ -44,8 +44,8 @@ function present(view) {
     : new MembersByHealth(view, PRESENT).summary();
   // While all agree, such writes are merely on their way.
   if (view.only_here && !members.agreed) {
-    const writes = `${count(view.only_here, "write")} ${view.only_here === 1 ? "is" : "are"}`;
-    members.line = `${members.line} ${writes} only on this machine.`.trimStart();
+    const writes = count(view.only_here, "write");
+    members.line = `${members.line} ${writes} may be only on this machine.`.trimStart();
   }
   let first;
   if (problems.some((kind) => DISK_PROBLEMS.includes(kind)))
