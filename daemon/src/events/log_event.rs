@@ -38,6 +38,11 @@ impl LogEvent {
         self.name
     }
 
+    /// The value of the field `name`, if it is text.
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        self.fields.get(name)?.as_str()
+    }
+
     /// The number of occurrences that this event stands for: itself and the suppressed ones.
     pub(crate) fn occurrences(&self) -> u64 {
         1 + self.suppressed

@@ -14,6 +14,10 @@ use std::sync::{Arc, Mutex};
 
 /// Maximum warnings of one name logged per second. The next logged warning counts the dropped ones in its field `suppressed`.
 const WARNINGS_PER_SECOND: u64 = 5;
+/// How long a logged refusal is not logged again. An evicted machine keeps dialling for as long as it runs.
+const REFUSAL_INTERVAL_MS: u64 = 600_000;
+/// Maximum refusals remembered. Further ones are limited only by [`WARNINGS_PER_SECOND`].
+const REFUSALS_MAX: usize = 1_024;
 
 /// Counts, rate-limits, logs, stores and publishes a daemon's events. Clones share all state.
 #[derive(Debug, Clone)]
@@ -30,6 +34,8 @@ struct Inner {
     counts: BTreeMap<&'static str, u64>,
     /// The rate limit of each event name, so that a peer can't fill the log.
     windows: BTreeMap<&'static str, RateWindow>,
+    /// When each recent `grant.refused` was logged, by peer and reason.
+    refusals: BTreeMap<(String, String), WallTime>,
     backlog: Backlog,
 }
 
@@ -124,7 +130,7 @@ impl EventSink {
 }
 
 impl Inner {
-    /// Drops warnings beyond [`WARNINGS_PER_SECOND`].
+    /// Drops warnings beyond [`WARNINGS_PER_SECOND`], and refusals that repeat within [`REFUSAL_INTERVAL_MS`].
     fn apply_rate_limit(&mut self, at: WallTime, event: LogEvent) -> Option<LogEvent> {
         let is_limited = match event.name() {
             // Limited although it is no warning, because a peer decides how often it changes its tags.
@@ -136,6 +142,11 @@ impl Inner {
         if !is_limited {
             return Some(event);
         }
+        let refusal = refusal_key(&event);
+        let is_recent = |logged: WallTime| logged <= at && at < logged.plus_ms(REFUSAL_INTERVAL_MS);
+        if refusal.as_ref().and_then(|key| self.refusals.get(key)).is_some_and(|logged| is_recent(*logged)) {
+            return None;
+        }
         let window = self.windows.entry(event.name()).or_default();
         if at < window.since || at >= window.since.plus_ms(1_000) {
             window.since = at;
@@ -146,8 +157,22 @@ impl Inner {
             window.suppressed += event.occurrences();
             return None;
         }
+        if let Some(key) = refusal {
+            self.refusals.retain(|_, logged| is_recent(*logged));
+            if self.refusals.len() < REFUSALS_MAX {
+                self.refusals.insert(key, at);
+            }
+        }
         Some(event.with_suppressed(std::mem::take(&mut window.suppressed)))
     }
+}
+
+/// The peer and the reason of a `grant.refused`; `None` for another event, or if the peer is unknown.
+fn refusal_key(event: &LogEvent) -> Option<(String, String)> {
+    if event.name() != "grant.refused" {
+        return None;
+    }
+    Some((event.text("peer")?.to_owned(), event.text("why")?.to_owned()))
 }
 
 /// Passes an event to `tracing` under the target `chinwag`, with its fields as one JSON object.
@@ -221,6 +246,22 @@ mod tests {
         assert_eq!(events.len() as u64, WARNINGS_PER_SECOND + 20 + 1);
         assert_eq!(events.last().unwrap().fields["suppressed"], 95);
         assert_eq!(sink.counts()["grant.refused"], 101);
+    }
+
+    #[test]
+    fn a_repeated_refusal_is_counted_but_logged_once_per_interval() {
+        let sink = EventSink::in_memory();
+        let refuse = |after_ms: u64, peer: &str, why: &str| {
+            let event = LogEvent::new(Level::Warn, "grant.refused").with("peer", peer).with("why", why);
+            sink.emit_at(EVENT_TIME.plus_ms(after_ms), event);
+            sink.backlog(Level::Info).len()
+        };
+        assert_eq!(refuse(0, "cleo", "evicted"), 1);
+        assert_eq!(refuse(1_000, "bob", "evicted"), 2);
+        assert_eq!(refuse(2_000, "cleo", "expired"), 3);
+        assert_eq!(refuse(REFUSAL_INTERVAL_MS - 1, "cleo", "evicted"), 3);
+        assert_eq!(refuse(REFUSAL_INTERVAL_MS, "cleo", "evicted"), 4);
+        assert_eq!(sink.counts()["grant.refused"], 5);
     }
 
     #[test]
