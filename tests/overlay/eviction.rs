@@ -214,7 +214,11 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         })
         .await;
         let status = run("-n NAME status").await.exits(1);
-        assert!(status.out.contains(why), "{status:?}");
+        assert!(status.out.lines().nth(1).is_some_and(|line| line.contains(why)), "{status:?}");
+        assert!(!status.out.contains(" alive") && !status.out.contains("not answered"), "{status:?}");
+        let live = run("-n NAME doctor").await.exits(1);
+        assert_eq!(live.out.matches(why).count(), 1, "{live:?}");
+        assert!(!live.out.contains("this machine's network"), "{live:?}");
         for command in ["set k v", "wait", "watch", "leave"] {
             run(&format!("-n NAME {command}")).await.exits(4).assert_stderr(why).assert_stderr(hint);
         }

@@ -7,6 +7,9 @@ use chinwag_api::{Exit, Status, SyncCount, human};
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
+/// The kind of problem that a former member reports, whether it was evicted, has left or was a guest.
+const REMOVAL_PROBLEM: &str = "evicted";
+
 /// Show the daemon's health, version, members, keys and traffic
 ///
 /// Exits with 1 if the daemon is not healthy.
@@ -30,7 +33,7 @@ impl StatusArgs {
         for line in lines(&status, &health) {
             context.out.line(&line)?;
         }
-        for problem in &status.problems {
+        for problem in status.problems.iter().filter(|problem| problem.kind != REMOVAL_PROBLEM) {
             let kind = context.out.paint(Tone::Bad, &format!("{:<8}", printable(&problem.kind)));
             context.out.line(&format!("{kind} {}", printable(&problem.message)))?;
         }
@@ -47,6 +50,13 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         "{:<8} {health} · up {uptime} · {overlay} · chinwagd {version}, protocol {protocol}",
         printable(&status.name)
     )];
+
+    // A former member hears from nobody, so what it knows of the members and the network is out of date.
+    if let Some(removal) = status.problems.iter().find(|problem| problem.kind == REMOVAL_PROBLEM) {
+        lines.push(format!("removed  {}", printable(&removal.message)));
+        lines.push(format!("state    {} · no longer synced", text::count(status.keys, "key")));
+        return lines;
+    }
 
     let counts = &status.members;
     let mut members =

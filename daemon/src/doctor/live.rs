@@ -40,7 +40,16 @@ struct Peer {
 pub(super) async fn examine(state: &State) -> Result<Vec<Finding>, Failure> {
     // Concurrently, because both may wait for the network.
     let (findings, hosts) = tokio::join!(examine_node(state), examine_hosts(state));
-    Ok([findings?, hosts?].concat())
+    let findings = findings?;
+    if findings.iter().any(is_removal) {
+        return Ok(findings);
+    }
+    Ok([findings, hosts?].concat())
+}
+
+/// Whether `finding` says that this node is a former member. The members refuse it, so advice on the network would mislead.
+pub(super) fn is_removal(finding: &Finding) -> bool {
+    finding.check == health::ProblemKind::Evicted.as_str()
 }
 
 /// Checks this member's DNS name, then those of unconnected members, then the rest.
@@ -63,7 +72,7 @@ async fn examine_hosts(state: &State) -> Result<Vec<Finding>, Failure> {
 async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let engine = state.engine().await?;
     let mut findings = health::findings(state).await;
-    if engine.check_responsive().is_err() {
+    if engine.check_responsive().is_err() || findings.iter().any(is_removal) {
         return Ok(findings);
     }
     let gauges = engine.gauges();

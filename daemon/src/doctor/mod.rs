@@ -30,7 +30,11 @@ const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(4);
 /// Runs all checks of `chinwag doctor` on a running daemon.
 pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
     let (on_disk, live) = tokio::join!(examine_data_dir_with_timeout(state), live::examine(state));
-    let findings = [on_disk?, examine_limits(), live?].concat();
+    let mut findings = [on_disk?, examine_limits(), live?].concat();
+    // Once a removal is on disk, the check of the grant reports it, with more hints.
+    if findings.iter().any(|finding| finding.check == "grant" && finding.status.needs_action()) {
+        findings.retain(|finding| !live::is_removal(finding));
+    }
     Ok(Doctor::new(Some(state.name().to_string()), state.data_dir().path().to_owned(), findings))
 }
 

@@ -2,6 +2,7 @@
 
 use super::members::{OFFLINE_PROBLEM, SILENT_PROBLEM, isolation_problem, peer_views};
 use super::overlay;
+use crate::engine::health::ProblemKind;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::nat::Report;
@@ -45,7 +46,10 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let nat =
         engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
     let mut problems = health(state).await.problems;
-    problems.extend(stats.unresponsive);
+    // The members refuse a former member, so their silence is no problem of its own.
+    if !problems.iter().any(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
+        problems.extend(stats.unresponsive);
+    }
     Ok(Status {
         name: state.name().to_string(),
         id: engine.id(),
