@@ -38,12 +38,12 @@ pub(super) fn health_tag_finding(peer: &Peer) -> Option<Finding> {
 /// Counts the online members, if some are offline. That is a warning only if some writes exist on this machine alone.
 pub(super) fn online_count_finding(online: u64, all: u64, unreplicated: u64) -> Option<Finding> {
     let counted = format!("{online} of {all} members online");
-    let writes = if unreplicated == 1 { "write is" } else { "writes are" };
+    let writes = if unreplicated == 1 { "write" } else { "writes" };
     (online < all).then(|| match unreplicated {
         0 => Finding::good("online", counted),
         _ => Finding::warning(
             "online",
-            format!("{counted}; {unreplicated} {writes} only on this machine"),
+            format!("{counted}; {unreplicated} {writes} may be only on this machine"),
             "start another member, which then receives a copy",
         ),
     })
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(online_count_finding(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
         let alone = online_count_finding(1, 3, 1).unwrap();
         assert_eq!(alone.status, CheckStatus::Warning);
-        assert_eq!(alone.message, "1 of 3 members online; 1 write is only on this machine");
+        assert_eq!(alone.message, "1 of 3 members online; 1 write may be only on this machine");
     }
 
     #[test]
