@@ -51,7 +51,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         printable(&status.name)
     )];
 
-    // A former member hears from nobody, so what it knows of the members and the network is out of date.
+    // Peers refuse a former member, so its view of the members and the network is out of date.
     if let Some(removal) = status.problems.iter().find(|problem| problem.kind == REMOVAL_PROBLEM) {
         lines.push(format!("removed  {}", printable(&removal.message)));
         lines.push(format!("state    {} · no longer synced", text::count(status.keys, "key")));

@@ -37,7 +37,7 @@ pub(crate) async fn save(
     if changes.is_empty() {
         return Ok(SavedFlags(None));
     }
-    let saved = Saved::new(&changes, target).await?;
+    let saved = SavedChanges::new(&changes, target).await?;
     if let Err(failure) = &saved.settings {
         saved.edit.undo()?;
         return Err(failure.clone());
@@ -47,7 +47,7 @@ pub(crate) async fn save(
 
 /// The result of [`save`]; `None` if no setting was given.
 #[must_use = "the command must report or undo the saved settings"]
-pub(crate) struct SavedFlags(Option<Saved>);
+pub(crate) struct SavedFlags(Option<SavedChanges>);
 
 impl SavedFlags {
     /// Prints which settings were saved, and which of them are not in effect.
@@ -72,7 +72,7 @@ impl SavedFlags {
 }
 
 /// Changes that are in the file.
-pub(super) struct Saved {
+pub(super) struct SavedChanges {
     names: Vec<String>,
     edit: Edit,
     daemon: Option<Client>,
@@ -80,7 +80,7 @@ pub(super) struct Saved {
     settings: Result<Settings, Failure>,
 }
 
-impl Saved {
+impl SavedChanges {
     /// Edits the file, and makes a running daemon reload it.
     pub(super) async fn new(changes: &[Change], target: Target<'_>) -> Result<Self, Failure> {
         let edit = config::edit(&target.path().await?, changes)?;
@@ -90,7 +90,7 @@ impl Saved {
         };
         let mut names: Vec<String> = changes.iter().map(|change| change.name().to_owned()).collect();
         names.dedup();
-        Ok(Saved { names, edit, daemon: target.daemon.cloned(), settings })
+        Ok(SavedChanges { names, edit, daemon: target.daemon.cloned(), settings })
     }
 
     pub(super) fn file(&self) -> String {

@@ -1,5 +1,5 @@
 use super::Target;
-use super::save::Saved;
+use super::save::SavedChanges;
 use super::show::shown;
 use crate::context::Context;
 use crate::daemon::config::{self, Change, Listen};
@@ -31,7 +31,7 @@ pub(super) struct SetArgs {
 
 impl SetArgs {
     pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
-        let saved = Saved::new(&[Change::set(&self.setting, &self.value)?], target).await?;
+        let saved = SavedChanges::new(&[Change::set(&self.setting, &self.value)?], target).await?;
         let message =
             format!("saved {} = {} in {}", printable(&self.setting), shown(&self.value), saved.file());
         let exit = finish(context, target, &saved, &message)?;
@@ -81,7 +81,7 @@ pub(super) struct UnsetArgs {
 
 impl UnsetArgs {
     pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
-        let saved = Saved::new(&[Change::unset(&self.setting)], target).await?;
+        let saved = SavedChanges::new(&[Change::unset(&self.setting)], target).await?;
         let (setting, file) = (printable(&self.setting), saved.file());
         let message = match saved.has_changed() {
             true => format!("removed {setting} from {file}"),
@@ -91,7 +91,12 @@ impl UnsetArgs {
     }
 }
 
-fn finish(context: &mut Context, target: Target<'_>, saved: &Saved, message: &str) -> Result<Exit, Abort> {
+fn finish(
+    context: &mut Context,
+    target: Target<'_>,
+    saved: &SavedChanges,
+    message: &str,
+) -> Result<Exit, Abort> {
     let settings = saved.settings()?;
     if !context.out.json(&settings)? {
         context.out.done(message)?;

@@ -1,4 +1,4 @@
-use super::backup::{self, BatchSize, Completeness, ConcurrentValues, Omitted, Plan};
+use super::backup::{self, BatchSize, Completeness, ConcurrentValues, OmittedValues, Plan};
 use crate::commands::write::{WaitArgs, format_replication};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -69,7 +69,7 @@ struct Imported {
     /// Number of existing keys that the import left unchanged.
     kept: u64,
     #[serde(flatten)]
-    omitted: Omitted,
+    omitted: OmittedValues,
 }
 
 impl Schema for Imported {
@@ -153,7 +153,7 @@ struct LinePart {
     /// Whether an existing map was deleted to make room for this part.
     has_replaced: bool,
     /// The values of the line that no part writes. Only the first part of a line has them.
-    omitted: Omitted,
+    omitted: OmittedValues,
 }
 
 /// The state of a key when it was last read.
@@ -268,7 +268,7 @@ impl Import {
     }
 
     /// The values that were not written.
-    pub(crate) fn omitted(&self) -> &Omitted {
+    pub(crate) fn omitted(&self) -> &OmittedValues {
         &self.done.omitted
     }
 

@@ -1,4 +1,4 @@
-use super::backup::{self, BatchSize, Completeness, ConcurrentValues, Omitted, Plan, Reason};
+use super::backup::{self, BatchSize, Completeness, ConcurrentValues, OmissionReason, OmittedValues, Plan};
 use super::snapshots::{FIRST_SNAPSHOT, list_snapshots};
 use crate::commands::pattern::RULE;
 use crate::commands::write::WaitArgs;
@@ -81,7 +81,7 @@ struct Restored {
     #[serde(skip)]
     kept_keys: Vec<String>,
     #[serde(flatten)]
-    omitted: Omitted,
+    omitted: OmittedValues,
     /// The file with the overwritten values, if there are any.
     overwritten: Option<PathBuf>,
 }
@@ -211,7 +211,7 @@ impl Restore {
         {
             match is_written {
                 true => self.done.restored += 1,
-                false => self.done.omitted.skip(&repair.key, Reason::Changed),
+                false => self.done.omitted.skip(&repair.key, OmissionReason::Changed),
             }
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! joins with an empty store, and the keys are then compared and imported as ordinary writes. A key that has another value in the
 //! overlay stays in the file, because overwriting it for all members needs an explicit import.
 
-use crate::commands::data::backup::Reason;
+use crate::commands::data::backup::OmissionReason;
 use crate::commands::data::export;
 use crate::commands::data::import::{Existing, Import};
 use crate::context::Context;
@@ -104,7 +104,7 @@ impl OwnKeys {
         differ.extend(import.existing_lines().iter().map(|number| self.cells[*number as usize].clone()));
         // Skipped ephemeral values don't count: they expired when the daemon restarted its node for the join.
         let is_incomplete = |cell: &&Cell| {
-            [Reason::Concurrent, Reason::TooLarge]
+            [OmissionReason::Concurrent, OmissionReason::TooLarge]
                 .iter()
                 .any(|reason| import.omitted().has(&cell.key, *reason))
         };

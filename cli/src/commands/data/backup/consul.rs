@@ -1,7 +1,7 @@
 //! Reads the output of `consul kv export`: a JSON array of pairs, each with a key and its value in base64.
 
 use super::file::Export;
-use super::omitted::Reason;
+use super::omitted::OmissionReason;
 use crate::input::{Line, Lines};
 use chinwag_api::{Base64, Cell, Content, Failure, Kind, json};
 use chinwag_base::Key;
@@ -56,12 +56,12 @@ fn parse(text: &[u8]) -> serde_json::Result<Export> {
         counted = offset;
         let Base64(value) = value.unwrap_or_default();
         if key.parse::<Key>().is_err() {
-            export.omitted.skip(&key, Reason::InvalidKey);
+            export.omitted.skip(&key, OmissionReason::InvalidKey);
         } else if value.len() > VALUE_BYTES_MAX {
-            export.omitted.skip(&key, Reason::TooLarge);
+            export.omitted.skip(&key, OmissionReason::TooLarge);
         } else {
             if flags != 0 {
-                export.omitted.skip(&key, Reason::ConsulFlags);
+                export.omitted.skip(&key, OmissionReason::ConsulFlags);
             }
             export.cells.push((
                 line,

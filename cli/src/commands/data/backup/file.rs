@@ -1,7 +1,7 @@
 //! Reads a file in the format of [`chinwag_api::export`], or in that of `consul kv export`.
 
 use super::consul;
-use super::omitted::Omitted;
+use super::omitted::OmittedValues;
 use crate::input::{Lines, at_line};
 use crate::render::output::Output;
 use chinwag_api::export::{Damage, Verifier};
@@ -22,7 +22,7 @@ pub(crate) struct Export {
     /// The cells, each with its line number.
     pub(crate) cells: Vec<(u64, Cell)>,
     /// The values that no cell can hold.
-    pub(crate) omitted: Omitted,
+    pub(crate) omitted: OmittedValues,
 }
 
 /// Reads the cells that `is_wanted` selects from a file or from standard input.
@@ -60,7 +60,7 @@ pub(crate) fn read(
         }
     }
     verifier.finish().or_else(|damage| judge(damage, 0))?;
-    Ok(Export { cells, omitted: Omitted::default() })
+    Ok(Export { cells, omitted: OmittedValues::default() })
 }
 
 fn damaged_export_failure(message: &str, damage: Damage) -> Failure {

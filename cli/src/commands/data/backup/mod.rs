@@ -6,5 +6,5 @@ mod omitted;
 mod plan;
 
 pub(super) use file::{Completeness, Export, read};
-pub(crate) use omitted::{ConcurrentValues, Omitted, Reason};
+pub(crate) use omitted::{ConcurrentValues, OmissionReason, OmittedValues};
 pub(super) use plan::{BatchSize, Plan};

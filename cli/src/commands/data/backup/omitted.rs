@@ -12,7 +12,7 @@ use std::path::Path;
 /// The reason why a value is skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Reason {
+pub(crate) enum OmissionReason {
     /// The value was ephemeral: it was bound to the lifetime of the daemon that wrote it.
     Ephemeral,
     /// The value is one of several concurrent values or types, and one daemon can write only one.
@@ -27,38 +27,38 @@ pub(crate) enum Reason {
     ConsulFlags,
 }
 
-impl Reason {
+impl OmissionReason {
     const fn text(self) -> &'static str {
         match self {
-            Reason::Ephemeral => "values written with --ephemeral",
-            Reason::Concurrent => "all but the first of concurrent values or types",
-            Reason::TooLarge => "values beyond what one daemon can write to a key",
-            Reason::Changed => "keys that another client has changed meanwhile",
-            Reason::InvalidKey => "keys that are too long or have control characters",
-            Reason::ConsulFlags => "Consul's flags, but not the values",
+            OmissionReason::Ephemeral => "values written with --ephemeral",
+            OmissionReason::Concurrent => "all but the first of concurrent values or types",
+            OmissionReason::TooLarge => "values beyond what one daemon can write to a key",
+            OmissionReason::Changed => "keys that another client has changed meanwhile",
+            OmissionReason::InvalidKey => "keys that are too long or have control characters",
+            OmissionReason::ConsulFlags => "Consul's flags, but not the values",
         }
     }
 }
 
 /// The values of an export that an import or a restore did not write.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Omitted {
+pub(crate) struct OmittedValues {
     /// Number of values whose ttl has passed. Expired values don't count as skipped.
     expired: u64,
     /// The keys that were skipped entirely or in part, by reason.
-    skipped: BTreeMap<Reason, BTreeSet<String>>,
+    skipped: BTreeMap<OmissionReason, BTreeSet<String>>,
 }
 
-impl Omitted {
+impl OmittedValues {
     pub(crate) fn expire(&mut self) {
         self.expired += 1;
     }
 
-    pub(crate) fn skip(&mut self, key: &str, reason: Reason) {
+    pub(crate) fn skip(&mut self, key: &str, reason: OmissionReason) {
         self.skipped.entry(reason).or_default().insert(key.to_owned());
     }
 
-    pub(crate) fn append(&mut self, other: Omitted) {
+    pub(crate) fn append(&mut self, other: OmittedValues) {
         self.expired += other.expired;
         for (reason, keys) in other.skipped {
             self.skipped.entry(reason).or_default().extend(keys);
@@ -66,12 +66,12 @@ impl Omitted {
     }
 
     /// Whether values of this key were skipped for this reason.
-    pub(crate) fn has(&self, key: &str, reason: Reason) -> bool {
+    pub(crate) fn has(&self, key: &str, reason: OmissionReason) -> bool {
         self.skipped.get(&reason).is_some_and(|keys| keys.contains(key))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        *self == Omitted::default()
+        *self == OmittedValues::default()
     }
 
     /// Formats the counts for the end of a summary line: ` · 2 values expired · 1 key incomplete`.
@@ -134,15 +134,15 @@ impl ConcurrentValues {
     /// Prints the values of the keys that were written in part, and the `file` that still has them.
     pub(crate) fn report(
         &self,
-        omitted: &Omitted,
+        omitted: &OmittedValues,
         file: Option<&Path>,
         out: &mut Output,
     ) -> std::io::Result<()> {
-        let skipped = self.lines.iter().filter(|(key, _)| omitted.has(key, Reason::Concurrent));
+        let skipped = self.lines.iter().filter(|(key, _)| omitted.has(key, OmissionReason::Concurrent));
         for (_, line) in skipped.take(Self::SHOWN_MAX) {
             out.note(&format!("  {line}"))?;
         }
-        match file.filter(|_| omitted.skipped.contains_key(&Reason::Concurrent)) {
+        match file.filter(|_| omitted.skipped.contains_key(&OmissionReason::Concurrent)) {
             Some(file) => {
                 out.note(&format!("  all of them are still in {}", printable(&file.to_string_lossy())))
             }

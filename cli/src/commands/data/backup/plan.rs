@@ -4,7 +4,7 @@
 //! a set, a flag. Each value has its own expiry. The plan keeps values that are equal on both sides, removes the other present
 //! values, and writes the other wanted values. So planning again after an interruption continues the restore.
 
-use super::omitted::{Omitted, Reason};
+use super::omitted::{OmissionReason, OmittedValues};
 use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ pub(crate) struct Plan {
     /// The operations, in order. Each operation fits into one batch.
     pub(crate) ops: Vec<Operation>,
     /// The wanted values that `ops` doesn't write.
-    pub(crate) omitted: Omitted,
+    pub(crate) omitted: OmittedValues,
 }
 
 /// A field path (empty for the key itself) with one of its types. A field sorts directly before its subfields.
@@ -45,7 +45,7 @@ impl Plan {
     pub(crate) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
         let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
-        let mut omitted = Omitted::default();
+        let mut omitted = OmittedValues::default();
         let (outcome, written) = select_values_to_write(key, &wanted, &present, now_unix_ms, &mut omitted);
         // If all wanted values have expired or are skipped, the key keeps its present content.
         if outcome.is_empty() {
@@ -117,7 +117,7 @@ fn select_values_to_write(
     wanted: &Values,
     present: &Values,
     now_unix_ms: u64,
-    omitted: &mut Omitted,
+    omitted: &mut OmittedValues,
 ) -> (ValueCounts, Values) {
     let (mut outcome, mut missing) = (ValueCounts::new(), Vec::new());
     for (place, values) in wanted {
@@ -139,12 +139,12 @@ fn select_values_to_write(
         };
         match lifetime {
             Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
-            Lifetime::Ephemeral => omitted.skip(key, Reason::Ephemeral),
-            _ if has_type_conflict(place, &outcome) => omitted.skip(key, Reason::Concurrent),
-            _ if is_too_large => omitted.skip(key, Reason::TooLarge),
+            Lifetime::Ephemeral => omitted.skip(key, OmissionReason::Ephemeral),
+            _ if has_type_conflict(place, &outcome) => omitted.skip(key, OmissionReason::Concurrent),
+            _ if is_too_large => omitted.skip(key, OmissionReason::TooLarge),
             _ => {
                 if matches!(value, Value::Register(_, concurrent) if !concurrent.is_empty()) {
-                    omitted.skip(key, Reason::Concurrent);
+                    omitted.skip(key, OmissionReason::Concurrent);
                 }
                 *outcome.entry(place.clone()).or_default() += 1;
                 written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *lifetime));
@@ -308,7 +308,7 @@ mod tests {
             plan(set_cell_json(&["ephemeral", "lasting"]), Some(set_cell_json(&["ephemeral", "new"])));
         let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
         assert_eq!(ops, json!([of("srem", "new"), of("sadd", "lasting")]));
-        assert_eq!(omitted, json!(Omitted::default()));
+        assert_eq!(omitted, json!(OmittedValues::default()));
     }
 
     #[test]
@@ -327,7 +327,7 @@ mod tests {
             let (ops, omitted) = plan(wanted.clone(), None);
             assert_eq!(ops, json!([{"op": "set", "key": "k", "value": "a"}]));
             assert_eq!(omitted["skipped"], json!({"concurrent": ["k"]}));
-            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), json!(Omitted::default())));
+            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), json!(OmittedValues::default())));
         }
     }
 
