@@ -5,6 +5,7 @@ use crate::overlay::Overlay;
 use chinwag_base::{Address, Digest, Generation, NodeId, Role};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// The reply to `GET /v1/version`.
@@ -82,6 +83,12 @@ pub struct Status {
     /// The status of the Kademlia gateway; absent unless the daemon runs with `--open`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<KadGatewayStatus>,
+    /// The address of the HTTP server for other programs; absent unless the daemon runs with `--http`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<SocketAddr>,
+    /// The address of the DNS server; absent unless the daemon runs with `--dns`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns: Option<SocketAddr>,
     /// The socket of this API.
     pub socket: PathBuf,
     /// The data directory.

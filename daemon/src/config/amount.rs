@@ -46,7 +46,7 @@ pub(super) fn serialize_bytes<S: Serializer>(bytes: &usize, s: S) -> Result<S::O
     s.collect_str(&format_args!("{}{unit}", bytes / size))
 }
 
-fn number_or_string<'de, D: Deserializer<'de>>(d: D) -> Result<String, D::Error> {
+pub(super) fn number_or_string<'de, D: Deserializer<'de>>(d: D) -> Result<String, D::Error> {
     let value = toml::Value::deserialize(d)?;
     Ok(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }

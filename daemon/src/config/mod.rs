@@ -13,12 +13,14 @@ mod edit;
 pub(crate) mod file;
 pub(crate) mod log_filter;
 mod origin;
+mod server_address;
 
 pub use address::{Announce, GATEWAY_PORT, Listen, PORT, RendezvousDht};
 pub use args::{DaemonArgs, InviteSource, Overrides, parse_invite};
 pub use change::{Change, SettingFlags, setting_names};
 pub use edit::{Edit, edit};
 pub use origin::{Origin, file_path};
+pub use server_address::ServerAddress;
 
 use crate::store::data_dir;
 use chinwag_api::runtime::Runtime;
@@ -51,6 +53,13 @@ pub struct Config {
     #[arg(long, value_name = "ADDR", value_parser = Listen::parse_gateway)]
     #[serde(deserialize_with = "address::deserialize_gateway")]
     pub open: Vec<Listen>,
+    /// Serve metrics, services and keys to other programs by HTTP, at PORT (on 127.0.0.1) or IP:PORT [default: none]
+    #[arg(long, value_name = "ADDR")]
+    pub http: Option<ServerAddress>,
+    /// Answer DNS queries for services and members, at PORT (on 127.0.0.1) or a private IP:PORT [default: none]
+    #[arg(long, value_name = "ADDR", value_parser = ServerAddress::parse_dns)]
+    #[serde(deserialize_with = "server_address::deserialize_dns")]
+    pub dns: Option<ServerAddress>,
     /// Also announce an address that leads to this machine: an IP address or a DNS name, with or without :PORT, or a multiaddr;
     /// may be repeated [default: none; the port of --listen, or 7171]
     #[arg(long, value_name = "ADDR")]

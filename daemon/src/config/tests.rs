@@ -153,6 +153,7 @@ fn an_invalid_config_value_is_reported_with_its_line_and_column() {
         ("name = ", "c.toml:1:8: "),
         ("listen = ['nowhere']", "c.toml:1:10: invalid value for `listen`: expected PORT, IP"),
         ("open = ['7172']", "c.toml:1:8: invalid value for `open`: expected IP, IP:PORT"),
+        ("dns = '0.0.0.0:53'", "c.toml:1:7: invalid value for `dns`: expected PORT, or IP:PORT with one"),
         ("history_max = true", "c.toml:1:15: invalid value for `history_max`: expected a number of bytes"),
         ("announce = ['a', 'b']", "c.toml:1:12: invalid value for `announce`: expected at most one"),
         ("mdns = true\nlog = 'loud'", "c.toml:2:7: invalid value for `log`: not a log filter"),
@@ -162,6 +163,7 @@ fn an_invalid_config_value_is_reported_with_its_line_and_column() {
         assert!(error.starts_with(expected), "{error}");
     }
     assert_eq!(parse_file("open = ['127.0.0.1']").unwrap().open, ["127.0.0.1:7172".parse().unwrap()]);
+    assert_eq!(parse_file("http = 8500").unwrap().http, "127.0.0.1:8500".parse().ok());
     assert_eq!(parse_file("history_max = '1 MiB'").unwrap().history_max, 1 << 20);
 }
 

@@ -15,7 +15,8 @@ use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::TAGS_MAX;
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_os::{clock, lock};
-use std::sync::{Arc, Mutex};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
 use tokio::time::{sleep, timeout};
@@ -43,6 +44,8 @@ pub(crate) struct State {
     registration: Registration,
     /// The listen addresses of the current engine.
     addresses: watch::Sender<Vec<Address>>,
+    http_address: OnceLock<SocketAddr>,
+    dns_address: OnceLock<SocketAddr>,
     stop: watch::Sender<Option<StopReason>>,
     /// The operator's current tags. `config` keeps the tags from the daemon's start.
     tags: Mutex<Tags>,
@@ -97,6 +100,8 @@ impl State {
             engine: RwLock::default(),
             registration: Registration::new(claim),
             addresses: watch::Sender::default(),
+            http_address: OnceLock::new(),
+            dns_address: OnceLock::new(),
             stop: watch::Sender::default(),
             lan: Mutex::default(),
             reported: Arc::default(),
@@ -147,6 +152,16 @@ impl State {
 
     pub(crate) fn registration(&self) -> &Registration {
         &self.registration
+    }
+
+    /// The bound address of `--http`.
+    pub(crate) fn http_address(&self) -> &OnceLock<SocketAddr> {
+        &self.http_address
+    }
+
+    /// The bound address of `--dns`.
+    pub(crate) fn dns_address(&self) -> &OnceLock<SocketAddr> {
+        &self.dns_address
     }
 
     /// The status of discovery on the local network.

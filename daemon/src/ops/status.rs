@@ -81,6 +81,8 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         addresses: state.addresses(),
         reach: nat.reachability(),
         gateway: engine.kad_gateway().map(|gateway| gateway.status()),
+        http: state.http_address().get().copied(),
+        dns: state.dns_address().get().copied(),
         socket: state.registration().socket(),
         data: state.data_dir().path().to_owned(),
     })
