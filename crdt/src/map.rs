@@ -11,6 +11,7 @@
 
 use crate::set::Set;
 use crate::{Cell, KeyContent, Kind, Replica};
+use chinwag_base::ReservedPrefix;
 use chinwag_base::{Digest, Key, Value};
 use std::borrow::Cow;
 use std::iter::Peekable;
@@ -115,6 +116,13 @@ impl Replica {
         };
         let is_possible = prefix.is_empty() || matches!(from, Bound::Included(_));
         is_possible.then(|| self.roots(from, prefix)).into_iter().flatten()
+    }
+
+    /// Like [`Replica::len`], without the keys that have a [`ReservedPrefix`].
+    pub fn unreserved_len(&self) -> usize {
+        let reserved =
+            ReservedPrefix::ALL.iter().map(|prefix| self.keys_with_prefix(prefix.as_str()).count());
+        self.len().saturating_sub(reserved.sum())
     }
 
     /// The root keys with visible content from a bound on, as long as they start with `prefix`.

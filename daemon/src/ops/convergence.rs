@@ -51,7 +51,7 @@ fn progress(node: &Node, reporter: &Reporter, online_only: bool, since: Moment, 
         of: total as u64,
         differing: names(&differing),
         missing: names(&missing),
-        keys: replica.len() as u64,
+        keys: replica.unreserved_len() as u64,
         digest: replica.digest(),
         after_ms: now.since(since).as_millis() as u64,
     }

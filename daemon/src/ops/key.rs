@@ -2,7 +2,7 @@
 
 use chinwag_api::{Failure, Kind, Pattern};
 use chinwag_base::key::KeyError;
-use chinwag_base::{Key, PatternError};
+use chinwag_base::{Key, PatternError, ReservedPrefix};
 use chinwag_node::Node;
 
 /// The maximum number of keys that are compared for a suggestion. The limit keeps the cost of a miss independent of the number of
@@ -26,6 +26,11 @@ pub(crate) fn parse_pattern(text: Option<&str>) -> Result<Pattern, Failure> {
     text.parse().map_err(|e: PatternError| Failure::new(Kind::BadRequest, e.to_string()))
 }
 
+/// Whether a list or a watch of `pattern` includes `key`.
+pub(crate) fn is_listed(pattern: &Pattern, key: &str) -> bool {
+    pattern.matches(key) && !ReservedPrefix::hides(pattern, key)
+}
+
 fn key_failure(error: KeyError) -> Failure {
     let kind = match error {
         KeyError::TooLong { .. } | KeyError::TooDeep | KeyError::ValueTooLong { .. } => Kind::TooLarge,
@@ -36,7 +41,8 @@ fn key_failure(error: KeyError) -> Failure {
 
 /// Copies keys for [`most_similar`], which is too slow for the driver's task.
 pub(super) fn suggestion_candidates(node: &Node) -> Vec<Key> {
-    node.gossip().replica().keys().take(CANDIDATES_MAX).collect()
+    let keys = node.gossip().replica().keys().take(CANDIDATES_MAX);
+    keys.filter(|key| ReservedPrefix::of(key.as_str()).is_none()).collect()
 }
 
 /// Returns the candidate that `typed` is most likely a typo of.

@@ -1,6 +1,6 @@
 //! Reads from the local replica: one cell (the value of a key or field), and pages of cells or keys.
 
-use super::key::{most_similar, parse_field, parse_key, parse_pattern, suggestion_candidates};
+use super::key::{is_listed, most_similar, parse_field, parse_key, parse_pattern, suggestion_candidates};
 use super::token::wait_until_visible;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -126,7 +126,7 @@ pub(crate) async fn cells_of(engine: &Engine, query: CellsQuery) -> Result<Cells
                     break;
                 }
                 scanned = Some(key.clone());
-                if !pattern.matches(key.as_str()) {
+                if !is_listed(&pattern, key.as_str()) {
                     values += 1;
                     continue;
                 }
@@ -161,7 +161,7 @@ pub(crate) async fn keys(state: &State, query: KeysQuery) -> Result<Keys, Failur
             let replica = node.gossip().replica();
             let scanned: Vec<Key> =
                 candidates(node, &pattern, query.conflicts, &after).take(QUERY_STEP_VALUES_MAX).collect();
-            let matching = scanned.iter().filter(|key| pattern.matches(key.as_str()));
+            let matching = scanned.iter().filter(|key| is_listed(&pattern, key.as_str()));
             keys.extend(
                 matching.map(|key| KeyRow { kind: kind_of(&replica.kinds(key)), key: key.to_string() }),
             );

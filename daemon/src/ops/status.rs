@@ -158,7 +158,7 @@ impl NodeStats {
         NodeStats {
             members,
             phi_highest,
-            keys: replica.len() as u64,
+            keys: replica.unreserved_len() as u64,
             conflicts: replica.conflicts_after("").take(CONFLICTS_COUNTED_MAX as usize).count() as u64,
             digest: replica.digest(),
             in_sync,

@@ -3,7 +3,7 @@
 //! The subscription to changes starts before the first value is read, so no change falls between the two. A change may repeat
 //! what a value already shows. That is harmless, because a change carries its result and not only a difference.
 
-use super::key::parse_pattern;
+use super::key::{is_listed, parse_pattern};
 use super::read::to_cell;
 use crate::engine::{State, stopping};
 use crate::events::bus::{EncodedEvent, Subscription};
@@ -144,7 +144,7 @@ impl Watcher {
         };
         Ok(match next {
             Ok(event) => {
-                self.pattern.matches(event.subject()).then_some(Item::Change { event, is_resumable })
+                is_listed(&self.pattern, event.subject()).then_some(Item::Change { event, is_resumable })
             }
             Err(missed) => {
                 self.phase = Phase::Reset(missed.to_string());
@@ -173,7 +173,7 @@ impl Watcher {
                 if is_full || values >= QUERY_STEP_VALUES_MAX || scanned == 16 * CELLS_PAGE_MAX as usize {
                     return page;
                 }
-                if pattern.matches(key.as_str())
+                if is_listed(&pattern, key.as_str())
                     && let Some(read) = replica.get(&key)
                 {
                     let cell = to_cell(node, reporter, &key, &read, false);

@@ -9,8 +9,8 @@ use super::members::summarize;
 use super::token;
 use crate::engine::{Engine, State};
 use chinwag_api::{Failure, Kind, ReachMember, WriteReply};
-use chinwag_base::NodeId;
 use chinwag_base::limits::{BATCH_OPS_MAX, TTL_MS_MAX};
+use chinwag_base::{NodeId, ReservedPrefix};
 use chinwag_crdt::{LeaseDuration, Op};
 use chinwag_gossip::{self as gossip, Wait, Written};
 use chinwag_node::Reply;
@@ -24,10 +24,12 @@ use std::time::Duration;
 /// If the write is refused; nothing is written then. A wait that times out is not an error: see [`WriteReply::met`].
 pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
     let Batch { ops, wait, timeout, requested } = batch;
-    let written = commit(state, ops, wait, timeout).await.map_err(|mut failure| {
+    let with_requested_index = |mut failure: Failure| {
         failure.op = failure.op.and_then(|op| requested.index_of(op));
         failure
-    })?;
+    };
+    check_not_reserved(&ops).map_err(with_requested_index)?;
+    let written = commit(state, ops, wait, timeout).await.map_err(with_requested_index)?;
     Ok(WriteReply {
         token: token::encode(&written.token),
         holders: written.holders as u64,
@@ -39,7 +41,8 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
     })
 }
 
-async fn commit(
+/// Like [`write()`], for the daemon's own writes, which may have a [`ReservedPrefix`].
+pub(crate) async fn commit(
     state: &State,
     ops: Vec<Op>,
     wait: Wait,
@@ -56,6 +59,24 @@ async fn commit(
         unreachable!("`Write` is answered by `Written`")
     };
     result.map_err(write_failure)
+}
+
+fn check_not_reserved(ops: &[Op]) -> Result<(), Failure> {
+    for (index, op) in ops.iter().enumerate() {
+        if let Some(prefix) = ReservedPrefix::of(op.key().as_str())
+            && !(prefix.is_deletable() && matches!(op.bare(), Op::Delete { .. }))
+        {
+            return Err(Failure::new(Kind::Refused, format!("cannot write {}", op.key()))
+                .because(format!(
+                    "keys that begin with {} are reserved for `{}`",
+                    prefix.as_str(),
+                    prefix.command()
+                ))
+                .hint(format!("{} --help", prefix.command()))
+                .at(index));
+        }
+    }
+    Ok(())
 }
 
 fn check_limits(ops: &[Op]) -> Result<(), Failure> {

@@ -114,7 +114,9 @@ impl Reporter {
                 }
                 let line = match gossip {
                     Gossip::Replaced { .. } => self.describe(event).with("file", file_name(at)),
-                    Gossip::Converged { .. } => self.describe(event).with_after("of", "keys", replica.len()),
+                    Gossip::Converged { .. } => {
+                        self.describe(event).with_after("of", "keys", replica.unreserved_len())
+                    }
                     _ => self.describe(event),
                 };
                 self.writes.event((now, at), gossip, line, replica, &self.names);

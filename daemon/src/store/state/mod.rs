@@ -137,7 +137,7 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
         for (position, row) in state.rows {
             replica.replay(position, row);
         }
-        Ok(replica.len())
+        Ok(replica.unreserved_len())
     })
 }
 

@@ -23,6 +23,8 @@ pub(crate) enum OmissionReason {
     Changed,
     /// A key from Consul is too long, or has control characters.
     InvalidKey,
+    /// The key has a reserved prefix, so only the daemon writes it.
+    Reserved,
     /// A pair from Consul has flags. Its value is written without them.
     ConsulFlags,
 }
@@ -35,6 +37,7 @@ impl OmissionReason {
             OmissionReason::TooLarge => "values beyond what one daemon can write to a key",
             OmissionReason::Changed => "keys that another client has changed meanwhile",
             OmissionReason::InvalidKey => "keys that are too long or have control characters",
+            OmissionReason::Reserved => "keys that only the daemon writes",
             OmissionReason::ConsulFlags => "Consul's flags, but not the values",
         }
     }

@@ -6,6 +6,7 @@
 
 use super::omitted::{OmissionReason, OmittedValues};
 use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
+use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX};
 use std::collections::BTreeMap;
 use std::ops::Add;
@@ -44,8 +45,12 @@ impl Plan {
     /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at `now_unix_ms` are omitted.
     pub(crate) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
-        let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
         let mut omitted = OmittedValues::default();
+        if ReservedPrefix::of(key).is_some() {
+            omitted.skip(key, OmissionReason::Reserved);
+            return Plan { ops: Vec::new(), omitted };
+        }
+        let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
         let (outcome, written) = select_values_to_write(key, &wanted, &present, now_unix_ms, &mut omitted);
         // If all wanted values have expired or are skipped, the key keeps its present content.
         if outcome.is_empty() {
