@@ -1,6 +1,6 @@
 //! Requests and replies for the DHT.
 //!
-//! A *cell* has a key that its writer chooses; a *blob* is addressed by the SHA-256 of its bytes. A record's *owners* are the
+//! A *cell* has a key that its writer chooses; a *blob* is addressed by the BLAKE3 hash of its bytes. A record's *owners* are the
 //! members nearest to it by XOR distance. A reply can list the members that were contacted, each with its timing and its response
 //! ([`DhtTraceEntry`]).
 

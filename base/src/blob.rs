@@ -1,19 +1,116 @@
-//! Content hashes, which identify blobs.
+//! Blobs, and the content hashes that identify them.
 
 use crate::hex::{self, HexError};
+use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest as _, Sha256};
 use std::fmt;
+use std::ops::Deref;
 use std::str::FromStr;
+use std::sync::Arc;
 
-/// The SHA-256 of a blob's bytes, which is its name. As JSON, 64 lower-case hexadecimal digits.
+/// Immutable bytes with their hash. Cheap to clone.
+///
+/// Every way to create a `Blob` hashes the bytes, decoding included. So the type proves that its hash is right, and a process
+/// hashes each byte once: where it enters, from a client, a peer or the disk.
+#[derive(Clone)]
+pub struct Blob {
+    hash: BlobHash,
+    bytes: Arc<Vec<u8>>,
+}
+
+impl Blob {
+    /// Hashes the bytes, and keeps them without a copy. The largest blob takes 0.1 to 2 ms, depending on the processor.
+    pub fn new(bytes: Vec<u8>) -> Self {
+        Blob { hash: BlobHash::of(&bytes), bytes: Arc::new(bytes) }
+    }
+
+    /// The hash of the bytes.
+    pub fn hash(&self) -> BlobHash {
+        self.hash
+    }
+}
+
+impl From<Vec<u8>> for Blob {
+    fn from(bytes: Vec<u8>) -> Self {
+        Blob::new(bytes)
+    }
+}
+
+impl From<&[u8]> for Blob {
+    fn from(bytes: &[u8]) -> Self {
+        Blob::new(bytes.to_vec())
+    }
+}
+
+impl<const N: usize> From<[u8; N]> for Blob {
+    fn from(bytes: [u8; N]) -> Self {
+        Blob::new(bytes.to_vec())
+    }
+}
+
+impl Deref for Blob {
+    type Target = [u8];
+    fn deref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl AsRef<[u8]> for Blob {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Compares the hashes, not the bytes.
+impl PartialEq for Blob {
+    fn eq(&self, other: &Self) -> bool {
+        self.hash == other.hash
+    }
+}
+
+impl Eq for Blob {}
+
+impl fmt::Debug for Blob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Blob({} bytes)", self.len())
+    }
+}
+
+/// Encodes only the bytes.
+impl Serialize for Blob {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.serialize_bytes(&self.bytes)
+    }
+}
+
+impl<'de> Deserialize<'de> for Blob {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        d.deserialize_bytes(BlobVisitor)
+    }
+}
+
+struct BlobVisitor;
+
+impl Visitor<'_> for BlobVisitor {
+    type Value = Blob;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("bytes")
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Blob, E> {
+        Ok(bytes.into())
+    }
+}
+
+/// The BLAKE3 hash of a blob's bytes, which is its name. As JSON, 64 lower-case hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BlobHash([u8; 32]);
 
 impl BlobHash {
     /// The hash of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
-        BlobHash(Sha256::digest(bytes).into())
+        BlobHash(blake3::hash(bytes).into())
     }
 
     /// The hash with this value.
@@ -66,15 +163,25 @@ impl<'de> Deserialize<'de> for BlobHash {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec;
+
+    #[test]
+    fn a_decoded_blob_has_the_hash_of_the_received_bytes() {
+        let mut encoded = codec::encode(&Blob::from(*b"hello"));
+        assert_eq!(encoded, b"\x05hello");
+        encoded[5] = b'p';
+        let blob = codec::decode::<16, Blob>(&encoded).unwrap();
+        assert_eq!((&*blob, blob.hash()), (&b"hellp"[..], BlobHash::of(b"hellp")));
+    }
 
     #[test]
     fn a_blob_hash_prints_and_parses_as_64_hex_digits() {
         let hash = BlobHash::of(b"hello");
         let text = hash.to_string();
-        assert_eq!(text, "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824");
+        assert_eq!(text, "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f");
         assert_eq!(text.parse(), Ok(hash));
         assert_eq!(text.to_uppercase().parse(), Ok(hash), "as people may paste it");
-        assert_eq!(format!("{hash:#}"), "2cf24dba…");
+        assert_eq!(format!("{hash:#}"), "ea8f163d…");
         for bad in ["", &text[1..], &format!("+{}", &text[1..]), &"ä".repeat(32), &format!("{text}0")] {
             assert!(bad.parse::<BlobHash>().is_err(), "{bad}");
         }

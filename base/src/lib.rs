@@ -28,7 +28,7 @@ pub use auth::invite::{Invite, InviteError, InviteProof};
 pub use auth::removal::Removal;
 pub use auth::role::Role;
 pub use auth::root_code::{RootCode, RootCodeError};
-pub use blob::BlobHash;
+pub use blob::{Blob, BlobHash};
 pub use digest::Digest;
 pub use host::{HostAddress, HostName};
 pub use identity::{Generation, Incarnation, Keypair, NodeId, OverlayId, ReplicaId, Signature};

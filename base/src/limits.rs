@@ -214,7 +214,7 @@ pub const GOSSIP_QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bulk frames queued for a slow peer. A further one is refused: the exchange is abandoned, or another owner is asked.
 /// Equals the number of open client operations, because a burst of small puts doesn't mean that the peer is slow.
 pub const BULK_QUEUE_FRAMES_MAX: usize = 4_096;
-/// Bytes of bulk frames queued for a slow peer: 32 of the largest records, which a slow link transfers in seconds.
+/// Bytes of bulk frames queued for a slow peer: 16 of the largest blobs, which a slow link transfers in seconds.
 pub const BULK_QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Received frames waiting for the driver, per peer and lane; at the limit, reading from that lane pauses. The driver handles
 /// this many frames in one turn.
@@ -311,8 +311,11 @@ pub const GENERATION_RAISES_MAX: usize = 3;
 /// arrival time counts its ttl from the start of the process.
 pub const LEASE_ARRIVALS_MAX: usize = 32_768;
 
-/// Size of one DHT record. Larger data is split.
+/// Size of the values that clients may put into one DHT cell.
 pub const RECORD_BYTES_MAX: usize = 256 * 1024;
+/// Size of a blob, and so of a file's chunks: the largest power of two that fits a bulk frame. Each blob costs its owners a file,
+/// an fsync and an index entry in memory.
+pub const BLOB_BYTES_MAX: usize = BULK_FRAME_BYTES_MAX / 2;
 /// Owners of one DHT record: the members that store a copy.
 pub const OWNERS_MAX: usize = 20;
 /// Lifetime of a record that a non-member stored, unless it is put again: one day as in the Kademlia paper, plus one day in
@@ -365,7 +368,7 @@ pub const OFFER_RECORDS_MAX: usize = 1_024;
 /// Blobs that the Kademlia interface requests from the overlay at the same time.
 pub const KAD_FETCHES_MAX: usize = 16;
 /// Fetched blobs that the Kademlia interface caches in memory for further requests: 8 MiB.
-pub const KAD_FETCHED_BLOBS_MAX: usize = 32;
+pub const KAD_FETCHED_BLOBS_MAX: usize = 16;
 /// Records in flight to one owner that lacks them (a handoff), so that they don't fill its bulk lane.
 pub const HANDOFF_RECORDS_MAX: usize = 4;
 
@@ -432,10 +435,10 @@ pub const LAN_UNKNOWN_DIALS_PER_MINUTE_MAX: usize = 16;
 // Kademlia, among members and at the gateway.
 /// Concurrent Kademlia lookups of one node. Each has at most one request per connection, which takes a substream.
 pub const KAD_LOOKUPS_MAX: usize = 4;
-/// Size of one Kademlia message: a record of maximum size plus twenty peers with all their addresses.
-pub const KAD_MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + 64 * 1024;
-/// Connections at the gateway. With `GATEWAY_STREAMS_MAX` streams of 576 KiB (a window and a message) each, clients
-/// can occupy at most 288 MiB of a daemon's memory.
+/// Size of one Kademlia message: a blob of maximum size plus twenty peers with all their addresses.
+pub const KAD_MESSAGE_BYTES_MAX: usize = BLOB_BYTES_MAX + 64 * 1024;
+/// Connections at the gateway. With `GATEWAY_STREAMS_MAX` streams of 832 KiB (a window and a message) each, clients
+/// can occupy at most 416 MiB of a daemon's memory.
 pub const GATEWAY_CONNECTIONS_MAX: usize = 32;
 /// Connections at the gateway that are still in their handshake: a quarter of the total, so that slow ones don't
 /// occupy all slots.
@@ -459,7 +462,7 @@ pub const GATEWAY_RATE_LIMITED_PEERS_MAX: usize = 1_024;
 // Limits for disk reads and uploads of the Kademlia interface.
 
 /// Blobs per second that the Kademlia interface reads from disk while its swarm waits: at 1 ms for a read and a hash of
-/// 256 KiB, a sixteenth of its time. Further blobs are read in the background and found by a repeated request.
+/// 512 KiB, a sixteenth of its time. Further blobs are read in the background and found by a repeated request.
 pub const KAD_READS_PER_SECOND_MAX: u32 = 64;
 /// Gets of all clients per minute that the gateway looks up: a hundred per second.
 pub const GATEWAY_GETS_PER_MINUTE_MAX: u32 = 6_000;

@@ -9,10 +9,9 @@ use crate::members::Members;
 use crate::message::{Message, PutResult, RpcId};
 use crate::owner::{Ages, Completion, Owner, Store};
 use crate::record::RecordKey;
-use chinwag_base::{Core, Moment, NodeId, ReplicaId};
+use chinwag_base::{Blob, Core, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The DHT of one node. See the crate documentation.
@@ -296,7 +295,7 @@ impl Dht {
         }
     }
 
-    fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Arc<[u8]>>, String>) {
+    fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Blob>, String>) {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
         let (result, damage) = self.owner.on_loaded(&mut self.cx, id, blob);
         if let Some(damage) = damage {

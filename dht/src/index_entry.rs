@@ -3,10 +3,9 @@
 use crate::cell::{Cell, CellError};
 use crate::record::{Content, Record, RecordKey, ValidRecord};
 use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_TTL_MS_MAX};
-use chinwag_base::{Digest, NodeId, Uptime, WallTime, codec};
+use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime, codec};
 use chinwag_crdt::Signer;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 
 /// The content of an index entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +60,7 @@ impl Retention {
 
 impl IndexEntry {
     /// Splits a record into its index entry and a blob's bytes.
-    pub fn of(record: ValidRecord) -> (Self, Option<Arc<[u8]>>) {
+    pub fn of(record: ValidRecord) -> (Self, Option<Blob>) {
         let Record { key, content, publisher, expires, ttl_ms } = record.into_record();
         let (body, blob) = match content {
             Content::Cell(cell) => (IndexedContent::Cell(cell), None),
@@ -81,7 +80,7 @@ impl IndexEntry {
     }
 
     /// Rebuilds the record from this entry and `blob`; `None` if the entry is a blob and `blob` is `None`.
-    pub fn to_record(&self, blob: Option<Arc<[u8]>>) -> Option<Record> {
+    pub fn to_record(&self, blob: Option<Blob>) -> Option<Record> {
         let content = match &self.body {
             IndexedContent::Cell(cell) => Content::Cell(cell.clone()),
             IndexedContent::Blob { .. } => Content::Blob(blob?),

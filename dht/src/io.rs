@@ -6,9 +6,8 @@ use crate::event::Event;
 use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
 use crate::record::{Record, RecordError, RecordKey};
-use chinwag_base::{Key, Moment, NodeId, Role, WallTime};
+use chinwag_base::{Blob, Key, Moment, NodeId, Role, WallTime};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub use chinwag_base::RequestId;
@@ -148,12 +147,12 @@ pub enum Input {
         /// The reason.
         why: String,
     },
-    /// A blob's bytes as read from disk; `None` if missing. The core verifies them.
+    /// A blob's bytes as read from disk; `None` if missing. The core compares their hash with the blob's name.
     Loaded {
         /// The id of the disk read.
         load: LoadId,
         /// The blob's bytes, or the read error.
-        blob: Result<Option<Arc<[u8]>>, String>,
+        blob: Result<Option<Blob>, String>,
     },
 }
 
@@ -174,7 +173,7 @@ pub enum RecordOp {
     /// Store a blob under its hash.
     PutBlob {
         /// The blob's bytes.
-        bytes: Arc<[u8]>,
+        bytes: Blob,
         /// The blob's expiry; `None` for never.
         expires: Option<WallTime>,
         /// Number of owners that must store the record durably before the reply; `None` for a majority.

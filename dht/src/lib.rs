@@ -68,7 +68,7 @@ mod placement;
 mod record;
 
 pub use cell::{CausalContext, Cell, CellError, Edit};
-pub use chinwag_base::BlobHash;
+pub use chinwag_base::{Blob, BlobHash};
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;

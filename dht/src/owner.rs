@@ -22,7 +22,7 @@ use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
 use crate::record::{Record, RecordKey, ValidRecord};
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_base::{BlobHash, Moment, NodeId, Uptime, WallTime};
+use chinwag_base::{Blob, Moment, NodeId, Uptime, WallTime};
 use commit::Commits;
 use expiry::Expiry;
 use std::sync::Arc;
@@ -229,7 +229,7 @@ impl Owner {
         &mut self,
         cx: &mut Context,
         id: Id,
-        blob: Result<Option<Arc<[u8]>>, String>,
+        blob: Result<Option<Blob>, String>,
     ) -> (GetResult, Option<DamagedBlob>) {
         // The record may have expired meanwhile, or another read found it damaged.
         let Some(entry) = self.store.get(&id, cx.wall()).cloned() else { return (GetResult::Absent, None) };
@@ -263,11 +263,11 @@ impl Owner {
 }
 
 /// Returns the blob's record if `blob` matches the hash in the entry's key, and otherwise describes the damage.
-fn verify_blob(entry: &IndexEntry, blob: Option<Arc<[u8]>>) -> Result<Record, String> {
+fn verify_blob(entry: &IndexEntry, blob: Option<Blob>) -> Result<Record, String> {
     let bytes = blob.ok_or("its bytes are not on the disk")?;
     match entry.key {
-        RecordKey::Blob(expected) if BlobHash::of(&bytes) != expected => {
-            Err(format!("its bytes have the hash {}", BlobHash::of(&bytes)))
+        RecordKey::Blob(expected) if bytes.hash() != expected => {
+            Err(format!("its bytes have the hash {}", bytes.hash()))
         }
         _ => entry.to_record(Some(bytes)).ok_or_else(|| "it is no blob".to_owned()),
     }

@@ -18,14 +18,11 @@
 
 use crate::cell::Cell;
 use crate::distance::Id;
-use chinwag_base::limits::{
-    JOINED_CELL_BYTES_MAX, RECORD_BYTES_MAX, RECORD_TTL_MS_MAX, TOMBSTONE_TTL_MS_MAX,
-};
-use chinwag_base::{BlobHash, Key, NodeId, OverlayId, WallTime};
+use chinwag_base::limits::{BLOB_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_TTL_MS_MAX, TOMBSTONE_TTL_MS_MAX};
+use chinwag_base::{Blob, BlobHash, Key, NodeId, OverlayId, WallTime};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::sync::Arc;
 
 /// Prefix of a blob's hash in a key, visible to external Kademlia programs.
 const BLOB_PREFIX: &[u8] = b"/chinwag/blob/";
@@ -90,7 +87,7 @@ impl fmt::Display for RecordKey {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
     /// Immutable bytes, named by their hash.
-    Blob(#[serde(with = "chinwag_base::codec::bytes")] Arc<[u8]>),
+    Blob(Blob),
     /// A cell, or a change of one.
     Cell(Cell),
 }
@@ -98,7 +95,7 @@ pub enum Content {
 impl fmt::Debug for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Content::Blob(bytes) => write!(f, "Blob({} bytes)", bytes.len()),
+            Content::Blob(bytes) => bytes.fmt(f),
             Content::Cell(cell) => cell.fmt(f),
         }
     }
@@ -132,7 +129,7 @@ pub enum RecordError {
     #[error("the record's value is of another kind than its key")]
     WrongKind,
     /// The value exceeds the size limit.
-    #[error("a record has at most {RECORD_BYTES_MAX} bytes, this one has {len}")]
+    #[error("a record of {len} bytes is too large")]
     TooLarge {
         /// The value's length in bytes.
         len: usize,
@@ -150,9 +147,9 @@ pub enum RecordError {
 
 impl Record {
     /// A record for a blob, kept for two days. See [`Record::until`].
-    pub fn blob(bytes: impl Into<Arc<[u8]>>, publisher: NodeId, now: WallTime) -> Self {
-        let bytes = bytes.into();
-        let key = RecordKey::Blob(BlobHash::of(&bytes));
+    pub fn blob(bytes: impl Into<Blob>, publisher: NodeId, now: WallTime) -> Self {
+        let bytes: Blob = bytes.into();
+        let key = RecordKey::Blob(bytes.hash());
         let expires = Some(now.plus_ms(RECORD_TTL_MS_MAX));
         Record { key, content: Content::Blob(bytes), publisher, expires, ttl_ms: RECORD_TTL_MS_MAX }
     }
@@ -188,7 +185,7 @@ impl Record {
         }
     }
 
-    /// Checks the record's kind, size, expiry at `now` and hash. The cheapest checks run first.
+    /// Checks the record's kind, size, expiry at `now` and hash. It hashes nothing: a [`Blob`] knows its hash.
     ///
     /// # Errors
     /// The first [`RecordError`] that applies.
@@ -201,7 +198,7 @@ impl Record {
         }
         let len = self.content.len();
         let len_max =
-            if let Content::Cell(_) = self.content { JOINED_CELL_BYTES_MAX } else { RECORD_BYTES_MAX };
+            if let Content::Cell(_) = self.content { JOINED_CELL_BYTES_MAX } else { BLOB_BYTES_MAX };
         if len > len_max {
             return Err(RecordError::TooLarge { len });
         }
@@ -218,7 +215,7 @@ impl Record {
             self.ttl_ms = self.ttl_ms.min(TOMBSTONE_TTL_MS_MAX);
         }
         if let (RecordKey::Blob(named), Content::Blob(bytes)) = (&self.key, &self.content) {
-            let actual = BlobHash::of(bytes);
+            let actual = bytes.hash();
             if actual != *named {
                 return Err(RecordError::WrongHash { actual });
             }
@@ -311,8 +308,8 @@ mod tests {
         assert_eq!(misfiled.validate(NOW), Err(RecordError::WrongKind));
         assert_eq!(cell(Cell::new()).validate(NOW), Err(RecordError::Empty));
 
-        assert!(Record::blob(vec![0; RECORD_BYTES_MAX], node(1), NOW).validate(NOW).is_ok());
-        let len = RECORD_BYTES_MAX + 1;
+        assert!(Record::blob(vec![0; BLOB_BYTES_MAX], node(1), NOW).validate(NOW).is_ok());
+        let len = BLOB_BYTES_MAX + 1;
         let large = Record::blob(vec![0; len], node(1), NOW);
         assert_eq!(large.validate(NOW), Err(RecordError::TooLarge { len }));
 

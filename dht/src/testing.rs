@@ -3,10 +3,10 @@
 use crate::cell::{Cell, Edit};
 use crate::record::{Content, Record, RecordKey};
 use chinwag_base::limits::TOMBSTONE_TTL_MS;
-use chinwag_base::{BlobHash, Generation, Keypair, NodeId, OverlayId, ReplicaId, Value, WallTime};
+use chinwag_base::{Blob, BlobHash, Generation, Keypair, NodeId, OverlayId, ReplicaId, Value, WallTime};
 use chinwag_crdt::{Dot, Hlc, Signer};
 use proptest::prelude::*;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 pub(crate) const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
@@ -74,7 +74,7 @@ pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
 
 /// Records of a malicious member: any content under any key, with any expiry; some are valid.
 pub(crate) fn any_record() -> impl Strategy<Value = Record> {
-    let bytes = proptest::collection::vec(any::<u8>(), 0..64).prop_map(Arc::<[u8]>::from);
+    let bytes = proptest::collection::vec(any::<u8>(), 0..64).prop_map(Blob::new);
     let content = prop_oneof![bytes.prop_map(Content::Blob), any_cell().prop_map(Content::Cell)];
     let end = prop_oneof![
         3 => (0..TOMBSTONE_TTL_MS).prop_map(|ms| Some(NOW.plus_ms(ms))),

@@ -8,7 +8,7 @@ use chinwag_api::{
     BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse,
     DhtRow, DhtWrite, Kind, MemberState,
 };
-use chinwag_base::limits::RECORD_BYTES_MAX;
+use chinwag_base::limits::BLOB_BYTES_MAX;
 use redb::{Database, ReadableTable, TableDefinition};
 use std::path::Path;
 use std::time::Instant;
@@ -190,7 +190,7 @@ async fn standalone_daemon_stores_records() {
     env.run("dht put k v").await.exits(0).out.contains("on 1 of 1 owner").then_some(()).unwrap();
     let hash = alpha.client.dht_put_blob(b"hello".to_vec(), &Default::default()).await.unwrap().hash;
     assert_eq!(hash, BlobHash::of(b"hello"));
-    let too_large = vec![0; RECORD_BYTES_MAX + 1];
+    let too_large = vec![0; BLOB_BYTES_MAX + 1];
     let refused = alpha.client.dht_put_blob(too_large, &Default::default()).await.unwrap_err();
     assert_eq!(refused.kind, Kind::TooLarge);
     let expiring = DhtWrite { ttl_ms: Some(1), ..DhtWrite::new("short", DhtOp::Set { value: "v".into() }) };

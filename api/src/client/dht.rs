@@ -9,7 +9,7 @@ use crate::dht::{
 use crate::failure::{Failure, Kind};
 use crate::paths;
 use chinwag_base::BlobHash;
-use chinwag_base::limits::RECORD_BYTES_MAX;
+use chinwag_base::limits::BLOB_BYTES_MAX;
 use hyper::body::Bytes;
 
 /// The content type of a blob.
@@ -76,7 +76,7 @@ impl Client {
         let query = paths::query(&DhtTimeQuery { timeout_ms });
         let path = format!("{}/{hash}{query}", paths::DHT_BLOBS);
         let accept = format!("{BLOB}, {JSON}");
-        let bytes = self.get_body(&path, &accept, RECORD_BYTES_MAX, self.timeout_for(timeout_ms)).await?;
+        let bytes = self.get_body(&path, &accept, BLOB_BYTES_MAX, self.timeout_for(timeout_ms)).await?;
         let actual = BlobHash::of(&bytes);
         if actual != hash {
             return Err(Failure::new(Kind::Incompatible, format!("the bytes of blob {hash} are damaged"))

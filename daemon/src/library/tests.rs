@@ -226,7 +226,7 @@ async fn the_library_and_http_enforce_the_same_limits() {
     let body = DHT_SET_BODY.replace('}', r#","ttl_ms":0}"#);
     assert_same_error(&ada, refused, bad, paths::DHT_WRITE, &body).await;
 
-    let blob = "x".repeat(chinwag_base::limits::RECORD_BYTES_MAX + 1);
+    let blob = "x".repeat(chinwag_base::limits::BLOB_BYTES_MAX + 1);
     assert_eq!(http_error(&ada, "POST", paths::DHT_BLOBS, &blob).await.unwrap().kind, ErrorKind::TooLarge);
 
     let refused = ada.invite().ttl(Duration::from_millis(999)).await;

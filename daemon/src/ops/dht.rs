@@ -14,7 +14,7 @@ use chinwag_api::{
     DhtWritten, Failure, Kind,
 };
 use chinwag_base::hex::HexError;
-use chinwag_base::limits::{RECORD_BYTES_MAX, SCAN_RECORDS_MAX};
+use chinwag_base::limits::{BLOB_BYTES_MAX, SCAN_RECORDS_MAX};
 use chinwag_base::{Key, WallTime};
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp};
@@ -156,15 +156,16 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
 /// Stores a blob under its hash, and returns once a quorum of its owners has it.
 pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -> Result<DhtBlob, Failure> {
     let engine = state.member_engine().await?;
-    if bytes.len() > RECORD_BYTES_MAX {
+    if bytes.len() > BLOB_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a blob of {} bytes is too large", bytes.len()))
-            .because(format!("a blob has at most {RECORD_BYTES_MAX} bytes"))
+            .because(format!("a blob has at most {BLOB_BYTES_MAX} bytes"))
             .hint("chinwag dht add FILE    splits a large file into blobs"));
     }
     let expires = expiry_after(query.ttl_ms)?;
-    let hash = BlobHash::of(bytes);
+    let blob = chinwag_dht::Blob::from(bytes);
+    let hash = blob.hash();
     let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
-    let ask = RecordOp::PutBlob { bytes: bytes.into(), expires, quorum: owners.quorum(query.wait)? };
+    let ask = RecordOp::PutBlob { bytes: blob, expires, quorum: owners.quorum(query.wait)? };
     // A file has many blobs, so this fails at its first blob instead of after its last.
     if !owners.can_meet(query.wait) {
         return Err(Failure::new(Kind::Refused, "too few members are online to meet --wait")

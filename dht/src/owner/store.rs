@@ -19,7 +19,7 @@ use chinwag_base::limits::{
     BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
     TOMBSTONE_TTL_MS,
 };
-use chinwag_base::{Digest, NodeId, Uptime, WallTime};
+use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime};
 use deadlines::Deadlines;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -129,7 +129,7 @@ pub enum Change {
         /// The index entry.
         entry: Arc<IndexEntry>,
         /// The blob's bytes, unless they are already on disk.
-        blob: Option<Arc<[u8]>>,
+        blob: Option<Blob>,
     },
     /// Deletes the index entry and the blob's bytes.
     Delete,

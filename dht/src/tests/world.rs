@@ -5,13 +5,12 @@ use crate::{Ages, IndexedContent, LoadId, Message, Record, RecordKey, Reply, Req
 use crate::{
     BatchId, Change, Config, Dht, Edit, Event, Id, IndexEntry, Input, Member, Outcome, Output, RecordOp,
 };
-use chinwag_base::{Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
+use chinwag_base::{Blob, Generation, Key, Moment, NodeId, ReplicaId, Role, Value, WallTime};
 use chinwag_crdt::{KeyContent, Verifier};
 use chinwag_world::Hosts;
 pub(super) use chinwag_world::World as _;
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The one-way network latency.
@@ -27,7 +26,7 @@ pub(super) const fn ms(ms: u64) -> Duration {
 #[derive(Default, Clone)]
 pub(super) struct Disk {
     pub(super) index: BTreeMap<Id, IndexEntry>,
-    pub(super) blobs: BTreeMap<Id, Arc<[u8]>>,
+    pub(super) blobs: BTreeMap<Id, Blob>,
     pub(super) full: bool,
     ages: Ages,
 }

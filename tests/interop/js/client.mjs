@@ -13,9 +13,9 @@ import { kadDHT, passthroughMapper } from '@libp2p/kad-dht'
 import { ping } from '@libp2p/ping'
 import { tcp } from '@libp2p/tcp'
 import { multiaddr } from '@multiformats/multiaddr'
+import { blake3 } from '@noble/hashes/blake3.js'
 import { createLibp2p } from 'libp2p'
 import assert from 'node:assert/strict'
-import { createHash } from 'node:crypto'
 
 const PROTOCOL = '/chinwag/kad/1.0.0'
 // The timeout of each step.
@@ -24,7 +24,7 @@ const TIMEOUT_MS = 20_000
 const [address, ...others] = process.argv.slice(2)
 const text = (bytes) => new TextDecoder().decode(bytes)
 const bytes = (text) => new TextEncoder().encode(text)
-const hash = (value) => createHash('sha256').update(value).digest('hex')
+const hash = (value) => Buffer.from(blake3(value)).toString('hex')
 const key = (value) => bytes(`/chinwag/blob/${hash(value)}`)
 const same = (found, value) => found != null && Buffer.compare(found, value) === 0
 const soon = () => ({ signal: AbortSignal.timeout(TIMEOUT_MS) })

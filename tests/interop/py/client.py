@@ -9,11 +9,11 @@ ADDRESS is the gateway's TCP multiaddr with its peer id. The members' blobs are 
 Prints one line per successful step, and exits with 1 at the first failure.
 """
 
-import hashlib
 import sys
 import time
 
 import trio
+from blake3 import blake3
 from libp2p import kad_dht, new_host
 from libp2p.custom_types import TProtocol
 from libp2p.host.ping import PingService
@@ -36,7 +36,7 @@ def set_protocol(protocol: TProtocol) -> None:
 
 
 def key(value: bytes) -> str:
-    return f"/chinwag/blob/{hashlib.sha256(value).hexdigest()}"
+    return f"/chinwag/blob/{blake3(value).hexdigest()}"
 
 
 class Blobs(Validator):

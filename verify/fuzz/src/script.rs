@@ -18,7 +18,6 @@ use chinwag_membership::Input as Membership;
 use chinwag_membership::{AnnouncedState, DialFailure, DisconnectCause, Hello, Message, Update};
 use chinwag_node::{Config, Identity, Input, Node, Output, Recovered, wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// When each script begins.
@@ -196,7 +195,7 @@ pub struct World {
     disk: Disk,
     /// Requests that the slow disk hasn't answered.
     waiting: Vec<Input>,
-    blobs: BTreeMap<chinwag_dht::Id, Arc<[u8]>>,
+    blobs: BTreeMap<chinwag_dht::Id, chinwag_dht::Blob>,
     links: BTreeSet<NodeId>,
     sent: VecDeque<(Lane, Vec<u8>)>,
     requests: u64,
@@ -373,7 +372,7 @@ impl World {
             1 => put(Edit::Add(value)),
             2 => put(Edit::Remove(value)),
             3 => put(Edit::Delete),
-            4 => RecordOp::PutBlob { bytes: Arc::from(value.as_bytes()), expires: None, quorum },
+            4 => RecordOp::PutBlob { bytes: value.as_bytes().into(), expires: None, quorum },
             5 => RecordOp::Get { key: RecordKey::Cell(key), quorum },
             6 => RecordOp::Find { key: RecordKey::Cell(key) },
             _ => RecordOp::Get { key: RecordKey::Blob(chinwag_dht::BlobHash::of(value.as_bytes())), quorum },

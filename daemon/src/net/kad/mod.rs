@@ -13,7 +13,7 @@
 //!   and a lookup queries only those: membership decides about dials.
 //! - **The gateway** (`--open`) is a second swarm with its own key. It serves identify, ping and Kademlia to any libp2p
 //!   program, within limits.
-//! - **Only blobs are served**, as raw bytes under `/chinwag/blob/<SHA-256 in hexadecimal>`, because the receiver can
+//! - **Only blobs are served**, as raw bytes under `/chinwag/blob/<BLAKE3 in hexadecimal>`, because the receiver can
 //!   verify them by their hash.
 //! - **Puts and provider records are refused.** Writes go through the API, which replicates them.
 

@@ -3,7 +3,7 @@
 use super::blob_store::BlobStore;
 use super::rate_limit::RateLimiter;
 use super::refusals::{Reason, Refusals};
-use chinwag_dht::{BlobHash, Content, RecordKey as DhtKey};
+use chinwag_dht::{Blob, BlobHash, Content, RecordKey as DhtKey};
 use chinwag_os::lock;
 use libp2p::PeerId;
 use libp2p::kad::store::{self, RecordStore};
@@ -44,7 +44,7 @@ impl ReadOnlyStore {
         self.requester = Some(peer);
     }
 
-    fn blob(&self, hash: BlobHash) -> Option<Arc<[u8]>> {
+    fn blob(&self, hash: BlobHash) -> Option<Blob> {
         match self.blobs.get(&DhtKey::Blob(hash))?.content {
             Content::Blob(bytes) => Some(bytes),
             _ => None,
@@ -53,7 +53,7 @@ impl ReadOnlyStore {
 
     /// Reads a blob for an external client, within its rate limit. A miss starts a fetch from the blob's owners, so that
     /// the client's next get succeeds.
-    fn blob_for_client(&self, external: &ExternalClients, hash: BlobHash) -> Option<Arc<[u8]>> {
+    fn blob_for_client(&self, external: &ExternalClients, hash: BlobHash) -> Option<Blob> {
         let (peer, now) = (self.requester?, Instant::now());
         let mut limiter = lock(&external.limiter);
         if !limiter.allow_get(peer, now) {

@@ -6,7 +6,7 @@ use super::gateway::KadGateway;
 use crate::events::EventSink;
 use chinwag_api::event::Level;
 use chinwag_base::Keypair;
-use chinwag_base::limits::{GATEWAY_CONNECTIONS_PER_IP_MAX, RECORD_BYTES_MAX};
+use chinwag_base::limits::{BLOB_BYTES_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX};
 use chinwag_dht::{BlobHash, Record as DhtRecord, RecordKey};
 use chinwag_os::clock;
 use futures::StreamExt;
@@ -168,7 +168,7 @@ fn blob_key(value: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_client_gets_blobs_of_every_size() {
-    let largest = vec![7; RECORD_BYTES_MAX];
+    let largest = vec![7; BLOB_BYTES_MAX];
     let blobs = [&b"hello"[..], b"", &largest];
     let (gateway, _) = open(MemoryBlobStore::with_blobs(&blobs)).await;
     let mut ada = Client::connected_to(&gateway).await;

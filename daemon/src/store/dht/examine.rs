@@ -45,7 +45,7 @@ impl RecordReader {
         for hash in hashes {
             let id = RecordKey::Blob(hash).id();
             let is_intact = match blobs {
-                true => self.blob(&id).map(|bytes| bytes.map(|bytes| BlobHash::of(&bytes) == hash)),
+                true => self.blob(&id).map(|bytes| bytes.map(|bytes| bytes.hash() == hash)),
                 false => self.has(BLOBS, &id).map(|exists| exists.then_some(true)),
             };
             let why = match is_intact {

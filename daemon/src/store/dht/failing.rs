@@ -5,6 +5,7 @@ use super::tests::{Harness, blob_of};
 use super::*;
 use crate::store::state::faulty::Faults;
 use chinwag_dht::{BatchId, Change};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 /// A store with these records, on a faulty file without a cache.

@@ -28,11 +28,10 @@ use crate::store::state::QuarantinedRow;
 use crate::store::state::database::{META, open_database, read_guarded, unusable_database_failure};
 use crate::store::state::rows::Checksummed as _;
 use chinwag_api::Failure;
-use chinwag_dht::{Id, IndexEntry};
+use chinwag_dht::{Blob, Id, IndexEntry};
 use redb::{Database, ReadableTable, TableDefinition};
 use shared::{Opener, SharedDatabase};
 use std::path::Path;
-use std::sync::Arc;
 
 const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
@@ -123,7 +122,7 @@ pub(crate) fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
 }
 
 /// A record's index entry, and the bytes if it is a blob.
-pub(crate) type StoredRecord = (IndexEntry, Option<Arc<[u8]>>);
+pub(crate) type StoredRecord = (IndexEntry, Option<Blob>);
 
 /// Reads records from any thread; cheap to clone. It blocks on the disk, so the driver's task must not call it.
 #[derive(Debug, Clone)]
@@ -149,7 +148,7 @@ impl RecordReader {
     ///
     /// # Errors
     /// If the read fails.
-    pub(crate) fn blob(&self, id: &Id) -> Result<Option<Arc<[u8]>>, String> {
+    pub(crate) fn blob(&self, id: &Id) -> Result<Option<Blob>, String> {
         self.db.read(|txn| blob(txn, id))
     }
 }
@@ -165,9 +164,9 @@ fn read_record(
     Ok(read_row(id.as_bytes(), row.value()).map(|entry| Some((entry, blob))))
 }
 
-fn blob(txn: &redb::ReadTransaction, id: &Id) -> Result<Option<Arc<[u8]>>, redb::Error> {
+fn blob(txn: &redb::ReadTransaction, id: &Id) -> Result<Option<Blob>, redb::Error> {
     let blobs = txn.open_table(BLOBS)?;
-    Ok(blobs.get(id.as_bytes().as_slice())?.map(|bytes| Arc::from(bytes.value())))
+    Ok(blobs.get(id.as_bytes().as_slice())?.map(|bytes| Blob::from(bytes.value())))
 }
 
 #[cfg(test)]

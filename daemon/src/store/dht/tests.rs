@@ -5,6 +5,7 @@ use crate::store::state::faulty::alter;
 use chinwag_base::{Generation, NodeId, ReplicaId, Value, WallTime};
 use chinwag_crdt::{Dot, Hlc};
 use chinwag_dht::{BatchId, Cell, Change, Edit, LoadId, Record, RecordKey};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 
@@ -47,7 +48,7 @@ impl Harness {
         self.stored.recv().await.unwrap()
     }
 
-    pub(super) async fn load(&mut self, id: Id) -> Result<Option<Arc<[u8]>>, String> {
+    pub(super) async fn load(&mut self, id: Id) -> Result<Option<Blob>, String> {
         self.storage.load(LoadId(7), id);
         match self.stored.recv().await {
             Some(RecordStorageEvent::Loaded(LoadId(7), blob)) => blob,

@@ -5,11 +5,10 @@ use super::{BLOBS, INDEX, META, RecordReader, RecordStore};
 use crate::store::state::database::is_disk_full;
 use crate::store::state::rows::Checksummed as _;
 use chinwag_base::limits::COMMIT_STUCK_MS;
-use chinwag_dht::{BatchId, Change, Id, LoadId};
+use chinwag_dht::{BatchId, Blob, Change, Id, LoadId};
 use chinwag_os::Progress;
 use redb::Database;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use tokio::sync::mpsc;
@@ -22,7 +21,7 @@ pub(crate) enum RecordStorageEvent {
     /// The batch is certainly not on disk. The text is the error.
     Failed(BatchId, String),
     /// The result of reading a blob.
-    Loaded(LoadId, Result<Option<Arc<[u8]>>, String>),
+    Loaded(LoadId, Result<Option<Blob>, String>),
     /// The content of the disk is unknown. The process must exit.
     Fatal(String),
 }

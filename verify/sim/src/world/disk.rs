@@ -7,7 +7,7 @@
 use crate::observation::{Damage, Host};
 use chinwag_base::{Generation, Key, ReplicaId};
 use chinwag_crdt::{Checkpoint, Clock, Dot, Replica, Row};
-use chinwag_dht::{Change, Id, IndexEntry, IndexedContent};
+use chinwag_dht::{Blob, Change, Id, IndexEntry, IndexedContent};
 use chinwag_gossip::MemoryStore;
 use chinwag_membership::StoredMembers;
 use rand::RngExt;
@@ -37,7 +37,7 @@ pub(crate) struct Disk {
     /// The index of DHT records.
     pub(crate) records: BTreeMap<Id, IndexEntry>,
     /// The bytes of blobs.
-    pub(crate) blobs: BTreeMap<Id, Arc<[u8]>>,
+    pub(crate) blobs: BTreeMap<Id, Blob>,
     /// The ages of expiring values (leases) and of DHT records.
     pub(crate) ages: chinwag_node::Ages,
     /// Whether the disk is full.
