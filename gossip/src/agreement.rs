@@ -108,16 +108,22 @@ impl Agreement {
         }
     }
 
-    /// Compares each of `peers` with the local state, and updates the set of peers that are in sync.
-    pub(crate) fn compare_peers(&mut self, state: &mut State, peers: impl IntoIterator<Item = NodeId>) {
+    /// Compares each of `peers` with the local state, and updates the set of peers that are in sync. Returns whether it has gained one.
+    pub(crate) fn compare_peers(
+        &mut self,
+        state: &mut State,
+        peers: impl IntoIterator<Item = NodeId>,
+    ) -> bool {
+        let mut has_grown = false;
         for peer in peers {
             state.record_clock_if_in_sync(peer);
             if state.agrees(peer) {
-                self.in_sync.insert(peer);
+                has_grown |= self.in_sync.insert(peer);
             } else {
                 self.in_sync.remove(&peer);
             }
         }
+        has_grown
     }
 
     /// Records that some member has lacked a write for `age`. The age comes from two wall clocks that may differ, so it is
@@ -135,7 +141,7 @@ impl Agreement {
         let (now, members) = (cx.now(), state.members());
         let (before, agreeing) = (self.status, self.in_sync.len() + 1);
         let since = if let Status::Differing { since } = before { since } else { now };
-        // An online member without a connection counts as different, because its state is unknown.
+        // An online member whose state is unknown counts as different.
         self.status = match members.count() {
             _ if !members.are_known() || agreeing <= members.alive_others() => Status::Differing { since },
             1 => Status::Alone,

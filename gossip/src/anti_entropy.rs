@@ -11,7 +11,7 @@ use crate::pull::{ChunkOutcome, FetchedBundles, Pull, on_want};
 use crate::state::State;
 use crate::summaries::Summaries;
 use crate::transfer::{CellServer, Transfer, TransferProgress, TransferRows};
-use crate::{AbandonReason, Event, Message, Report, Spans, Summary};
+use crate::{AbandonReason, Event, Message, Output, Report, Spans, Summary};
 use chinwag_base::{Digest, Moment, NodeId};
 use chinwag_crdt::{Change, Clock, Dot, Refusal, Replica};
 use std::collections::BTreeSet;
@@ -208,8 +208,13 @@ impl AntiEntropy {
         self.exchanges.has_exchanged_since(peer, since)
     }
 
-    /// Schedules an exchange with each peer that hasn't completed an exchange that began after `since`.
-    pub(crate) fn compare_all(&mut self, cx: &Context, state: &State, since: Moment) {
+    /// Schedules an exchange with each peer that hasn't completed an exchange that began after `since`, and asks for
+    /// connections to the other online members, unless they are too many.
+    pub(crate) fn compare_all(&mut self, cx: &mut Context, state: &State, since: Moment) {
+        if state.members().has_partial_mesh() && state.members().can_connect_to_all() {
+            let unconnected = state.members().online().filter(|id| !state.peers().contains_key(id));
+            unconnected.for_each(|peer| cx.output(Output::Connect { peer }));
+        }
         for peer in state.peers().keys() {
             if !self.exchanges.has_exchanged_since(*peer, since) {
                 self.exchanges.plan(*peer, cx.now());

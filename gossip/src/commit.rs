@@ -122,7 +122,7 @@ impl Commits {
     /// Answers the clients of a durable batch, or lets them wait until other members have stored their writes. Then decides
     /// whether to delay the next batch for the answered clients' next writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
-        let (mut answered, mut has_wait_without_dots) = (0, false);
+        let (mut answered, mut has_wait_without_dots, open_before) = (0, false, self.waits.len());
         for (write, staged) in batch.writes {
             if batch.cancelled.contains(&write.request) {
                 continue;
@@ -130,6 +130,9 @@ impl Commits {
             has_wait_without_dots |= staged.0.is_empty() && write.wait != Wait::Local;
             answered +=
                 usize::from(self.waits.open(cx, state.members(), &write, staged, state.replica().clock()));
+        }
+        if self.waits.len() > open_before {
+            self.waits.request_connections(cx, state);
         }
         if has_wait_without_dots {
             // No acknowledgement follows such a write, so the clocks that are already known count.
@@ -154,6 +157,11 @@ impl Commits {
     /// Answers the clients whose wait is satisfied, or has become impossible, after a membership change.
     pub(crate) fn members_changed(&mut self, cx: &mut Context, state: &State) {
         self.waits.members_changed(cx, state.members());
+    }
+
+    /// Asks again for the connections that open waits need.
+    pub(crate) fn request_connections(&self, cx: &mut Context, state: &State) {
+        self.waits.request_connections(cx, state);
     }
 
     /// Answers the clients whose wait has timed out.

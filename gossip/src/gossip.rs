@@ -9,6 +9,7 @@ use crate::catch_up::CatchUp;
 use crate::checkpoints::Checkpoints;
 use crate::commit::Commits;
 use crate::context::Context;
+use crate::indirect_agreement::IndirectAgreement;
 use crate::peer::Peer;
 use crate::pull::FetchedBundles;
 use crate::queue::{Batch, Write};
@@ -38,6 +39,7 @@ pub struct Gossip {
     broadcast: Broadcast,
     anti_entropy: AntiEntropy,
     agreement: Agreement,
+    indirect_agreement: IndirectAgreement,
     differences: StuckSyncDetector,
     catch_up: CatchUp,
     traces: Traces,
@@ -72,6 +74,7 @@ impl Gossip {
             broadcast: Broadcast::default(),
             anti_entropy: AntiEntropy::new(&mut cx, &replica),
             agreement: Agreement::new(acknowledged.is_empty(), now),
+            indirect_agreement: IndirectAgreement::default(),
             differences: StuckSyncDetector::new(now),
             catch_up: CatchUp::default(),
             traces: Traces::default(),
@@ -127,6 +130,7 @@ impl Core for Gossip {
             Input::PeerUp { peer, role } => {
                 if peer != cx.me().node {
                     state.connect(peer, Peer::new(role));
+                    self.indirect_agreement.on_peer_disconnected(peer);
                     self.catch_up.on_peer_connected(cx, state, peer);
                     self.broadcast.on_peer_connected(cx, state, peer);
                     self.anti_entropy.on_peer_connected(cx, state, peer);
@@ -145,6 +149,7 @@ impl Core for Gossip {
                 self.catch_up.on_peer_disconnected(peer);
                 if state.disconnect(peer) {
                     self.broadcast.on_peer_disconnected(peer);
+                    self.indirect_agreement.on_peer_disconnected(peer);
                     self.anti_entropy.on_peer_disconnected(cx, state, peer);
                 }
             }
@@ -158,6 +163,10 @@ impl Core for Gossip {
             Input::MembersKnown(are_known) => {
                 state.members_mut().set_known(are_known);
                 self.commits.members_changed(cx, state);
+            }
+            Input::PartialMesh(is_partial) => {
+                state.members_mut().set_partial_mesh(is_partial);
+                self.indirect_agreement.plan(cx, state);
             }
             Input::Wall(_) => {}
             Input::Write { request, ops, wait, wait_until: until } => {
@@ -194,6 +203,7 @@ impl Core for Gossip {
             Some(self.anti_entropy.next_deadline(&self.cx)),
             self.commits.next_deadline(),
             self.broadcast.next_deadline(),
+            self.indirect_agreement.next_deadline(),
             self.traces.next_deadline(),
             self.state.next_backoff_end(),
             expiry::next_deadline(&self.cx, &self.state),
@@ -222,8 +232,10 @@ impl Gossip {
         let ours = (state.replica().clock_digest(), state.replica().digest());
         let has_changed = std::mem::replace(&mut self.compared, ours) != ours;
         if has_changed {
-            let peers: Vec<NodeId> = state.peers().keys().copied().collect();
-            self.agreement.compare_peers(state, peers);
+            let mut members = state.take_indirectly_agreeing();
+            members.extend(state.peers().keys());
+            self.agreement.compare_peers(state, members);
+            self.indirect_agreement.plan(cx, state);
             self.anti_entropy.state_changed(cx, state);
         }
         self.catch_up.finish_if_over(cx, state);
@@ -242,7 +254,9 @@ impl Gossip {
             self.catch_up.on_known_clock_advanced(&self.state, *peer);
             self.commits.on_known_clock_advanced(&mut self.cx, &self.state, *peer);
         }
-        self.agreement.compare_peers(&mut self.state, updated);
+        if self.agreement.compare_peers(&mut self.state, updated) {
+            self.indirect_agreement.plan(&self.cx, &self.state);
+        }
     }
 
     /// Starts commits as long as the disk is free. A batch with nothing to write is finished at once.
@@ -350,14 +364,23 @@ impl Gossip {
     }
 
     /// Like [`Gossip::convergence`], but an online member agrees only after an exchange that began after `since`, because
-    /// its last summary may predate a write or a partition. [`Input::CompareAll`] starts these exchanges.
+    /// its last summary may predate a write or a partition. [`Input::CompareAll`] starts these exchanges. In an overlay that
+    /// is too large for connections to all members, the reports of peers count for the unconnected ones.
     pub fn convergence_since(&self, since: Moment) -> Convergence {
         let (members, known) = (self.state.members(), self.convergence());
-        let agrees = |id: NodeId| self.state.agrees(id) && self.anti_entropy.has_exchanged_since(id, since);
+        let is_exempt = |id: NodeId| !members.can_connect_to_all() && !self.state.peers().contains_key(&id);
+        let agrees = |id: NodeId| {
+            self.state.agrees(id) && (is_exempt(id) || self.anti_entropy.has_exchanged_since(id, since))
+        };
         match members.online().filter(|id| !agrees(*id)).collect::<Vec<_>>() {
             differing if differing.is_empty() => known,
             differing => Convergence::Differing { differing, missing: members.offline().collect() },
         }
+    }
+
+    /// Whether `member` is online and known to have this node's state. In a partial mesh it needn't be connected.
+    pub fn agrees_with(&self, member: NodeId) -> bool {
+        self.state.agrees(member)
     }
 
     /// Whether all members, online or not, are known to have this node's state.
@@ -397,6 +420,7 @@ impl Gossip {
     fn on_tick(&mut self) {
         let Gossip { cx, state, commits, .. } = self;
         commits.expire_waits(cx, state);
+        self.indirect_agreement.on_tick(cx, state);
         for peer in self.broadcast.take_overdue_announcers(cx.now()) {
             self.anti_entropy.request_announced_entries(cx, state, peer, commits.pending_dots());
         }
@@ -404,6 +428,8 @@ impl Gossip {
             return;
         }
         // The rest of this function runs once per anti-entropy round.
+        commits.request_connections(cx, state);
+        self.indirect_agreement.on_round(cx, state, self.agreement.online_peers_agree());
         state.cut_log(cx.config().log_bytes_max);
         self.differences.check_progress(
             cx,
@@ -427,6 +453,7 @@ impl Gossip {
         members.into_iter().for_each(|member| self.state.set_member(member));
         gone.into_iter().for_each(|node| self.state.remove_member(node));
         self.anti_entropy.members_changed();
+        self.indirect_agreement.plan(&self.cx, &self.state);
         self.commits.members_changed(&mut self.cx, &self.state);
     }
 
@@ -448,6 +475,9 @@ impl Gossip {
         match message {
             Message::Push { bundles } => self.on_bundles(from, bundles, Path::Pushed { by: from }),
             Message::Relay { bundles } => self.on_bundles(from, bundles, Path::Relayed { by: from }),
+            Message::Agreeing { bitmap, ask } => {
+                self.indirect_agreement.on_bitmap(cx, state, from, bitmap, ask)
+            }
             Message::Prune => self.broadcast.on_prune(from),
             Message::Graft => self.broadcast.on_graft(cx, state, from),
             Message::Ack { clock } => match state.record_acknowledgement(from, &clock) {

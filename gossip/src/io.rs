@@ -96,6 +96,8 @@ pub enum Input {
         /// Earlier exchanges don't count.
         since: Moment,
     },
+    /// Whether this node is connected to only some of the online members by design; assumed not until this input says so.
+    PartialMesh(bool),
     /// The client disconnected: no reply is needed. A write that hasn't been staged is dropped.
     Cancel {
         /// The request.
@@ -197,6 +199,11 @@ pub enum Output {
         checkpoint: Box<Checkpoint>,
         /// Log rows up to this position are no longer needed, once the checkpoint includes them.
         cut: u64,
+    },
+    /// In a partial mesh, a client needs this member's own answer. Repeated while the connection is missing.
+    Connect {
+        /// The member.
+        peer: NodeId,
     },
     /// The answer to a client's request. Each request that wasn't cancelled gets exactly one answer.
     Reply {

@@ -27,6 +27,8 @@
 //!   knows which peers hold the same state: all members ([`Event::Converged`]), or all that are online ([`Event::Partial`]). A
 //!   peer whose clock differs for longer than entries need to arrive gets an additional exchange. A difference that makes no
 //!   progress is reported ([`Event::Stuck`]).
+//! - **Partial meshes.** Peers gossip which other members have their state (`indirect_agreement`). A client's wait needs each
+//!   member's own acknowledgement, so it asks for the connections that it lacks ([`Output::Connect`]).
 //! - **Anti-entropy.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange of up to
 //!   four steps (rungs), as few as needed. *Rung 1* compares the digests, which costs 30 bytes and ends most exchanges. *Rung 2*:
 //!   each side sends the changes of its clock since its last report, and fetches exactly the missing entries from the other's
@@ -80,6 +82,7 @@ mod event;
 mod exchange;
 mod expiry;
 mod gossip;
+mod indirect_agreement;
 mod io;
 mod members;
 mod message;
@@ -102,6 +105,7 @@ pub use config::{Config, Recovered};
 pub use diff::Diff;
 pub use event::{AbandonReason, Event, Path, Refusal};
 pub use gossip::Gossip;
+pub use indirect_agreement::AgreementBitmap;
 pub use io::{BatchId, Input, Member, Output, Reply, RequestId, Wait, WriteError, Written};
 pub use message::{Message, Report, Summary};
 pub use peer::PeerView;

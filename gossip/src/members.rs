@@ -1,6 +1,7 @@
 //! The overlay's members, with the liveness, generation and role of each.
 
 use crate::Member;
+use chinwag_base::limits::CONNECTIONS_ON_DEMAND_MAX;
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +16,8 @@ pub(crate) struct Members {
     all: BTreeMap<NodeId, Member>,
     /// Whether `all` is the overlay's member list, and not just the first records that a newcomer has received.
     are_known: bool,
+    /// See [`Input::PartialMesh`](crate::Input::PartialMesh).
+    has_partial_mesh: bool,
     /// Number of other live members.
     alive_others: usize,
     /// See [`Input::Writers`](crate::Input::Writers).
@@ -31,6 +34,7 @@ impl Members {
             me,
             all: BTreeMap::new(),
             are_known: true,
+            has_partial_mesh: false,
             alive_others: 0,
             writers: BTreeSet::new(),
             ended_guests: BTreeSet::new(),
@@ -92,6 +96,19 @@ impl Members {
 
     pub(crate) fn set_known(&mut self, are_known: bool) {
         self.are_known = are_known;
+    }
+
+    pub(crate) fn has_partial_mesh(&self) -> bool {
+        self.has_partial_mesh
+    }
+
+    pub(crate) fn set_partial_mesh(&mut self, has_partial_mesh: bool) {
+        self.has_partial_mesh = has_partial_mesh;
+    }
+
+    /// Whether the online members are few enough for connections to all of them at once.
+    pub(crate) fn can_connect_to_all(&self) -> bool {
+        self.alive_others <= CONNECTIONS_ON_DEMAND_MAX
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {

@@ -1,6 +1,6 @@
 //! Messages between replicas, and their lanes.
 
-use crate::{Arrival, Spans};
+use crate::{AgreementBitmap, Arrival, Spans};
 use chinwag_base::limits::{CHUNK_BYTES_MAX, CHUNK_ENTRIES_MAX, CLOCK_PART_BYTES_MAX};
 use chinwag_base::{Digest, Key, Lane, ReplicaId};
 use chinwag_crdt::clock::compact;
@@ -207,6 +207,13 @@ pub enum Message {
         /// Identifies the request.
         number: u32,
     },
+    /// Gossip lane, in a partial mesh: the members that are known to have the sender's state.
+    Agreeing {
+        /// The members.
+        bitmap: AgreementBitmap,
+        /// Whether the sender requests the receiver's bitmap, because its own is incomplete.
+        ask: bool,
+    },
 }
 
 /// One part of a report of the sender's clock. Clocks only grow within a connection, so each part is valid by itself.
@@ -279,6 +286,7 @@ impl Message {
             | Message::Prune
             | Message::Graft
             | Message::Ack { .. }
+            | Message::Agreeing { .. }
             | Message::Summary { .. } => Lane::Gossip,
             Message::Compare { .. }
             | Message::Same { .. }
@@ -319,6 +327,7 @@ impl Message {
             Message::Graft => "graft",
             Message::Ack { .. } => "ack",
             Message::Summary { .. } => "summary",
+            Message::Agreeing { .. } => "agreeing",
             Message::Compare { .. } => "compare",
             Message::Same { .. } => "same",
             Message::Report(_) => "report",

@@ -20,6 +20,8 @@ pub(crate) struct State {
     members: Members,
     peers: BTreeMap<NodeId, Peer>,
     acknowledged: AcknowledgedClocks,
+    /// In a partial mesh: online members that have had the local state, as this node has seen or a peer has reported.
+    indirectly_agreeing: BTreeSet<NodeId>,
     /// Peers that get no requests until the given time, because they failed to deliver.
     backoffs: BTreeMap<NodeId, Moment>,
     /// Nodes whose clock, summary, connection or membership has changed since the last [`State::take_updated`].
@@ -31,8 +33,18 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn new(replica: Replica, acknowledged: AcknowledgedClocks) -> Self {
         let (versions, members) = (Versions::new(replica.clock_digest()), Members::new(replica.me().node));
-        let (peers, backoffs, updated) = Default::default();
-        State { replica, versions, members, peers, acknowledged, backoffs, updated, claimed: 0 }
+        let (peers, indirectly_agreeing, backoffs, updated) = Default::default();
+        State {
+            replica,
+            versions,
+            members,
+            peers,
+            acknowledged,
+            indirectly_agreeing,
+            backoffs,
+            updated,
+            claimed: 0,
+        }
     }
 
     /// Takes the nodes whose known clock, summary, connection or membership has changed since the last call.
@@ -165,6 +177,11 @@ impl State {
 
     pub(crate) fn set_member(&mut self, member: Member) {
         self.updated.insert(member.node);
+        if !member.alive
+            || self.members.get(member.node).is_none_or(|old| old.generation != member.generation)
+        {
+            self.indirectly_agreeing.remove(&member.node);
+        }
         self.replica.set_present(member.node, member.alive.then_some(member.generation));
         self.members.insert(member);
     }
@@ -173,6 +190,7 @@ impl State {
         self.updated.insert(node);
         self.members.remove(node);
         self.acknowledged.remove(node);
+        self.indirectly_agreeing.remove(&node);
         self.replica.set_present(node, None);
     }
 
@@ -293,9 +311,24 @@ impl State {
         peer.summary().is_some_and(|theirs| theirs.clock == clock && theirs.state == state)
     }
 
-    /// Whether the peer `id` is alive and has exactly the local state.
+    /// Whether the member `id` is alive and has exactly the local state. Its own summary outweighs the reports of other peers.
     pub(crate) fn agrees(&self, id: NodeId) -> bool {
-        self.is_alive(id) && self.peers.get(&id).is_some_and(|peer| self.is_in_sync(peer))
+        match self.peers.get(&id).filter(|peer| peer.summary().is_some()) {
+            Some(peer) => self.is_alive(id) && self.is_in_sync(peer),
+            None => self.indirectly_agreeing.contains(&id),
+        }
+    }
+
+    /// Records that the online member `id` has had the local state.
+    pub(crate) fn record_indirect_agreement(&mut self, id: NodeId) {
+        if self.indirectly_agreeing.insert(id) {
+            self.updated.insert(id);
+        }
+    }
+
+    /// Takes the members that have had the local state, after that state has changed.
+    pub(crate) fn take_indirectly_agreeing(&mut self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.indirectly_agreeing)
     }
 
     /// Records the local clock as the clock of the peer `id`, if that peer has exactly the local state.
@@ -401,7 +434,9 @@ impl State {
 impl State {
     /// Whether a member has made or acknowledged a write.
     pub(crate) fn holds(&self, member: NodeId, dot: Dot) -> bool {
-        dot.replica.node == member || self.acknowledged.covers(member, self.peers.get(&member), dot)
+        dot.replica.node == member
+            || self.acknowledged.covers(member, self.peers.get(&member), dot)
+            || self.indirectly_agreeing.contains(&member) && self.replica.clock().covers(dot)
     }
 
     /// A member's acknowledged clock at the end of its last connection.
@@ -443,16 +478,16 @@ impl State {
     }
 
     /// The log position up to which every member is known to have all entries. An unconnected member counts as having none,
-    /// so the log is kept for its return.
+    /// so the log is kept for its return, unless it is online and reported to have the local state.
     fn log_position_covered_by_all(&mut self) -> u64 {
         if !self.members.are_known() {
             return 0;
         }
-        let State { replica, versions, members, peers, .. } = self;
-        let covered = members.others().map(|member| {
-            peers
-                .get_mut(&member.node)
-                .map_or(0, |peer| peer.advance_covered_log_position(replica, versions.now()))
+        let State { replica, versions, members, peers, indirectly_agreeing, .. } = self;
+        let covered = members.others().map(|member| match peers.get_mut(&member.node) {
+            Some(peer) => peer.advance_covered_log_position(replica, versions.now()),
+            None if indirectly_agreeing.contains(&member.node) => replica.position(),
+            None => 0,
         });
         covered.min().unwrap_or(replica.position())
     }
@@ -462,7 +497,8 @@ impl State {
         let now = self.versions.now();
         let covers =
             |peer: &Peer| peer.covered_log_position_from(0, &self.replica, now) == self.replica.position();
-        let lacks = |id: &NodeId| self.replica.log_len() > 0 && !self.peers.get(id).is_some_and(covers);
+        let has_all = |id: &NodeId| self.peers.get(id).map_or(self.indirectly_agreeing.contains(id), covers);
+        let lacks = |id: &NodeId| self.replica.log_len() > 0 && !has_all(id);
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }
 

@@ -6,12 +6,15 @@
 //!
 //! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this node has, because one
 //! of them made it unnecessary.
+//!
+//! Only a connected member can confirm. In a partial mesh, a wait that needs more members than are connected asks for connections.
 
 use crate::context::Context;
 use crate::members::Members;
 use crate::queue::{StagedWrite, Write};
-use crate::{RequestId, Wait, Written};
-use chinwag_base::limits::{WAIT_DEFAULT_MS, WAIT_UNREACHABLE_MS, WAITS_MAX};
+use crate::state::State;
+use crate::{Output, RequestId, Wait, Written};
+use chinwag_base::limits::{CONNECTIONS_ON_DEMAND_MAX, WAIT_DEFAULT_MS, WAIT_UNREACHABLE_MS, WAITS_MAX};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::{Clock, Dot, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,6 +126,20 @@ impl Waits {
         }
     }
 
+    /// In a partial mesh, asks for connections to the members without which a wait can't end.
+    pub(crate) fn request_connections(&self, cx: &mut Context, state: &State) {
+        if !state.members().has_partial_mesh() {
+            return;
+        }
+        let now = cx.now();
+        let needed: BTreeSet<NodeId> =
+            self.open.values().flat_map(|wait| wait.members_to_connect(state, now)).collect();
+        needed
+            .into_iter()
+            .take(CONNECTIONS_ON_DEMAND_MAX)
+            .for_each(|peer| cx.output(Output::Connect { peer }));
+    }
+
     /// Removes the wait of a disconnected client.
     pub(crate) fn cancel(&mut self, request: RequestId) -> bool {
         self.take(request).is_some()
@@ -194,6 +211,17 @@ impl OpenWait {
             required.remove(&member);
         }
         self.confirmed.insert(member)
+    }
+
+    /// As many unconnected members as the connected ones fall short of the wait, and as many more for each second that it has
+    /// lasted, because a dial may fail.
+    fn members_to_connect(&self, state: &State, now: Moment) -> impl Iterator<Item = NodeId> {
+        let candidates = self.required.as_ref().unwrap_or(&self.expected);
+        let connected = state.peers().keys().filter(|id| candidates.contains(id)).count();
+        let shortfall =
+            self.needed_holder_count(state.members()).saturating_sub(self.holder_count() + connected);
+        let count = shortfall.saturating_mul(1 + now.since(self.asked).as_secs() as usize);
+        candidates.iter().copied().filter(|id| !state.peers().contains_key(id)).take(count)
     }
 
     fn is_covered_by(&self, known: &Clock) -> bool {

@@ -604,6 +604,11 @@ impl Membership {
         self.cx.is_connected(peer)
     }
 
+    /// Whether this node connects to only some of the online members, and to others on [`Input::ConnectionNeeded`].
+    pub fn has_partial_mesh(&self) -> bool {
+        self.view.has_partial_mesh()
+    }
+
     /// Whether this node dials `peer` by itself, even if no other protocol needs the connection.
     pub fn should_dial(&self, peer: &NodeId) -> bool {
         self.view.should_dial(peer)

@@ -20,6 +20,8 @@ pub(crate) struct MemberFeed {
     dht_grace: Option<Moment>,
     /// Whether the member list was complete when it was last passed on.
     knows_all_members: bool,
+    /// Whether the mesh was partial when that was last passed on.
+    has_partial_mesh: bool,
 }
 
 impl MemberFeed {
@@ -29,6 +31,7 @@ impl MemberFeed {
             gossip_grace: has_stored_members.then(|| now + silence_timeout),
             dht_grace: has_stored_members.then(|| now + silence_timeout.min(DHT_GRACE)),
             knows_all_members: true,
+            has_partial_mesh: false,
         }
     }
 
@@ -60,6 +63,7 @@ impl MemberFeed {
         }
         gossip.handle(now, chinwag_gossip::Input::Members { members });
         gossip.handle(now, chinwag_gossip::Input::MembersKnown(self.knows_all_members));
+        gossip.handle(now, chinwag_gossip::Input::PartialMesh(self.has_partial_mesh));
         dht.handle(now, chinwag_dht::Input::MembersKnown(false));
         dht.handle(now, chinwag_dht::Input::Members { members: owners });
         dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
@@ -75,6 +79,10 @@ impl MemberFeed {
         dht: &mut Dht,
     ) {
         self.pass_changed_members(now, membership, gossip, dht);
+        if self.has_partial_mesh != membership.has_partial_mesh() {
+            self.has_partial_mesh = membership.has_partial_mesh();
+            gossip.handle(now, chinwag_gossip::Input::PartialMesh(self.has_partial_mesh));
+        }
         if self.knows_all_members != membership.knows_all_members() {
             self.pass_all(now, membership, gossip, dht);
         }

@@ -367,7 +367,7 @@ impl Node {
             self.feed.pass_changes(now, &mut self.membership, &mut self.gossip, &mut self.dht);
             while let Some(output) = self.gossip.poll_output() {
                 is_idle = false;
-                self.gossip_output(output);
+                self.gossip_output(now, output);
             }
             while let Some(output) = self.dht.poll_output() {
                 is_idle = false;
@@ -395,7 +395,7 @@ impl Node {
         });
     }
 
-    fn gossip_output(&mut self, output: chinwag_gossip::Output) {
+    fn gossip_output(&mut self, now: Moment, output: chinwag_gossip::Output) {
         use chinwag_gossip::Output as From;
         let output = match output {
             From::Send { .. } if self.has_sent_leave() => return,
@@ -406,6 +406,9 @@ impl Node {
             }
             From::Persist { batch, first, rows, replaced } => {
                 Output::Persist { batch, first, rows, replaced }
+            }
+            From::Connect { peer } => {
+                return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
             }
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Gossip(reply) },

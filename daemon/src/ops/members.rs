@@ -105,6 +105,7 @@ pub(super) fn describe(
     let is_self = m.id == node.membership().me();
     let observed = !is_self && m.observed && m.state.is_online();
     let peer = peers.get(&m.id);
+    let has_our_state = is_self || node.gossip().agrees_with(m.id);
     if !is_self {
         address::sort(&mut m.addresses, &node.membership().record().statement().addresses);
     }
@@ -134,8 +135,8 @@ pub(super) fn describe(
         generation: m.generation,
         rtt_ms: m.rtt.map(|rtt| rtt.as_secs_f64() * 1_000.0),
         heard_ms: m.heard.map(|heard| heard.as_millis() as u64),
-        behind: if is_self { Some(0) } else { peer.and_then(|peer| peer.behind) },
-        digest: if is_self {
+        behind: if has_our_state { Some(0) } else { peer.and_then(|peer| peer.behind) },
+        digest: if has_our_state {
             Some(node.gossip().replica().digest())
         } else {
             peer.and_then(|peer| peer.digest)

@@ -1,6 +1,6 @@
 //! The daemon's version, status and health.
 
-use super::members::{OFFLINE_PROBLEM, SILENT_PROBLEM, isolation_problem, peer_views};
+use super::members::{OFFLINE_PROBLEM, SILENT_PROBLEM, isolation_problem};
 use super::overlay;
 use crate::engine::health::ProblemKind;
 use crate::engine::{Engine, State};
@@ -114,7 +114,6 @@ impl NodeStats {
 
     pub(crate) fn of(node: &Node, reporter: &Reporter, now: Moment) -> Self {
         let me = node.membership().me();
-        let peers = peer_views(node);
         let mut members = Counts::default();
         let mut in_sync = SyncCount { members: 1, of: 0 };
         let mut phi_highest: Option<Phi> = None;
@@ -138,7 +137,7 @@ impl NodeStats {
                 );
                 unresponsive.push(Problem { kind: SILENT_PROBLEM.into(), message });
             }
-            in_sync.members += u64::from(peers.get(&member.id).is_some_and(|peer| peer.in_sync));
+            in_sync.members += u64::from(node.gossip().agrees_with(member.id));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
                 phi_highest = Some(Phi {
                     name: reporter.name(&member.id),

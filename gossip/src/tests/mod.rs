@@ -9,6 +9,7 @@ mod hostile;
 mod limits;
 mod offline;
 mod operating;
+mod partial_mesh;
 mod push;
 mod random;
 mod replaced;

@@ -101,6 +101,8 @@ pub(super) struct World {
     pub(super) events: Vec<(Moment, usize, Event)>,
     pub(super) replies: BTreeMap<RequestId, (Moment, Result<Written, WriteError>)>,
     pub(super) traces: BTreeMap<RequestId, Result<Trace, TraceError>>,
+    /// The connections that the cores have asked for, from and to a node. A test opens them, or doesn't.
+    pub(super) requested_connections: BTreeSet<(usize, usize)>,
     asked: BTreeMap<RequestId, (usize, u64)>,
     /// Nodes whose role is reader.
     readers: BTreeSet<usize>,
@@ -147,6 +149,7 @@ impl World {
             events: Vec::new(),
             replies: BTreeMap::new(),
             traces: BTreeMap::new(),
+            requested_connections: BTreeSet::new(),
             asked: BTreeMap::new(),
             readers: BTreeSet::new(),
             number: 0,
@@ -397,7 +400,7 @@ impl World {
                     assert!(dot.replica.node != id(from) || durable.covers(dot));
                 }
             }
-            Message::Prune | Message::Graft => {}
+            Message::Prune | Message::Graft | Message::Agreeing { .. } => {}
             Message::Ack { clock } => assert!(durable.contains_all(clock)),
             Message::Report(report) => {
                 assert!(durable.contains_all(&report.clock));
@@ -537,6 +540,10 @@ impl chinwag_world::World for World {
             Output::Reply { request, reply: crate::Reply::Traced(trace) } => {
                 let again = self.traces.insert(request, trace);
                 assert_eq!(again, None, "one answer for each request");
+            }
+            Output::Connect { peer } => {
+                let peer = self.hosts.host_of(&peer).expect("cores connect to members only");
+                self.requested_connections.insert((node, peer));
             }
             Output::Event(event) => self.events.push((now, node, event)),
         }

@@ -21,6 +21,8 @@ const CONNECTIONS_HIGH_WATERMARK: usize = CONNECTIONS_MAX / 2;
 /// The minimum age of a connection before it is closed above [`CONNECTIONS_HIGH_WATERMARK`]: enough to send our view of all
 /// members.
 const CONNECTION_AGE_MIN_ABOVE_WATERMARK: Duration = Duration::from_millis(400);
+/// Replaces [`IDLE_TIMEOUT`] above [`CONNECTIONS_HIGH_WATERMARK`], so that a wait for thousands of members can connect to each in turn.
+const IDLE_TIMEOUT_ABOVE_WATERMARK: Duration = Duration::from_millis(800);
 /// Maximum number of connections closed per housekeeping run.
 const CLOSES_PER_RUN_MAX: usize = 64;
 
@@ -43,7 +45,7 @@ impl Mesh {
     pub(crate) fn close_unused(&mut self, cx: &mut Context, view: &View, is_used: impl Fn(&NodeId) -> bool) {
         self.last_needed.retain(|_, needed| cx.now().since(*needed) < IDLE_TIMEOUT);
         if view.has_partial_mesh() {
-            let unused = self.unused_connections(cx, view, CONNECTION_AGE_MIN, is_used);
+            let unused = self.unused_connections(cx, view, CONNECTION_AGE_MIN, IDLE_TIMEOUT, is_used);
             let outbound = unused.into_iter().filter(|(_, connection)| connection.is_outbound);
             outbound.take(CLOSES_PER_RUN_MAX).for_each(|(peer, _)| cx.output(Output::Close { peer }));
         }
@@ -52,7 +54,13 @@ impl Mesh {
     /// Above [`CONNECTIONS_HIGH_WATERMARK`], closes the oldest unused connection.
     pub(crate) fn close_excess(&self, cx: &mut Context, view: &View, is_used: impl Fn(&NodeId) -> bool) {
         if view.has_partial_mesh() && cx.connections().len() > CONNECTIONS_HIGH_WATERMARK {
-            let unused = self.unused_connections(cx, view, CONNECTION_AGE_MIN_ABOVE_WATERMARK, is_used);
+            let unused = self.unused_connections(
+                cx,
+                view,
+                CONNECTION_AGE_MIN_ABOVE_WATERMARK,
+                IDLE_TIMEOUT_ABOVE_WATERMARK,
+                is_used,
+            );
             if let Some((peer, _)) = unused.into_iter().min_by_key(|(peer, c)| (c.opened, *peer)) {
                 cx.output(Output::Close { peer });
             }
@@ -65,10 +73,11 @@ impl Mesh {
         cx: &Context,
         view: &View,
         age: Duration,
+        idle_timeout: Duration,
         is_used: impl Fn(&NodeId) -> bool,
     ) -> Vec<(NodeId, Connection)> {
         let is_needed = |peer: &NodeId| {
-            let is_recent = |needed: &Moment| cx.now().since(*needed) < IDLE_TIMEOUT;
+            let is_recent = |needed: &Moment| cx.now().since(*needed) < idle_timeout;
             view.should_dial(peer) || is_used(peer) || self.last_needed.get(peer).is_some_and(is_recent)
         };
         cx.connections().iter().filter(|(peer, c)| c.opened + age <= cx.now() && !is_needed(peer)).collect()

@@ -344,7 +344,7 @@ impl chinwag_world::World for World {
                 self.tally.exchanges.0 += 1;
                 self.tally.exchanges.1 += u64::from(equal);
             }
-            Output::Event(_) | Output::Reply { .. } => {}
+            Output::Event(_) | Output::Reply { .. } | Output::Connect { .. } => {}
         }
     }
 

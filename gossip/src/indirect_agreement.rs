@@ -1,0 +1,167 @@
+//! Agreement with members that aren't connected, in a partial mesh.
+//!
+//! Summaries travel one hop. So peers that have the same state also gossip the set of members that are known to have that
+//! state, as a bitmap, and each merges the bitmaps by union. The set is complete on all members after as many steps as the
+//! mesh has hops. (Guo, Hayden, van Renesse, Vogels, Birman, *GSGC: An efficient gossip-style garbage collection scheme for
+//! scalable reliable multicast*, 1997, section 3, detects stability with such a bitmap.)
+//!
+//! A peer can set any bit. So a bitmap never satisfies a client's wait: it ends in a log line, a status, and a shorter log.
+
+use crate::Message;
+use crate::context::Context;
+use crate::state::State;
+use chinwag_base::limits::MEMBERS_MAX;
+use chinwag_base::{Digest, Moment, NodeId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The online members that are known to have one state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgreementBitmap {
+    /// A digest of the state, and of the ids and generations of the online members. Bitmaps with different subjects say
+    /// nothing about each other.
+    subject: Digest,
+    /// One bit for each online member, in id order.
+    bits: Vec<u8>,
+}
+
+impl AgreementBitmap {
+    fn empty(subject: Digest, members: usize) -> Self {
+        AgreementBitmap { subject, bits: vec![0; members.div_ceil(8)] }
+    }
+
+    fn insert(&mut self, index: usize) {
+        self.bits[index / 8] |= 1 << (index % 8);
+    }
+
+    fn contains(&self, index: usize) -> bool {
+        self.bits.get(index / 8).is_some_and(|byte| byte & (1 << (index % 8)) != 0)
+    }
+
+    fn merge(&mut self, other: &AgreementBitmap) {
+        if self.subject == other.subject {
+            self.bits.iter_mut().zip(&other.bits).for_each(|(ours, theirs)| *ours |= theirs);
+        }
+    }
+
+    fn contains_all(&self, other: &AgreementBitmap) -> bool {
+        self.subject == other.subject
+            && self.bits.len() == other.bits.len()
+            && self.bits.iter().zip(&other.bits).all(|(ours, theirs)| theirs & !ours == 0)
+    }
+}
+
+/// Exchanges [`AgreementBitmap`]s with the peers, and records the result in [`State`].
+#[derive(Debug, Default)]
+pub(crate) struct IndirectAgreement {
+    links: BTreeMap<NodeId, BitmapExchange>,
+    /// When to merge and send next. The delay lets the bitmaps of many peers share one step.
+    due: Option<Moment>,
+    /// Whether the next step asks the peers for their bitmaps, because a message may have been lost.
+    should_ask: bool,
+}
+
+/// The bitmaps that were last exchanged with one peer.
+#[derive(Debug, Default)]
+struct BitmapExchange {
+    received: Option<AgreementBitmap>,
+    sent: Option<AgreementBitmap>,
+    has_asked: bool,
+}
+
+impl IndirectAgreement {
+    pub(crate) fn next_deadline(&self) -> Option<Moment> {
+        self.due
+    }
+
+    /// Schedules a step, because the local state, a member or a peer's state has changed. A node in a full mesh takes part only
+    /// for peers that don't have one: the thresholds of two members may differ.
+    pub(crate) fn plan(&mut self, cx: &Context, state: &State) {
+        if state.members().has_partial_mesh() || !self.links.is_empty() {
+            self.due.get_or_insert(cx.now() + cx.config().summary_spacing);
+        }
+    }
+
+    /// Asks the peers again in each anti-entropy round, until all online members are known to agree.
+    pub(crate) fn on_round(&mut self, cx: &Context, state: &State, online_members_agree: bool) {
+        if state.members().has_partial_mesh() && !online_members_agree {
+            self.should_ask = true;
+            self.plan(cx, state);
+        }
+    }
+
+    /// Keeps a peer's bitmap, also one of another state: the local state may be about to become equal to it.
+    pub(crate) fn on_bitmap(
+        &mut self,
+        cx: &Context,
+        state: &State,
+        from: NodeId,
+        bitmap: AgreementBitmap,
+        ask: bool,
+    ) {
+        if bitmap.bits.len() <= MEMBERS_MAX.div_ceil(8) {
+            let link = self.links.entry(from).or_default();
+            link.received = Some(bitmap);
+            link.has_asked |= ask;
+            self.plan(cx, state);
+        }
+    }
+
+    pub(crate) fn on_peer_disconnected(&mut self, peer: NodeId) {
+        self.links.remove(&peer);
+    }
+
+    /// If a step is due: merges the peers' bitmaps into `state`, and sends the result to the peers that lack a part of it.
+    pub(crate) fn on_tick(&mut self, cx: &mut Context, state: &mut State) {
+        if self.due.take_if(|due| *due <= cx.now()).is_none() {
+            return;
+        }
+        let ask = std::mem::take(&mut self.should_ask);
+        let mut in_sync: Vec<NodeId> =
+            state.live_peers().filter(|(_, peer)| state.is_in_sync(peer)).map(|(id, _)| id).collect();
+        if in_sync.is_empty() {
+            return;
+        }
+        let bitmap = self.merge_into(state, cx.me().node);
+        let has_partial_mesh = state.members().has_partial_mesh();
+        in_sync.retain(|peer| {
+            let link = match self.links.get_mut(peer) {
+                Some(link) => link,
+                None if has_partial_mesh => self.links.entry(*peer).or_default(),
+                None => return false,
+            };
+            let has_all =
+                [&link.received, &link.sent].into_iter().flatten().any(|known| known.contains_all(&bitmap));
+            let is_due = std::mem::take(&mut link.has_asked) || ask || !has_all;
+            if is_due {
+                link.sent = Some(bitmap.clone());
+            }
+            is_due
+        });
+        if !in_sync.is_empty() {
+            cx.send_all(in_sync, Message::Agreeing { bitmap, ask });
+        }
+    }
+
+    /// Records the members that a peer reports to have the local state, and returns all that are known to have it.
+    fn merge_into(&self, state: &mut State, me: NodeId) -> AgreementBitmap {
+        let mut subject = state.summary().both().to_bytes().to_vec();
+        let mut online = Vec::new();
+        for member in state.members().iter().filter(|member| member.alive) {
+            subject.extend_from_slice(member.node.as_bytes());
+            subject.extend_from_slice(&member.generation.get().to_le_bytes());
+            online.push(member.node);
+        }
+        let mut bitmap = AgreementBitmap::empty(Digest::of("chinwag agreement", &subject), online.len());
+        self.links.values().filter_map(|link| link.received.as_ref()).for_each(|theirs| bitmap.merge(theirs));
+        for (index, member) in online.into_iter().enumerate() {
+            if member == me {
+                bitmap.insert(index);
+            } else if bitmap.contains(index) || state.agrees(member) {
+                bitmap.insert(index);
+                state.record_indirect_agreement(member);
+            }
+        }
+        bitmap
+    }
+}
