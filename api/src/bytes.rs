@@ -10,7 +10,7 @@ use std::fmt;
 /// The bytes of a value or of a set's element. In a JSON list they are a string, or `{"base64": "…"}` if not UTF-8; as a
 /// struct field with `#[serde(flatten, with = "bytes::field")]`, they are `value` or `value_base64`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
-#[serde(from = "Item", into = "Item")]
+#[serde(from = "TextOrBase64", into = "TextOrBase64")]
 pub struct Bytes(Vec<u8>);
 
 impl Bytes {
@@ -110,25 +110,25 @@ impl<'de> Deserialize<'de> for Base64 {
 /// The JSON form of a list item.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected a string or {\"base64\": \"…\"}")]
-enum Item {
+enum TextOrBase64 {
     Text(String),
     Binary { base64: Base64 },
 }
 
-impl From<Item> for Bytes {
-    fn from(item: Item) -> Self {
+impl From<TextOrBase64> for Bytes {
+    fn from(item: TextOrBase64) -> Self {
         match item {
-            Item::Text(text) => Bytes(text.into_bytes()),
-            Item::Binary { base64 } => Bytes(base64.0),
+            TextOrBase64::Text(text) => Bytes(text.into_bytes()),
+            TextOrBase64::Binary { base64 } => Bytes(base64.0),
         }
     }
 }
 
-impl From<Bytes> for Item {
+impl From<Bytes> for TextOrBase64 {
     fn from(bytes: Bytes) -> Self {
         match String::from_utf8(bytes.0) {
-            Ok(text) => Item::Text(text),
-            Err(error) => Item::Binary { base64: Base64(error.into_bytes()) },
+            Ok(text) => TextOrBase64::Text(text),
+            Err(error) => TextOrBase64::Binary { base64: Base64(error.into_bytes()) },
         }
     }
 }

@@ -70,25 +70,25 @@ impl EncodedEvent {
 }
 
 #[derive(Debug, Clone)]
-enum Item {
+enum BufferedEvent {
     Encoded(EncodedEvent),
     /// A change that had no subscriber. It is encoded only if a client resumes.
     Unencoded(Arc<Change>),
 }
 
-impl Item {
+impl BufferedEvent {
     fn into_encoded(self) -> EncodedEvent {
         match self {
-            Item::Encoded(item) => item,
-            Item::Unencoded(change) => EncodedEvent::from_change(&change),
+            BufferedEvent::Encoded(item) => item,
+            BufferedEvent::Unencoded(change) => EncodedEvent::from_change(&change),
         }
     }
 
     /// The item's approximate memory use in bytes.
     fn bytes(&self) -> usize {
         match self {
-            Item::Encoded(item) => size_of::<EncodedEvent>() + item.subject.len() + item.frame.len(),
-            Item::Unencoded(change) => {
+            BufferedEvent::Encoded(item) => size_of::<EncodedEvent>() + item.subject.len() + item.frame.len(),
+            BufferedEvent::Unencoded(change) => {
                 let names = change.field.iter().chain([&change.key]).map(String::len);
                 let values = change.was.iter().chain(change.what.value()).map(|value| value.as_bytes().len());
                 size_of::<Change>() + names.chain(values).map(|len| size_of::<String>() + len).sum::<usize>()
@@ -108,7 +108,7 @@ struct Ring {
 struct Buffer {
     /// The number of items ever pushed, which is the offset of the next one.
     count: u64,
-    items: VecDeque<Item>,
+    items: VecDeque<BufferedEvent>,
     bytes: usize,
     items_max: usize,
     bytes_max: usize,
@@ -139,7 +139,7 @@ impl Ring {
     }
 
     /// Appends an item, which `item_at` builds from the number of items ever pushed, including this one.
-    fn push(&self, item_at: impl FnOnce(u64) -> Item) {
+    fn push(&self, item_at: impl FnOnce(u64) -> BufferedEvent) {
         let mut buffer = lock(&self.buffer);
         buffer.count += 1;
         let item = item_at(buffer.count);
@@ -243,7 +243,7 @@ impl EventBus {
     pub(crate) fn publish(&self, level: Level, event: &EncodedEvent) {
         for ring in &self.events[..=level as usize] {
             if ring.has_subscribers() {
-                ring.push(|_| Item::Encoded(event.clone()));
+                ring.push(|_| BufferedEvent::Encoded(event.clone()));
             } else {
                 ring.clear();
             }
@@ -256,9 +256,9 @@ impl EventBus {
             self.changes.push(|count| {
                 change.position = Some(self.position(count));
                 if self.changes.has_subscribers() {
-                    Item::Encoded(EncodedEvent::from_change(&change))
+                    BufferedEvent::Encoded(EncodedEvent::from_change(&change))
                 } else {
-                    Item::Unencoded(Arc::new(change))
+                    BufferedEvent::Unencoded(Arc::new(change))
                 }
             });
         }
@@ -410,7 +410,7 @@ mod tests {
         }
         let (count, bytes) = {
             let buffer = lock(&bus.changes.buffer);
-            (buffer.items.len(), buffer.items.iter().map(Item::bytes).sum::<usize>())
+            (buffer.items.len(), buffer.items.iter().map(BufferedEvent::bytes).sum::<usize>())
         };
         assert!(bytes <= WATCH_KEPT_BYTES_MAX && count > 200, "{count} changes of {bytes} bytes");
         let first = |at: usize| {

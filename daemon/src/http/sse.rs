@@ -8,7 +8,7 @@ use super::budget::with_permit;
 use super::extract::{Daemon, Query};
 use super::response::ApiResult;
 use crate::events::bus::encode;
-use crate::ops::watch::{IDLE_INTERVAL, Item, Watcher};
+use crate::ops::watch::{IDLE_INTERVAL, Watcher, WatcherOutput};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -43,15 +43,15 @@ pub(super) async fn watch(
     })))
 }
 
-fn watch_frame(item: Item) -> Bytes {
+fn watch_frame(item: WatcherOutput) -> Bytes {
     match item {
-        Item::Ready(ready) => encode(READY, &ready, ready.position.as_ref()).into(),
-        Item::Change { event, is_resumable: true } => event.frame(),
-        Item::Change { event, is_resumable: false } => event.frame_without_position(),
-        Item::Reset(why) => reset_frame(why),
-        Item::Cell(cell, None) => encode(CELL, &cell, None).into(),
-        Item::Cell(cell, Some(permit)) => with_permit(encode(CELL, &cell, None).into(), permit),
-        Item::Idle => KEEP_ALIVE_FRAME,
+        WatcherOutput::Ready(ready) => encode(READY, &ready, ready.position.as_ref()).into(),
+        WatcherOutput::Change { event, is_resumable: true } => event.frame(),
+        WatcherOutput::Change { event, is_resumable: false } => event.frame_without_position(),
+        WatcherOutput::Reset(why) => reset_frame(why),
+        WatcherOutput::Cell(cell, None) => encode(CELL, &cell, None).into(),
+        WatcherOutput::Cell(cell, Some(permit)) => with_permit(encode(CELL, &cell, None).into(), permit),
+        WatcherOutput::Idle => KEEP_ALIVE_FRAME,
     }
 }
 

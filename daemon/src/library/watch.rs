@@ -3,7 +3,7 @@
 use super::{BoxFuture, Change, Error, ErrorKind, Reset, Result, WatchItem};
 use crate::engine::{State, stopping};
 use crate::events::bus::{EncodedEvent, Subscription};
-use crate::ops::watch::{Item, Watcher};
+use crate::ops::watch::{Watcher, WatcherOutput};
 use chinwag_api::{NodeEvent, WatchQuery};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -68,14 +68,14 @@ impl Watch {
     pub async fn next(&mut self) -> Result<WatchItem> {
         loop {
             return Ok(match self.watcher.next().await? {
-                Item::Ready(ready) => WatchItem::Ready(ready),
-                Item::Change { event, is_resumable } => {
+                WatcherOutput::Ready(ready) => WatchItem::Ready(ready),
+                WatcherOutput::Change { event, is_resumable } => {
                     let change: Change = decode(&event)?;
                     WatchItem::Change(Change { position: change.position.filter(|_| is_resumable), ..change })
                 }
-                Item::Reset(message) => WatchItem::Reset(Reset { message }),
-                Item::Cell(cell, _) => WatchItem::Cell(cell),
-                Item::Idle => continue,
+                WatcherOutput::Reset(message) => WatchItem::Reset(Reset { message }),
+                WatcherOutput::Cell(cell, _) => WatchItem::Cell(cell),
+                WatcherOutput::Idle => continue,
             });
         }
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit as Permit;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The interval at which a watch without changes checks that this node is still a member, and returns [`Item::Idle`].
+/// The interval at which a watch without changes checks that this node is still a member, and returns [`WatcherOutput::Idle`].
 pub(crate) const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before a cell for which no memory could be reserved is read again.
 const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
 
 /// An item of a watch.
-pub(crate) enum Item {
+pub(crate) enum WatcherOutput {
     /// All earlier changes or current values were returned.
     Ready(Ready),
     /// A client can't resume at a change that comes between the current values, because it lacks the remaining ones.
@@ -92,7 +92,7 @@ impl Watcher {
     ///
     /// # Errors
     /// `leaving` if the daemon has stopped, `not_member` if this node is no longer a member.
-    pub(crate) async fn next(&mut self) -> Result<Item, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<WatcherOutput, Failure> {
         loop {
             if let Some(item) = self.step().await? {
                 self.idle_at = Instant::now() + IDLE_INTERVAL;
@@ -102,30 +102,30 @@ impl Watcher {
     }
 
     /// Handles one change, cell or page. Returns `None` if that yields no item.
-    async fn step(&mut self) -> Result<Option<Item>, Failure> {
+    async fn step(&mut self) -> Result<Option<WatcherOutput>, Failure> {
         let (next, is_resumable) = match &mut self.phase {
             Phase::Changes { ready_at: Some(offset) } if self.changes.offset() >= *offset => {
                 let state = self.state()?;
                 self.phase = Phase::Changes { ready_at: None };
                 let position = Some(state.bus().position(self.changes.offset()));
-                return Ok(Some(Item::Ready(Ready { name: state.name().to_string(), position })));
+                return Ok(Some(WatcherOutput::Ready(Ready { name: state.name().to_string(), position })));
             }
             Phase::Changes { .. } => match timeout_at(self.idle_at, self.changes.next()).await {
                 Ok(next) => (next.ok_or_else(stopping)?, true),
                 Err(_) => {
                     self.state()?.member_engine().await?;
-                    return Ok(Some(Item::Idle));
+                    return Ok(Some(WatcherOutput::Idle));
                 }
             },
             Phase::Reset(why) => {
                 let why = std::mem::take(why);
                 self.changes = self.state()?.bus().changes();
                 self.phase = Phase::Cells { page: Page::default(), changes_to: self.changes.offset() };
-                return Ok(Some(Item::Reset(why)));
+                return Ok(Some(WatcherOutput::Reset(why)));
             }
             Phase::Cells { page, changes_to } => {
                 if let Some((cell, permit)) = page.cells.pop_front() {
-                    return Ok(Some(Item::Cell(cell, permit)));
+                    return Ok(Some(WatcherOutput::Cell(cell, permit)));
                 }
                 if self.changes.offset() < *changes_to
                     && let Some(next) = self.changes.try_next()
@@ -143,9 +143,8 @@ impl Watcher {
             }
         };
         Ok(match next {
-            Ok(event) => {
-                is_listed(&self.pattern, event.subject()).then_some(Item::Change { event, is_resumable })
-            }
+            Ok(event) => is_listed(&self.pattern, event.subject())
+                .then_some(WatcherOutput::Change { event, is_resumable }),
             Err(missed) => {
                 self.phase = Phase::Reset(missed.to_string());
                 None

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Whether opening a file creates it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Creation {
+pub(super) enum CreateMode {
     Never,
     IfMissing,
     /// An existing file is an error.
@@ -64,9 +64,9 @@ impl PrivateOptions {
     /// See [`OpenOptions::open`].
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let creation = match (self.create_new, self.create) {
-            (true, _) => Creation::New,
-            (false, true) => Creation::IfMissing,
-            (false, false) => Creation::Never,
+            (true, _) => CreateMode::New,
+            (false, true) => CreateMode::IfMissing,
+            (false, false) => CreateMode::Never,
         };
         imp::open_private(path.as_ref(), self.options.clone(), creation)
     }

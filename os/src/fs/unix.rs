@@ -1,4 +1,4 @@
-use super::options::Creation;
+use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use rustix::fs::{Mode, OFlags};
@@ -11,11 +11,11 @@ use std::path::Path;
 const PRIVATE_FILE: u32 = 0o600;
 const PRIVATE_DIR: u32 = 0o700;
 
-pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: Creation) -> io::Result<File> {
+pub(super) fn open_private(path: &Path, mut options: OpenOptions, creation: CreateMode) -> io::Result<File> {
     options
         .mode(PRIVATE_FILE)
-        .create(creation == Creation::IfMissing)
-        .create_new(creation == Creation::New)
+        .create(creation == CreateMode::IfMissing)
+        .create_new(creation == CreateMode::New)
         .open(path)
 }
 

@@ -2,7 +2,7 @@
 
 #![allow(unsafe_code, reason = "calls of the Windows API")]
 
-use super::options::Creation;
+use super::options::CreateMode;
 use crate::User;
 use crate::hints::quote;
 use crate::windows::{Security, check, has_code, own, wide, with_dacl};
@@ -53,12 +53,12 @@ fn wide_path(path: &Path) -> io::Result<Vec<u16>> {
 }
 
 /// `std` can't pass a security descriptor, so the file is created first and then opened.
-pub(super) fn open_private(path: &Path, options: OpenOptions, creation: Creation) -> io::Result<File> {
-    if creation == Creation::New {
+pub(super) fn open_private(path: &Path, options: OpenOptions, creation: CreateMode) -> io::Result<File> {
+    if creation == CreateMode::New {
         create_private_file(path)?;
     }
     match options.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound && creation == Creation::IfMissing => {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && creation == CreateMode::IfMissing => {
             match create_private_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
                 _ => options.open(path),
