@@ -161,6 +161,10 @@ pub struct Operation {
     /// For `set`, `sadd` and `enable`: the value expires when the daemon that accepted the write stops.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ephemeral: bool,
+    /// Write beside the register's present values and the key's other types, as a concurrent writer would. An import
+    /// restores a conflict in this way.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub concurrent: bool,
     /// The precondition, if any.
     #[serde(default, rename = "if", skip_serializing_if = "Option::is_none")]
     pub condition: Option<Condition>,
@@ -168,7 +172,7 @@ pub struct Operation {
 
 impl Operation {
     /// The JSON field names that every operation accepts.
-    const COMMON_FIELDS: [&'static str; 5] = ["op", "field", "if", "ttl_ms", "ephemeral"];
+    const COMMON_FIELDS: [&'static str; 6] = ["op", "field", "if", "ttl_ms", "ephemeral", "concurrent"];
 
     /// Parses a single operation, such as one line of a batch file.
     ///
@@ -206,7 +210,14 @@ impl Operation {
 
 impl From<WriteOp> for Operation {
     fn from(op: WriteOp) -> Self {
-        Operation { op, field: Vec::new(), ttl_ms: None, ephemeral: false, condition: None }
+        Operation {
+            op,
+            field: Vec::new(),
+            ttl_ms: None,
+            ephemeral: false,
+            concurrent: false,
+            condition: None,
+        }
     }
 }
 

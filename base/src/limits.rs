@@ -23,6 +23,9 @@ pub const SET_ELEMENTS_MAX: usize = 10_000;
 pub const MAP_DEPTH_MAX: usize = 8;
 /// Maximum ttl of a value in milliseconds: ten years. Values that are needed for longer shouldn't have a ttl.
 pub const TTL_MS_MAX: u64 = 10 * 365 * 24 * 3_600 * 1_000;
+/// Values that one daemon writes side by side to a register, when it restores a conflict. A real conflict has one value for each
+/// writer, and rarely more than three.
+pub const RESTORED_VALUES_MAX: usize = 16;
 /// Fields of a map, including nested ones. Deleting a map is a batch with one write per field.
 pub const MAP_FIELDS_MAX: usize = BATCH_OPS_MAX;
 /// Values, elements and fields that the driver reads for a page of a listing before it does other work: about half a

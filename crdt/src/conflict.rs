@@ -113,6 +113,32 @@ mod tests {
     }
 
     #[test]
+    fn one_replica_restores_a_conflict_by_concurrent_writes() {
+        let concurrent = |op| Op::Concurrent { op: Box::new(op) };
+        let mut world = World::new(2);
+        for op in
+            [set("note", "a"), concurrent(set("note", "b")), set("map", "a"), concurrent(field("x", "b"))]
+        {
+            world.write(0, op).unwrap();
+        }
+        world.write(0, concurrent(increment("map", 1))).unwrap();
+        world.converge();
+        let Some((_, Conflict::Values(values))) = world.replicas[1].conflict(&key("note")) else { panic!() };
+        assert_eq!(values.into_iter().map(|one| one.value).collect::<Vec<_>>(), [value("b"), value("a")]);
+        let kinds = Conflict::Kinds(vec![Kind::Register, Kind::Counter, Kind::Map]);
+        assert_eq!(world.replicas[1].conflict(&key("map")), Some((key("map"), kinds)));
+
+        world.write(1, set("note", "c")).unwrap();
+        world.converge();
+        assert_eq!(conflicting_keys_after(&world, ""), ["map"]);
+        for _ in 1..chinwag_base::limits::RESTORED_VALUES_MAX {
+            world.write(0, concurrent(set("note", "d"))).unwrap();
+        }
+        let refused = world.write(0, concurrent(set("note", "d"))).unwrap_err();
+        assert_eq!(refused, crate::OpError::RegisterFull { key: key("note") });
+    }
+
+    #[test]
     fn conflicts_are_found_again_in_a_checkpoint() {
         let world = world_after_concurrent_writes(vec![
             (set("map", "a"), field("x", "b")),

@@ -5,7 +5,7 @@ mod error;
 pub use error::OpError;
 
 use crate::{Cell, Condition, Dot, Dots, Effect, LeaseDuration};
-use chinwag_base::limits::{ELEMENT_BYTES_MAX, SET_ELEMENTS_MAX};
+use chinwag_base::limits::{ELEMENT_BYTES_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX};
 use chinwag_base::{Key, Value};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -77,6 +77,12 @@ pub enum Op {
         /// The wrapped operation. Its conditions are checked in either case.
         op: Box<Op>,
     },
+    /// Performs an operation as if its writer had seen neither the register's values nor the key's other kinds, which
+    /// therefore stay. This restores a conflict: the entries are those that concurrent writers would have made.
+    Concurrent {
+        /// The wrapped operation.
+        op: Box<Op>,
+    },
 }
 
 impl Op {
@@ -90,7 +96,9 @@ impl Op {
             | Op::Remove { key, .. }
             | Op::Enable { key }
             | Op::Disable { key } => key,
-            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.key(),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
+                op.key()
+            }
         }
     }
 
@@ -102,8 +110,16 @@ impl Op {
     /// Whether an absent target is not an error.
     pub(crate) fn allows_absent(&self) -> bool {
         match self {
-            Op::If { op, .. } | Op::Leased { op, .. } => op.allows_absent(),
+            Op::If { op, .. } | Op::Leased { op, .. } | Op::Concurrent { op } => op.allows_absent(),
             op => matches!(op, Op::IfPresent { .. }),
+        }
+    }
+
+    /// Whether the operation is wrapped in [`Op::Concurrent`].
+    pub(crate) fn is_concurrent(&self) -> bool {
+        match self {
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.is_concurrent(),
+            op => matches!(op, Op::Concurrent { .. }),
         }
     }
 
@@ -120,7 +136,7 @@ impl Op {
                     term.get_or_insert(*how_long);
                     op
                 }
-                Op::IfPresent { op } => op,
+                Op::IfPresent { op } | Op::Concurrent { op } => op,
                 bare => return (conditions, term, bare),
             };
         }
@@ -134,20 +150,28 @@ impl Op {
             Op::Add { .. } | Op::Remove { .. } => Some(Kind::Set),
             Op::Enable { .. } | Op::Disable { .. } => Some(Kind::Flag),
             Op::Delete { .. } => None,
-            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.kind(),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
+                op.kind()
+            }
         }
     }
 
     /// The effect of this operation on `cell` when written as `dot`, and the dots that it removes. Not for deletes
     /// ([`plan_delete`]).
     pub(crate) fn plan(&self, cell: &Cell, dot: Dot) -> Result<Plan, OpError> {
-        match self {
-            Op::Set { key, value } => {
-                expect_kind(key, cell, Kind::Register)?;
-                Ok((Effect::Set { value: value.clone() }, cell.dots(Kind::Register)))
+        let (op, is_concurrent) = (self.bare(), self.is_concurrent());
+        if let Some(wanted) = op.kind().filter(|_| !is_concurrent) {
+            expect_kind(op.key(), cell, wanted)?;
+        }
+        match op {
+            Op::Set { key, .. } if is_concurrent && cell.register.stored().len() >= RESTORED_VALUES_MAX => {
+                Err(OpError::RegisterFull { key: key.clone() })
+            }
+            Op::Set { value, .. } => {
+                let replaced = if is_concurrent { Dots::new() } else { cell.dots(Kind::Register) };
+                Ok((Effect::Set { value: value.clone() }, replaced))
             }
             Op::Increment { key, by } => {
-                expect_kind(key, cell, Kind::Counter)?;
                 let nothing = Default::default();
                 let run = cell.counter().unwrap_or(&nothing).run_after_increment(dot, *by);
                 let run = run.ok_or_else(|| OpError::Overflow { key: key.clone() })?;
@@ -155,19 +179,14 @@ impl Op {
             }
             Op::Add { key, element } => plan_add(key, element, cell),
             Op::Remove { key, element } => {
-                expect_kind(key, cell, Kind::Set)?;
                 let removed: Dots = cell.set().into_iter().flat_map(|set| set.dots_of(element)).collect();
                 if removed.is_empty() {
                     return Err(OpError::NoSuchElement { key: key.clone(), element: element.clone() });
                 }
                 Ok((Effect::Remove, removed))
             }
-            Op::Enable { key } => {
-                expect_kind(key, cell, Kind::Flag)?;
-                Ok((Effect::Enable, cell.dots(Kind::Flag)))
-            }
+            Op::Enable { .. } => Ok((Effect::Enable, cell.dots(Kind::Flag))),
             Op::Disable { key } => {
-                expect_kind(key, cell, Kind::Flag)?;
                 let seen = cell.dots(Kind::Flag);
                 if seen.is_empty() {
                     return Err(OpError::NoSuchKey { key: key.clone() });
@@ -175,7 +194,9 @@ impl Op {
                 Ok((Effect::Delete, seen))
             }
             Op::Delete { key, .. } => Err(OpError::NoSuchKey { key: key.clone() }),
-            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.plan(cell, dot),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
+                op.plan(cell, dot)
+            }
         }
     }
 
@@ -193,7 +214,9 @@ impl Op {
             }
             Op::Remove { .. } => Outcome::Elements { changed: true, len: len.saturating_sub(1) },
             Op::Set { .. } | Op::Delete { .. } | Op::Enable { .. } | Op::Disable { .. } => Outcome::Done,
-            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } => op.outcome(cell),
+            Op::If { op, .. } | Op::IfPresent { op } | Op::Leased { op, .. } | Op::Concurrent { op } => {
+                op.outcome(cell)
+            }
         }
     }
 }
@@ -228,7 +251,6 @@ pub(crate) fn plan_delete(kind: Kind, cell: &Cell) -> Plan {
 }
 
 fn plan_add(key: &Key, element: &Value, cell: &Cell) -> Result<Plan, OpError> {
-    expect_kind(key, cell, Kind::Set)?;
     let len = element.as_bytes().len();
     if len > ELEMENT_BYTES_MAX {
         return Err(OpError::ElementTooLong { key: key.clone(), len });

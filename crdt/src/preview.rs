@@ -84,9 +84,12 @@ impl<'a> Preview<'a> {
         let plans = match (bare, bare.kind()) {
             (Op::Delete { kind, .. }, _) if term.is_none() => self.plan_delete(key, *kind)?,
             (_, Some(wanted)) => {
-                self.check_kind(key, wanted)?;
+                if !op.is_concurrent() {
+                    self.check_kind(key, wanted)?;
+                }
+                self.check_room_in_map(key)?;
                 let shown = self.shown(key);
-                let (mut effect, mut removed) = bare.plan(&shown, dot)?;
+                let (mut effect, mut removed) = op.plan(&shown, dot)?;
                 outcome = bare.outcome(&shown);
                 if let Some(term) = term {
                     effect = with_lease(key, &effect, term, now)?;
@@ -135,8 +138,7 @@ impl<'a> Preview<'a> {
         committed.chain(self.staging.keys_beneath(key)).cloned().collect()
     }
 
-    /// Checks that `key` may receive a value of the kind `wanted`: no parent key has a value, `key` has no fields, and the
-    /// enclosing map isn't full.
+    /// Checks that `key` may receive a value of the kind `wanted`: no parent key has a value, and `key` has no fields.
     fn check_kind(&mut self, key: &Key, wanted: Kind) -> Result<(), OpError> {
         if self.keys_beneath(key).iter().any(|key| self.shown(key).is_live()) {
             let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
@@ -154,7 +156,12 @@ impl<'a> Preview<'a> {
                 return Err(OpError::WrongKind { key: above, is, wanted: Kind::Map });
             }
         }
-        if !self.shown(key).is_live() {
+        Ok(())
+    }
+
+    /// Checks that `key` is not a new field of a full map.
+    fn check_room_in_map(&mut self, key: &Key) -> Result<(), OpError> {
+        if key.has_fields() && !self.shown(key).is_live() {
             let root = key.root();
             if self.staging.may_be_full(&root, self.cells) {
                 let fields = self.keys_beneath(&root);

@@ -2,6 +2,7 @@
 
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, incr, set};
+use chinwag_api::{Operation, WriteRequest};
 
 /// Splits a printed command whose arguments have no spaces.
 fn words(command: &str) -> Vec<&str> {
@@ -34,6 +35,22 @@ async fn the_command_that_del_prints_undoes_it() {
     assert_undoes(&env, &["user", "--field", "city"]).await;
     assert_undoes(&env, &["n", "--kind", "counter"]).await;
     assert_undoes(&env, &["many/*", "k"]).await;
+}
+
+#[tokio::test]
+async fn an_undo_restores_all_values_and_types_of_a_conflict() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    let ops = [set("c/note", "a"), set("c/note", "b"), set("c/mixed", "v"), incr("c/mixed", 3)];
+    let ops = ops.map(|op| Operation { concurrent: true, ..op.into() }).into();
+    alpha.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await.unwrap();
+    assert_undoes(&env, &["c/note"]).await;
+    assert_undoes(&env, &["c/*"]).await;
+    let note = env.run("get c/note --json").await.exits(0).json();
+    let values = note["siblings"].as_array().unwrap().iter().map(|one| one["value"].as_str().unwrap());
+    assert_eq!(values.collect::<Vec<_>>(), ["b", "a"]);
+    let mixed = env.run("get c/mixed").await.exits(1).out;
+    assert_eq!(mixed.split_whitespace().collect::<Vec<_>>(), ["register", "\"v\"", "counter", "3"]);
 }
 
 #[tokio::test]

@@ -134,11 +134,6 @@ impl DelArgs {
         }
         if let Some(command) = command {
             context.out.note(&format!("undo: {command}"))?;
-            if undo.is_partial() {
-                context.out.note(
-                    "! The undo restores only the first of concurrent values. Its file has all of them.",
-                )?;
-            }
         }
         result?;
         done.iter().try_for_each(|reply| self.wait.check_met(reply))?;

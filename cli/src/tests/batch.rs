@@ -52,7 +52,7 @@ async fn a_failed_batch_names_the_failing_line() {
 
     let result = async |text: &str| env.chinwag(&["data", "batch", &write_batch_file(&env, text)]).await;
     let bad = result(&format!("{OPS}{{\"op\":\"set\",\"key\":\"k\",\"valeu\":\"v\"}}\n")).await;
-    let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral\n  nothing was written\n";
+    let why = "error: line 4: this is not a valid operation\n  `set` has no field `valeu`; it has key, value, value_base64, field, if, ttl_ms, ephemeral, concurrent\n  nothing was written\n";
     assert_eq!(bad, output(2, "", why));
     for (text, respond) in [
         ("{", "line 1: this is not a valid operation"),

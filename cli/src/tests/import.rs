@@ -205,16 +205,6 @@ async fn a_map_is_imported_field_by_field_unless_it_exists() {
 }
 
 #[tokio::test]
-async fn skipped_concurrent_values_are_shown_with_their_file() {
-    let two = Content::Register { value: "x".into(), siblings: vec![sibling("x"), sibling("y")] };
-    let (result, _) = import(&[], &[cell("a", two)], "skip").await;
-    assert_eq!(result.exit, "1");
-    for text in ["\n  a had \"x\"", "\"y\"\n  all of them are still in "] {
-        assert!(result.err.contains(text), "{result:?}");
-    }
-}
-
-#[tokio::test]
 async fn expired_values_are_not_imported() {
     let env = daemon_with_keys(&[]);
     let expiring = |key, unix_ms| Cell { expires_unix_ms: unix_ms, ..cell(key, value("v")) };

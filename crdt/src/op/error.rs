@@ -2,7 +2,8 @@
 
 use crate::{ActualContent, Kind};
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, STAGED_BYTES_MAX,
+    BATCH_OPS_MAX, ELEMENT_BYTES_MAX, ENTRY_BYTES_MAX, MAP_FIELDS_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX,
+    STAGED_BYTES_MAX,
 };
 use chinwag_base::{Digest, Key, Value};
 
@@ -66,6 +67,12 @@ pub enum OpError {
     #[error("`{key}` is full: a set has at most {SET_ELEMENTS_MAX} elements")]
     SetFull {
         /// The set's key.
+        key: Key,
+    },
+    /// An [`Op::Concurrent`](crate::Op::Concurrent) would add one value too many to a register.
+    #[error("`{key}` is full: one daemon writes at most {RESTORED_VALUES_MAX} concurrent values")]
+    RegisterFull {
+        /// The register's key.
         key: Key,
     },
     /// The map has the maximum number of fields.

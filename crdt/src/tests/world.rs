@@ -157,7 +157,11 @@ impl World {
             Op::Set { .. } => other.kind() == Some(Kind::Register),
             Op::Enable { .. } | Op::Disable { .. } => other.kind() == Some(Kind::Flag),
             Op::Delete { kind, .. } => other.kind() == kind.or(kinds.first().copied()),
-            Op::Increment { .. } | Op::If { .. } | Op::IfPresent { .. } | Op::Leased { .. } => false,
+            Op::Increment { .. }
+            | Op::If { .. }
+            | Op::IfPresent { .. }
+            | Op::Leased { .. }
+            | Op::Concurrent { .. } => false,
             Op::Add { element, .. } | Op::Remove { element, .. } => {
                 matches!(other, WrittenContent::Element(other) if other == element)
             }

@@ -255,6 +255,7 @@ fn describe_op(op: &chinwag_crdt::Op) -> String {
         Op::Enable { key } => format!("enable {key}"),
         Op::Disable { key } => format!("disable {key}"),
         Op::Leased { op, .. } => format!("as a lease: {}", describe_op(op)),
+        Op::Concurrent { op } => format!("beside other values: {}", describe_op(op)),
         Op::If { op, .. } | Op::IfPresent { op } => format!("conditionally: {}", describe_op(op)),
     }
 }

@@ -1,4 +1,4 @@
-use super::backup::{self, BatchSize, Completeness, ConcurrentValues, OmittedValues, Plan};
+use super::backup::{self, BatchSize, Completeness, OmittedValues, Plan};
 use crate::commands::write::{WaitArgs, format_replication};
 use crate::context::Context;
 use crate::exit::Abort;
@@ -28,7 +28,7 @@ const BATCH_ATTEMPTS_MAX: usize = 8;
 /// or with `--existing overwrite` if the file has sets of more than 256 elements, which may have been written in part.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with --ephemeral
-/// are skipped, and of concurrent values only the first is imported. From Consul, flags other than 0 are skipped, and so
+/// are skipped. A key that was in conflict gets all its values again. From Consul, flags other than 0 are skipped, and so
 /// are keys and values beyond chinwag's limits. If anything is skipped, its key is listed and the exit code is 1.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -89,7 +89,6 @@ impl ImportArgs {
         }
         let mut import = Import::new(client, self.existing, self.wait.clone());
         import.done.omitted = omitted;
-        let concurrent = ConcurrentValues::of(&cells);
         for (line, cell) in cells {
             import
                 .add_line(line, &cell)
@@ -100,9 +99,7 @@ impl ImportArgs {
         if !context.out.json(&import.done)? {
             context.out.line(&import.summary())?;
         }
-        let exit = import.done.omitted.report(&mut context.out)?;
-        concurrent.report(&import.done.omitted, self.file.as_deref(), &mut context.out)?;
-        Ok(exit)
+        Ok(import.done.omitted.report(&mut context.out)?)
     }
 
     /// Adds this command's file and `--partial` to the hints that suggest another import.

@@ -1,4 +1,4 @@
-use super::backup::{self, BatchSize, Completeness, ConcurrentValues, OmissionReason, OmittedValues, Plan};
+use super::backup::{self, BatchSize, Completeness, OmissionReason, OmittedValues, Plan};
 use super::snapshots::{FIRST_SNAPSHOT, list_snapshots};
 use crate::commands::pattern::RULE;
 use crate::commands::write::WaitArgs;
@@ -35,7 +35,7 @@ const KEYS_IN_FLIGHT_MAX: usize = 64;
 /// to continue.
 ///
 /// A value with a --ttl gets the time that it has left, or is omitted if it has expired. Values written with --ephemeral
-/// are skipped, and of concurrent values only the first is restored. If anything is skipped, its key is listed and the exit
+/// are skipped. A key that was in conflict gets all its values again. If anything is skipped, its key is listed and the exit
 /// code is 1.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -120,7 +120,6 @@ impl RestoreArgs {
         let done = Restored { snapshot: snapshot.name.clone(), ..Restored::default() };
         let mut restore =
             Restore { client, wait: self.wait, data, waiting: Vec::new(), size: BatchSize::default(), done };
-        let concurrent = ConcurrentValues::of(&cells);
         for (_, was) in cells {
             let now = present.get(&was.key).await?;
             let Plan { ops, omitted } = Plan::new(&was, now.as_ref(), now_unix_ms());
@@ -151,9 +150,7 @@ impl RestoreArgs {
             let report = done.summary(self.dry_run, &context.out);
             context.out.line(&report)?;
         }
-        let exit = done.omitted.report(&mut context.out)?;
-        concurrent.report(&done.omitted, Some(&snapshot.path), &mut context.out)?;
-        Ok(exit)
+        Ok(done.omitted.report(&mut context.out)?)
     }
 }
 

@@ -35,7 +35,6 @@ pub(super) struct Undo {
     cells: Vec<Cell>,
     /// The daemon's suggestions for named keys that don't exist.
     similar_keys: Vec<String>,
-    is_partial: bool,
 }
 
 impl Undo {
@@ -78,7 +77,6 @@ impl Undo {
                 Failure::new(Kind::Storage, "cannot save the values for an undo")
                     .because(format!("{}: {error}", file.display()))
             })?;
-            undo.is_partial = saved.iter().any(|cell| has_concurrent_values(&cell.content));
             undo.arguments = import_arguments(&file, if is_rest_left { "fail" } else { "skip" });
             undo.file = Some(file);
         }
@@ -103,11 +101,6 @@ impl Undo {
             Content::Map { fields } => fields.get(name),
             _ => None,
         })
-    }
-
-    /// Whether the file has concurrent values, of which an import writes only the first.
-    pub(super) fn is_partial(&self) -> bool {
-        self.is_partial
     }
 
     /// Commands that read a key which resembles a named key that doesn't exist.
@@ -169,15 +162,6 @@ fn one_type_of_conflict(cell: &Cell, kind: CellKind) -> Option<Cell> {
     Some(Cell { content, ..cell.clone() })
 }
 
-fn has_concurrent_values(content: &Content) -> bool {
-    match content {
-        Content::Register { value, siblings } => siblings.iter().any(|sibling| sibling.value != *value),
-        Content::Map { fields } => fields.values().any(has_concurrent_values),
-        Content::Conflict { .. } => true,
-        Content::Counter { .. } | Content::Set { .. } | Content::Flag { .. } => false,
-    }
-}
-
 fn import_arguments(file: &Path, existing: &str) -> Vec<String> {
     vec![file.display().to_string(), "--existing".to_owned(), existing.to_owned()]
 }
@@ -224,22 +208,6 @@ mod tests {
         let saved = one_type_of_conflict(&conflict, CellKind::Flag).unwrap();
         assert_eq!(saved.content, flag);
         assert!(one_type_of_conflict(&saved, CellKind::Flag).is_none());
-    }
-
-    #[test]
-    fn concurrent_values_are_found_in_fields_and_only_if_they_differ() {
-        let sibling = |value: &str| chinwag_api::Sibling {
-            value: value.into(),
-            origin: "ada".into(),
-            at_unix_ms: 1,
-            dot: "d".into(),
-        };
-        let register = |other: &str| Content::Register {
-            value: "x".into(),
-            siblings: vec![sibling("x"), sibling(other)],
-        };
-        assert!(!has_concurrent_values(&register("x")));
-        assert!(has_concurrent_values(&Content::Map { fields: [("f".to_owned(), register("y"))].into() }));
     }
 
     #[test]

@@ -103,11 +103,7 @@ impl OwnKeys {
         // Another member can write a key between the comparison and the import.
         differ.extend(import.existing_lines().iter().map(|number| self.cells[*number as usize].clone()));
         // Skipped ephemeral values don't count: they expired when the daemon restarted its node for the join.
-        let is_incomplete = |cell: &&Cell| {
-            [OmissionReason::Concurrent, OmissionReason::TooLarge]
-                .iter()
-                .any(|reason| import.omitted().has(&cell.key, *reason))
-        };
+        let is_incomplete = |cell: &&Cell| import.omitted().has(&cell.key, OmissionReason::TooLarge);
         differ.extend(self.cells.iter().filter(is_incomplete).cloned());
         let brought = import.imported() + same;
         if differ.is_empty() {

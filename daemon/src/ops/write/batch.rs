@@ -62,10 +62,13 @@ impl RequestedOps {
 }
 
 fn convert(operation: &Operation) -> Result<Vec<Op>, Failure> {
-    let Operation { op, field, ttl_ms, ephemeral, condition } = operation;
+    let Operation { op, field, ttl_ms, ephemeral, concurrent, condition } = operation;
     let mut ops = plain_ops(parse_field(op.key(), field)?, op)?;
     if ops.is_empty() {
         return Err(Failure::new(Kind::BadRequest, "`sadd` and `srem` need at least one element"));
+    }
+    if *concurrent {
+        ops = ops.into_iter().map(|op| Op::Concurrent { op: Box::new(op) }).collect();
     }
     if let Some(term) = term_of(*ttl_ms, *ephemeral)? {
         ops = ops.into_iter().map(|op| Op::Leased { term, op: Box::new(op) }).collect();

@@ -6,5 +6,5 @@ mod omitted;
 mod plan;
 
 pub(super) use file::{Completeness, Export, read};
-pub(crate) use omitted::{ConcurrentValues, OmissionReason, OmittedValues};
+pub(crate) use omitted::{OmissionReason, OmittedValues};
 pub(super) use plan::{BatchSize, Plan};

@@ -3,11 +3,15 @@
 //! Both the wanted and the present content are flattened into single values: a register's value, a counter's sum, one element of
 //! a set, a flag. Each value has its own expiry. The plan keeps values that are equal on both sides, removes the other present
 //! values, and writes the other wanted values. So planning again after an interruption continues the restore.
+//!
+//! A conflict is restored as a conflict: its further values and types are written with [`Operation::concurrent`].
 
 use super::omitted::{OmissionReason, OmittedValues};
 use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
 use chinwag_base::ReservedPrefix;
-use chinwag_base::limits::{BATCH_OPS_MAX, MAP_FIELDS_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX};
+use chinwag_base::limits::{
+    BATCH_OPS_MAX, MAP_FIELDS_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX,
+};
 use std::collections::BTreeMap;
 use std::ops::Add;
 
@@ -58,13 +62,17 @@ impl Plan {
         }
         let mut plan = Plan { ops: Vec::new(), omitted };
         plan.remove(key, &wanted, &present, &outcome, &written);
-        for ((field, _), values) in written {
+        for (place, values) in written {
+            let is_beside_other_type = has_type_conflict(&place, &outcome);
             for (value, lifetime) in values.into_values() {
                 let ttl_ms = match lifetime {
                     Lifetime::Until { unix_ms } => Some((unix_ms - now_unix_ms).min(TTL_MS_MAX)),
                     Lifetime::Permanent | Lifetime::Ephemeral => None,
                 };
-                ops_for_value(key, value).into_iter().for_each(|op| plan.push(op, &field, ttl_ms));
+                for (number, op) in ops_for_value(key, value).into_iter().enumerate() {
+                    let concurrent = is_beside_other_type || (number > 0 && place.1 == CellKind::Register);
+                    plan.push(Operation { field: place.0.clone(), ttl_ms, concurrent, ..op.into() });
+                }
             }
         }
         plan
@@ -81,33 +89,40 @@ impl Plan {
     ) {
         let key = || key.to_owned();
         for (place @ (field, kind), values) in present {
+            let concurrent = has_type_conflict(place, outcome);
             let stays = match wanted.get(place) {
                 None => false,
                 // An increment adds to the present sum, so a counter is deleted before it is written.
                 Some(_) if *kind == CellKind::Counter && written.contains_key(place) => false,
-                Some(_) => outcome.contains_key(place) || !has_type_conflict(place, outcome),
+                // Beside another type, a write doesn't replace the register's values.
+                Some(_) if *kind == CellKind::Register && concurrent && written.contains_key(place) => false,
+                Some(_) => outcome.contains_key(place) || !concurrent,
             };
             if !stays {
-                self.push(WriteOp::Del { key: key(), kind: Some(*kind) }, field, None);
+                self.push(Operation {
+                    field: field.clone(),
+                    ..WriteOp::Del { key: key(), kind: Some(*kind) }.into()
+                });
                 continue;
             }
             let is_wanted = |element| wanted.get(place).is_some_and(|wanted| wanted.contains_key(element));
             for element in values.keys().filter(|element| !is_wanted(element)).flatten() {
-                self.push(WriteOp::Rm { key: key(), elements: vec![element.clone()] }, field, None);
+                let op = WriteOp::Rm { key: key(), elements: vec![element.clone()] };
+                self.push(Operation { field: field.clone(), concurrent, ..op.into() });
             }
         }
     }
 
     /// Appends an operation. An add or remove is merged into the previous operation if the result still fits into a batch.
-    fn push(&mut self, op: WriteOp, field: &[String], ttl_ms: Option<u64>) {
-        let last = self.ops.last_mut().filter(|last| last.field == field && last.ttl_ms == ttl_ms);
-        let last = last.filter(|last| (BatchSize::of(&last.op) + BatchSize::of(&op)).fits_batch());
-        match (last.map(|last| &mut last.op), op) {
+    fn push(&mut self, mut next: Operation) {
+        let last = self.ops.last_mut().filter(|last| last.field == next.field && last.ttl_ms == next.ttl_ms);
+        let last = last.filter(|last| (BatchSize::of(&last.op) + BatchSize::of(&next.op)).fits_batch());
+        match (last.map(|last| &mut last.op), &mut next.op) {
             (Some(WriteOp::Add { elements, .. }), WriteOp::Add { elements: more, .. })
             | (Some(WriteOp::Rm { elements, .. }), WriteOp::Rm { elements: more, .. }) => {
-                elements.extend(more)
+                elements.append(more)
             }
-            (_, op) => self.ops.push(Operation { field: field.to_vec(), ttl_ms, ..op.into() }),
+            _ => self.ops.push(next),
         }
     }
 }
@@ -145,11 +160,11 @@ fn select_values_to_write(
         match lifetime {
             Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
             Lifetime::Ephemeral => omitted.skip(key, OmissionReason::Ephemeral),
-            _ if has_type_conflict(place, &outcome) => omitted.skip(key, OmissionReason::Concurrent),
             _ if is_too_large => omitted.skip(key, OmissionReason::TooLarge),
             _ => {
-                if matches!(value, Value::Register(_, concurrent) if !concurrent.is_empty()) {
-                    omitted.skip(key, OmissionReason::Concurrent);
+                if matches!(value, Value::Register(_, concurrent) if concurrent.len() >= RESTORED_VALUES_MAX)
+                {
+                    omitted.skip(key, OmissionReason::TooLarge);
                 }
                 *outcome.entry(place.clone()).or_default() += 1;
                 written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *lifetime));
@@ -159,7 +174,7 @@ fn select_values_to_write(
     (outcome, written)
 }
 
-/// Whether `others` has another type at this field, at a parent or at a subfield. A daemon refuses to write such a field.
+/// Whether `others` has another type at this field, at a parent or at a subfield. Only a concurrent write is allowed then.
 fn has_type_conflict(place @ (field, _): &TypedField, others: &ValueCounts) -> bool {
     let from =
         |field: &[String]| others.range((field.to_vec(), CellKind::Register)..).map(|(other, _)| other);
@@ -171,7 +186,11 @@ fn has_type_conflict(place @ (field, _): &TypedField, others: &ValueCounts) -> b
 fn ops_for_value(key: &str, value: Value) -> Vec<WriteOp> {
     let key = key.to_owned();
     match value {
-        Value::Register(value, _) => vec![WriteOp::Set { key, value }],
+        Value::Register(value, concurrent) => {
+            // Readers see the value that is written last.
+            let values = concurrent.into_iter().take(RESTORED_VALUES_MAX - 1).rev().chain([value]);
+            values.map(|value| WriteOp::Set { key: key.clone(), value }).collect()
+        }
         Value::Element(element) => vec![WriteOp::Add { key, elements: vec![element] }],
         Value::Flag => vec![WriteOp::Enable { key }],
         Value::Counter(mut rest) => {
@@ -323,17 +342,22 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_concurrent_value_is_written_and_the_key_is_reported() {
+    fn a_conflict_is_restored_with_all_its_values_and_types() {
         let sibling = |value| json!({"value": value, "origin": "ada", "at_unix_ms": 1});
-        let register = json!({"kind": "register", "value": "a", "siblings": [sibling("a"), sibling("b")]});
+        let set = |value| json!({"op": "set", "key": "k", "value": value, "concurrent": true});
+        let siblings = ["a", "b", "c"].map(sibling);
+        let register = json!({"kind": "register", "value": "a", "siblings": siblings});
+        let values = json!([{"op": "set", "key": "k", "value": "c"}, set("b"), set("a")]);
         let map = json!({"kind": "map", "fields": {"f": {"kind": "flag", "on": true}}});
-        let contents = json!([{"kind": "register", "value": "a"}, {"kind": "counter", "count": 1}, map]);
-        for wanted in [register, json!({"kind": "conflict", "contents": contents})] {
-            let (ops, omitted) = plan(wanted.clone(), None);
-            assert_eq!(ops, json!([{"op": "set", "key": "k", "value": "a"}]));
-            assert_eq!(omitted["skipped"], json!({"concurrent": ["k"]}));
-            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), json!(OmittedValues::default())));
+        let conflict = json!({"kind": "conflict", "contents": [{"kind": "register", "value": "a"}, map]});
+        let enable = json!({"op": "enable", "key": "k", "field": ["f"], "concurrent": true});
+        let nothing = json!(OmittedValues::default());
+        for (wanted, ops) in [(register, values), (conflict.clone(), json!([set("a"), enable]))] {
+            assert_eq!(plan(wanted.clone(), None), (ops, nothing.clone()));
+            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), nothing.clone()));
         }
+        let (ops, _) = plan(conflict, Some(json!({"kind": "register", "value": "newer"})));
+        assert_eq!(ops, json!([{"op": "del", "key": "k", "kind": "register"}, set("a"), enable]));
     }
 
     #[test]
@@ -341,7 +365,10 @@ mod tests {
         let elements: Vec<String> = (0..=SET_ELEMENTS_MAX).map(|n| n.to_string()).collect();
         let flag = |n: usize| (n.to_string(), json!({"kind": "flag", "on": true}));
         let fields: serde_json::Map<_, _> = (0..=MAP_FIELDS_MAX).map(flag).collect();
+        let sibling = |n: usize| json!({"value": n.to_string(), "origin": "ada", "at_unix_ms": 1});
+        let siblings: Vec<Json> = (0..=RESTORED_VALUES_MAX).map(sibling).collect();
         for (wanted, writes) in [
+            (json!({"kind": "register", "value": "0", "siblings": siblings}), RESTORED_VALUES_MAX),
             (json!({"kind": "set", "elements": elements}), SET_ELEMENTS_MAX),
             (json!({"kind": "map", "fields": fields}), MAP_FIELDS_MAX),
             (json!({"kind": "counter", "count": "18446744073709551616"}), 0),
