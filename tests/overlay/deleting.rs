@@ -3,6 +3,8 @@
 use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, add, incr, set};
 use chinwag_api::{Operation, WriteRequest};
+use std::cell::Cell;
+use std::time::Duration;
 
 /// Splits a printed command whose arguments have no spaces.
 fn words(command: &str) -> Vec<&str> {
@@ -51,6 +53,38 @@ async fn an_undo_restores_all_values_and_types_of_a_conflict() {
     assert_eq!(values.collect::<Vec<_>>(), ["b", "a"]);
     let mixed = env.run("get c/mixed").await.exits(1).out;
     assert_eq!(mixed.split_whitespace().collect::<Vec<_>>(), ["register", "\"v\"", "counter", "3"]);
+}
+
+#[tokio::test]
+async fn an_undo_has_every_write_that_the_delete_has_removed() {
+    let env = TestEnv::new();
+    let alpha = env.start("alpha").await;
+    alpha.write(vec![incr("n", 1)]).await.unwrap();
+    let (is_deleted, increments) = (Cell::new(false), Cell::new(1));
+    let write = async {
+        while !is_deleted.get() {
+            alpha.write(vec![incr("n", 1)]).await.unwrap();
+            increments.set(increments.get() + 1);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let delete = async {
+        let output = env.run("del n --json").await;
+        is_deleted.set(true);
+        output
+    };
+    let ((), deleted) = tokio::join!(write, delete);
+    // On a busy machine `del` may give up, and then it has deleted nothing.
+    let saved = if deleted.code == 0 {
+        let reply = deleted.json();
+        let file = std::fs::read(words(reply["undo"].as_str().unwrap())[3]).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&file).unwrap()["count"].as_i64().unwrap()
+    } else {
+        deleted.assert_stderr("other clients keep writing it");
+        0
+    };
+    let left = env.run("get n").await.out.trim().parse::<i64>().unwrap_or(0);
+    assert_eq!(saved + left, increments.get());
 }
 
 #[tokio::test]

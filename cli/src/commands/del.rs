@@ -18,8 +18,10 @@ use selection::Selection;
 use serde::Serialize;
 use undo::Undo;
 
-/// The most operations in one request.
-const BATCH_OPS: usize = 256;
+/// The most keys in one request.
+const BATCH_KEYS: usize = 256;
+/// How often a batch is saved again because another client has written one of its keys.
+const SAVES_AGAIN_MAX: usize = 8;
 /// The most deleted keys that are listed on a terminal.
 const LISTED_KEYS_MAX: usize = 20;
 
@@ -106,21 +108,17 @@ impl DelArgs {
         if self.dry_run {
             return selection.print_existing(context, &client).await;
         }
-        let undo = if self.no_undo {
-            Undo::default()
-        } else {
-            let prepared =
-                Undo::prepare(&client, &selection, &self.field.field, self.kind.map(CellKind::from)).await;
-            prepared.map_err(|failure| match failure.kind {
-                Kind::Storage => {
-                    failure.because("nothing was deleted").hint("add --no-undo to delete without saving")
-                }
+        let mut undo = Undo::new(&self.field.field, self.kind.map(CellKind::from));
+        if !self.no_undo {
+            let keys: Vec<&str> = selection.keys().map(|(key, _)| key).collect();
+            undo.save(&client, &keys).await.map_err(|failure| match failure.kind {
+                Kind::Storage => failure.because("nothing was deleted"),
                 _ => failure,
-            })?
-        };
+            })?;
+        }
 
         let mut done = None;
-        let result = self.send(&client, self.operations(&selection), &mut done).await;
+        let result = self.send(&client, &selection, &mut undo, &mut done).await;
         // Without a reply, the daemon may have applied the write.
         let is_unsure = result.as_ref().is_err_and(|failure| {
             matches!(failure.kind, Kind::Gone | Kind::Timeout | Kind::Interrupted | Kind::Leaving)
@@ -144,18 +142,27 @@ impl DelArgs {
         matches!(&self.keys[..], [key] if key.literal().is_some())
     }
 
-    fn operations(&self, selection: &Selection) -> Vec<Operation> {
+    /// Whether each delete has the condition that its key is as it was saved. A condition of the user takes its place.
+    fn is_guarded(&self) -> bool {
+        !self.no_undo && !self.condition.is_set()
+    }
+
+    fn operations(&self, keys: &[(&str, Option<CellKind>)], undo: &Undo) -> Vec<Operation> {
         let del = |key: &str, kind: Option<Type>| Operation {
             field: self.field.field.clone(),
             ..WriteOp::Del { key: key.to_owned(), kind: kind.map(CellKind::from) }.into()
         };
         let mut ops = Vec::new();
-        for (key, kind) in selection.keys() {
+        for &(key, kind) in keys {
+            let first = ops.len();
             if kind == Some(CellKind::Conflict) {
                 // A pattern deletes all types of a key. For a named key, the daemon asks for `--kind`.
                 ops.extend(Type::value_variants().iter().map(|kind| del(key, Some(*kind))));
             } else {
                 ops.push(self.condition.clone().apply(del(key, self.kind)));
+            }
+            if self.is_guarded() {
+                ops[first].condition = undo.condition(key);
             }
         }
         if ops.is_empty() {
@@ -165,34 +172,53 @@ impl DelArgs {
         ops
     }
 
-    /// Sends `ops` in batches, and merges their replies into `done`.
+    /// Deletes the selected keys in batches, and merges their replies into `done`.
     async fn send(
         &self,
         client: &Client,
-        ops: Vec<Operation>,
+        selection: &Selection,
+        undo: &mut Undo,
         done: &mut Option<WriteReply>,
     ) -> Result<(), Failure> {
-        let (mut left, mut size) = (&ops[..], BATCH_OPS);
-        while !left.is_empty() {
+        let keys: Vec<(&str, Option<CellKind>)> = selection.keys().collect();
+        let (mut left, mut size, mut saves) = (&keys[..], BATCH_KEYS, 0);
+        let failure = loop {
             let (batch, rest) = left.split_at(size.min(left.len()));
-            let mut request = self.wait.request(batch.to_vec());
+            let mut request = self.wait.request(self.operations(batch, undo));
             // One unmet wait decides the exit code, so the remaining batches needn't time out too.
             request.wait.take_if(|_| done.as_ref().is_some_and(|done| !done.met));
             match write::send(client, &request).await {
                 Ok(reply) => {
                     *done = Some(merge(done.take(), reply));
-                    left = rest;
+                    if rest.is_empty() {
+                        return Ok(());
+                    }
+                    (left, saves) = (rest, 0);
                 }
                 // Each field of a map counts towards the size of a write.
                 Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,
-                Err(failure) if ops.len() > 1 => {
-                    let left = text::count(left.len() as u64, "key");
-                    return Err(failure.because(format!("{left} may be left")));
+                Err(failure) if failure.kind == Kind::ConditionFailed && self.is_guarded() => {
+                    if saves == SAVES_AGAIN_MAX {
+                        let key = request.ops.get(failure.op.unwrap_or(0)).map_or("", |op| op.op.key());
+                        break Failure::new(Kind::Busy, format!("{} was not deleted", printable(key)))
+                            .because(
+                                "other clients keep writing it, so its last value can't be saved for an undo",
+                            )
+                            .hint("add --no-undo to delete without saving");
+                    }
+                    saves += 1;
+                    let batch: Vec<&str> = batch.iter().map(|(key, _)| *key).collect();
+                    if let Err(failure) = undo.save(client, &batch).await {
+                        break failure;
+                    }
                 }
-                Err(failure) => return Err(failure),
+                Err(failure) => break failure,
             }
-        }
-        Ok(())
+        };
+        Err(match keys.len() {
+            0 | 1 => failure,
+            _ => failure.because(format!("{} may be left", text::count(left.len() as u64, "key"))),
+        })
     }
 
     fn print(
@@ -211,7 +237,7 @@ impl DelArgs {
         deleted.dedup();
         let is_terminal = out.is_terminal();
         let describe = |key: &str| {
-            let was = undo.content(key, &self.field.field).filter(|_| is_terminal && self.kind.is_none());
+            let was = undo.content(key).filter(|_| is_terminal && self.kind.is_none());
             let was = was.map_or_else(String::new, |was| format!(" (was {})", brief(was)));
             format!("{} deleted{was}", key_path(key, &self.field.field))
         };

@@ -1,16 +1,17 @@
 //! Saves the keys that `del` is about to delete, and builds the command that restores them.
 //!
 //! The keys are saved in an export of their own. A snapshot would not do, because it may be pruned after two days.
+//! Each key is deleted only if it still has the saved version, so the undo lacks no write that the delete has removed.
 
-use super::selection::Selection;
 use crate::render::output::Output;
-use chinwag_api::{Cell, CellKind, CellQuery, Client, Content, Failure, Kind, export};
-use chinwag_os::fs::private_options;
+use chinwag_api::{Cell, CellKind, CellQuery, Client, Condition, Content, Failure, Kind, export};
+use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::hints::quote;
 use jiff::Timestamp;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
@@ -25,82 +26,92 @@ const NAMED_MAX: usize = 3;
 /// How much of each file is read for the list.
 const READ_BYTES_MAX: u64 = 1 << 20;
 
-/// The saved keys of one `del`. The default has saved nothing.
-#[derive(Debug, Default)]
+/// The saved keys of one `del`.
+#[derive(Debug)]
 pub(super) struct Undo {
-    /// The arguments of the `chinwag data import` that restores the keys.
-    arguments: Vec<String>,
+    /// The only field that is deleted, unless it is empty.
+    field: Vec<String>,
+    /// The only type that is deleted.
+    kind: Option<CellKind>,
+    /// The keys, or their `field`, before the delete.
+    cells: BTreeMap<String, Cell>,
     file: Option<PathBuf>,
-    /// The keys before the delete.
-    cells: Vec<Cell>,
     /// The daemon's suggestions for named keys that don't exist.
     similar_keys: Vec<String>,
 }
 
 impl Undo {
-    /// Saves the selected keys durably. Only `field` will be deleted if it is not empty, and only the type `kind` if it is given.
+    /// An undo that has saved nothing yet.
+    pub(super) fn new(field: &[String], kind: Option<CellKind>) -> Self {
+        Undo { field: field.to_vec(), kind, cells: BTreeMap::new(), file: None, similar_keys: Vec::new() }
+    }
+
+    /// Saves `keys` durably. A key that was saved before is read again.
     ///
     /// # Errors
-    /// `storage` if the file can't be written.
-    pub(super) async fn prepare(
-        client: &Client,
-        selection: &Selection,
-        field: &[String],
-        kind: Option<CellKind>,
-    ) -> Result<Self, Failure> {
-        let mut undo = Undo::default();
-        for (key, _) in selection.keys() {
-            match client.cell(key, &CellQuery::default()).await {
-                Ok(cell) => undo.cells.push(cell),
-                Err(failure) if failure.kind == Kind::NoSuchKey => undo.similar_keys.extend(failure.tries),
+    /// `storage` if the file can't be written. It keeps its earlier content then.
+    pub(super) async fn save(&mut self, client: &Client, keys: &[&str]) -> Result<(), Failure> {
+        for &key in keys {
+            // A field is saved without its map, so that the undo leaves the other fields alone.
+            match client.field(key, &self.field, &CellQuery::default()).await {
+                Ok(cell) => drop(self.cells.insert(key.to_owned(), cell)),
+                Err(failure) if failure.kind == Kind::NoSuchKey => {
+                    self.cells.remove(key);
+                    self.similar_keys.extend(failure.tries);
+                }
                 Err(failure) => return Err(failure),
             }
         }
-        if !undo.cells.is_empty() {
-            let data = client.status().await?.data;
-            let file =
-                data.join(format!("{FILE_PREFIX}{}.jsonl", Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f")));
-            // A field is saved without its map, so that the undo leaves the other fields alone.
-            let only_field = if field.is_empty() {
-                None
-            } else {
-                client.field(&undo.cells[0].key, field, &CellQuery::default()).await.ok()
-            };
-            let target = only_field.as_ref().unwrap_or(&undo.cells[0]);
-            let only_type = kind.and_then(|kind| one_type_of_conflict(target, kind));
-            // If a part of the key stays, `skip` would report success and restore nothing, and `overwrite` would destroy that
-            // part. `fail` leaves the choice to the user.
-            let is_rest_left = only_type.is_some() || (!field.is_empty() && only_field.is_none());
-            let part = only_type.or(only_field);
-            let saved = if part.is_some() { part.as_slice() } else { undo.cells.as_slice() };
-            save(&file, saved).map_err(|error| {
-                Failure::new(Kind::Storage, "cannot save the values for an undo")
-                    .because(format!("{}: {error}", file.display()))
-            })?;
-            undo.arguments = import_arguments(&file, if is_rest_left { "fail" } else { "skip" });
-            undo.file = Some(file);
-        }
-        Ok(undo)
+        let file = match &self.file {
+            Some(file) => file.clone(),
+            None if self.cells.is_empty() => return Ok(()),
+            None => {
+                let now = Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f").to_string();
+                client.status().await?.data.join(format!("{FILE_PREFIX}{now}.jsonl"))
+            }
+        };
+        let part = self.one_type();
+        let written = match &part {
+            Some(part) => write_export(&file, [part]),
+            None => write_export(&file, self.cells.values()),
+        };
+        written.map_err(|error| {
+            Failure::new(Kind::Storage, "cannot save the values for an undo")
+                .because(format!("{}: {error}", file.display()))
+                .hint("add --no-undo to delete without saving")
+        })?;
+        self.file = Some(file);
+        Ok(())
+    }
+
+    /// The content of the deleted type, if the key has other types too.
+    fn one_type(&self) -> Option<Cell> {
+        one_type_of_conflict(self.cells.values().next()?, self.kind?)
+    }
+
+    /// The condition that `key` is as it was saved.
+    pub(super) fn condition(&self, key: &str) -> Option<Condition> {
+        self.cells.get(key).map_or(Some(Condition::Absent), |cell| cell.version.map(Condition::Version))
     }
 
     /// Returns the command that undoes the delete. If nothing has changed, removes the file instead.
     pub(super) fn finish(&self, out: &Output, is_changed: bool) -> Option<String> {
-        match &self.file {
-            Some(file) if is_changed => remove_old_files(file),
+        let file = self.file.as_ref()?;
+        if !is_changed {
             // If this fails, the daemon deletes the file later.
-            Some(file) => drop(fs::remove_file(file)),
-            None => {}
+            let _ = fs::remove_file(file);
+            return None;
         }
-        (is_changed && self.file.is_some()).then(|| format_command(out, &self.arguments))
+        remove_old_files(file);
+        // If another type of the key stays, `skip` would report success and restore nothing, and `overwrite` would destroy
+        // that type. `fail` leaves the choice to the user.
+        let existing = if self.one_type().is_some() { "fail" } else { "skip" };
+        Some(format_command(out, &import_arguments(file, existing)))
     }
 
-    /// The saved content of a key or of one of its fields; `None` if it was not saved.
-    pub(super) fn content(&self, key: &str, field: &[String]) -> Option<&Content> {
-        let cell = self.cells.iter().find(|cell| cell.key == key)?;
-        field.iter().try_fold(&cell.content, |content, name| match content {
-            Content::Map { fields } => fields.get(name),
-            _ => None,
-        })
+    /// The saved content of a key or of its field; `None` if it was not saved.
+    pub(super) fn content(&self, key: &str) -> Option<&Content> {
+        self.cells.get(key).map(|cell| &cell.content)
     }
 
     /// Commands that read a key which resembles a named key that doesn't exist.
@@ -180,11 +191,11 @@ fn list_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn save(path: &Path, cells: &[Cell]) -> io::Result<()> {
-    let mut file = private_options().write(true).create_new(true).open(path)?;
-    let saved = file.write_all(export::encode(cells).as_bytes()).and_then(|()| file.sync_all());
-    drop(file);
-    saved.inspect_err(|_| drop(fs::remove_file(path)))
+fn write_export<'a>(path: &Path, cells: impl IntoIterator<Item = &'a Cell>) -> io::Result<()> {
+    // `replace` leaves its temporary file behind on a full disk.
+    replace(path, export::encode(cells).as_bytes())
+        .inspect_err(|_| drop(fs::remove_file(path.with_extension("jsonl.new"))))?;
+    path.parent().map_or(Ok(()), sync_dir)
 }
 
 /// Keeps `newest` and the files before it, [`FILES_MAX`] in all. A file that can't be removed is left to the daemon.
@@ -215,7 +226,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("saved.jsonl");
         let large = Content::Set { elements: vec!["x".into(); 1_000] };
-        save(&path, &[Cell::new("a", large), Cell::new("b", Content::Flag { on: true })]).unwrap();
+        write_export(&path, &[Cell::new("a", large), Cell::new("b", Content::Flag { on: true })]).unwrap();
         assert_eq!(read_keys(&path, 200), (vec!["a".to_owned()], false));
         assert_eq!(read_keys(&path, READ_BYTES_MAX), (vec!["a".to_owned(), "b".to_owned()], true));
     }
