@@ -41,6 +41,8 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     assert_eq!((status.members.online(), status.in_sync.of, status.only_here), (1, 3, 2));
     let output = env.run("-n ada set k v --wait online").await.exits(0);
     assert!(output.out.contains("on 1 of 3 members"), "{output:?}");
+    let output = env.run("-n ada set k v").await.exits(0);
+    assert!(output.out.ends_with("; bob and cleo are offline and will get it later\n"), "{output:?}");
     let unmet = send_request(
         ada.client.socket(),
         &post("/v1/write", r#"{"ops":[{"op":"incr","key":"n","by":1}],"wait":"all"}"#),

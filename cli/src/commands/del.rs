@@ -128,7 +128,8 @@ impl DelArgs {
         if let Some(reply) = &done
             && !context.out.json(&Deleted { reply, undo: command.as_deref() })?
         {
-            self.print(context, reply, &selection, &undo)?;
+            let replication = self.wait.format_replication(&client, reply).await;
+            self.print(context, reply, &replication, &selection, &undo)?;
         }
         if let Some(command) = command {
             context.out.note(&format!("undo: {command}"))?;
@@ -225,6 +226,7 @@ impl DelArgs {
         &self,
         context: &mut Context,
         reply: &WriteReply,
+        replication: &str,
         selection: &Selection,
         undo: &Undo,
     ) -> Result<(), Abort> {
@@ -272,7 +274,7 @@ impl DelArgs {
             }
             format!("{} deleted", text::count(deleted.len() as u64, "key"))
         };
-        out.line(&format!("{summary} · {}", write::format_replication(reply)))?;
+        out.line(&format!("{summary} · {replication}"))?;
         for hint in undo.similar_keys() {
             out.note(&format!("try: {}", out.localize_hint(hint)))?;
         }

@@ -8,8 +8,8 @@ use crate::render::text;
 use crate::render::time::now_unix_ms;
 use crate::render::value::{key_path, quoted_value};
 use chinwag_api::{
-    Client, Condition, Exit, Failure, Kind, MemberState, Operation, Outcome, ReachMember, TracePath, Wait,
-    WriteOp, WriteReply, WriteRequest, human,
+    Client, Condition, Exit, Failure, Kind, Member, MemberState, Members, Operation, Outcome, ReachMember,
+    TracePath, Wait, WriteOp, WriteReply, WriteRequest, human,
 };
 use chinwag_base::key::printable;
 use std::collections::BTreeMap;
@@ -114,6 +114,27 @@ impl WaitArgs {
         WriteRequest { ops, wait: self.wait, timeout_ms: self.timeout.map(to_ms) }
     }
 
+    /// Formats how far a write has come: `on 3 of 3 members after 94 ms`, or without `--wait` which members it is sent to.
+    pub(crate) async fn format_replication(&self, client: &Client, reply: &WriteReply) -> String {
+        if !reply.changed() {
+            return "nothing changed".to_owned();
+        }
+        let took = human::duration_ms(reply.after_ms);
+        if self.wait.is_some() || reply.holders > 1 || reply.of <= 1 {
+            return format!("on {} of {} after {took}", reply.holders, text::count(reply.of, "member"));
+        }
+        // The reply came before any member could confirm, so its count would look like a fault.
+        let Ok(Members { members, problems, .. }) = client.members().await else {
+            return format!("saved here in {took}");
+        };
+        let is_cut_off = !problems.is_empty();
+        let others = members.into_iter().filter(|member| !member.is_self);
+        let (online, offline): (Vec<_>, Vec<_>) =
+            others.partition(|member| member.state == MemberState::Alive && !is_cut_off);
+        let names = |members: Vec<Member>| members.into_iter().map(|member| member.name).collect::<Vec<_>>();
+        format!("saved here in {took}{}", format_recipients(&names(online), &names(offline)))
+    }
+
     /// Fails if the write did not reach the members that `--wait` requires.
     pub(crate) fn check_met(&self, reply: &WriteReply) -> Result<(), Failure> {
         match self.wait {
@@ -187,12 +208,9 @@ pub(crate) async fn run_one(
     let client = context.client()?;
     let reply = send(&client, &request).await?;
     if !context.out.json(&reply)? {
+        let replication = wait.format_replication(&client, &reply).await;
         for result in &reply.results {
-            context.out.line(&format!(
-                "{} · {}",
-                format_outcome(result, &operation),
-                format_replication(&reply)
-            ))?;
+            context.out.line(&format!("{} · {replication}", format_outcome(result, &operation)))?;
         }
     }
     wait.check_met(&reply)?;
@@ -242,13 +260,19 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
     groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
 }
 
-/// Formats how many members have a write: `on 3 of 3 members after 94 ms`.
-pub(crate) fn format_replication(reply: &WriteReply) -> String {
-    if !reply.changed() {
-        return "nothing changed".to_owned();
+/// Formats which members get a write now, and which later: `, sending to cleo; bob is offline and will get it later`.
+fn format_recipients(online: &[String], offline: &[String]) -> String {
+    const NAMED_MAX: usize = 3;
+    let names = |names: &[String]| match names.len() {
+        0..=NAMED_MAX => text::names(names),
+        count => text::count(count as u64, "member"),
+    };
+    let now = if online.is_empty() { String::new() } else { format!(", sending to {}", names(online)) };
+    match offline.len() {
+        0 => now,
+        1 => format!("{now}; {} is offline and will get it later", names(offline)),
+        _ => format!("{now}; {} are offline and will get it later", names(offline)),
     }
-    let (members, took) = (text::count(reply.of, "member"), human::duration_ms(reply.after_ms));
-    format!("on {} of {members} after {took}", reply.holders)
 }
 
 /// The outcome of an operation, on one line.
@@ -278,5 +302,23 @@ pub(crate) fn format_outcome(outcome: &Outcome, operation: &Operation) -> String
         (Some(ms), _) => format!("{text} for {}", human::duration_ms(ms as f64)),
         (_, true) => format!("{text} while this daemon runs"),
         _ => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_offline_members_are_said_to_get_a_write_later() {
+        let names = ["bob", "cleo", "dan", "eve"].map(String::from);
+        for (online, offline, expected) in [
+            (&names[..2], &names[..0], ", sending to bob and cleo"),
+            (&names[..], &names[..0], ", sending to 4 members"),
+            (&names[1..2], &names[..1], ", sending to cleo; bob is offline and will get it later"),
+            (&names[..0], &names[..2], "; bob and cleo are offline and will get it later"),
+        ] {
+            assert_eq!(format_recipients(online, offline), expected);
+        }
     }
 }

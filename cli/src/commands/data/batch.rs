@@ -63,7 +63,7 @@ impl BatchArgs {
             let summary = format!(
                 "{} · {}",
                 text::count(ops.len() as u64, "operation"),
-                write::format_replication(&reply)
+                self.wait.format_replication(&client, &reply).await
             );
             context.out.line(&summary)?;
         }

@@ -1,5 +1,5 @@
 use super::backup::{self, BatchSize, Completeness, OmittedValues, Plan};
-use crate::commands::write::{WaitArgs, format_replication};
+use crate::commands::write::WaitArgs;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::input::at_line;
@@ -97,7 +97,7 @@ impl ImportArgs {
         }
         import.flush().await.map_err(|failure| self.with_arguments(import.with_progress(failure)))?;
         if !context.out.json(&import.done)? {
-            context.out.line(&import.summary())?;
+            context.out.line(&import.summary().await)?;
         }
         Ok(import.done.omitted.report(&mut context.out)?)
     }
@@ -434,7 +434,7 @@ impl Import {
         }
     }
 
-    fn summary(&self) -> String {
+    async fn summary(&self) -> String {
         let Imported { imported, overwritten, kept, ref omitted } = self.done;
         let mut summary = format!("{} imported", text::count(imported, "key"));
         if overwritten > 0 {
@@ -446,7 +446,7 @@ impl Import {
         summary += &omitted.summary();
         match &self.last {
             // With --wait, every batch has reached the required members, so the last reply is representative of all batches.
-            Some(reply) => format!("{summary} · {}", format_replication(reply)),
+            Some(reply) => format!("{summary} · {}", self.wait.format_replication(&self.client, reply).await),
             None => summary,
         }
     }
