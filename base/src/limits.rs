@@ -114,8 +114,8 @@ pub const WAIT_UNREACHABLE_MS: u64 = 1_000;
 /// Time without progress after which a difference with a connected peer is a health problem. Several timeouts
 /// and retries of an exchange fit into it.
 pub const SYNC_STUCK_MS: u64 = 60_000;
-/// Minimum time between two disk writes of the members' acknowledged clocks. After a crash, writes acknowledged within this
-/// time may be reported as existing only on this machine.
+/// Time between two disk writes of the members' acknowledged clocks while they keep changing. After a crash during a stream of
+/// writes, those acknowledged within this time may be reported as existing only on this machine.
 pub const ACKNOWLEDGED_CLOCKS_SAVE_INTERVAL_MS: u64 = 10_000;
 /// Clients with an open `--wait`. Each takes memory, and is checked at every acknowledgement.
 pub const WAITS_MAX: usize = 4_096;
