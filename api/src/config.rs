@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub struct Settings {
     /// The configuration file, which need not exist. `None` for a daemon that a program embeds.
     pub file: Option<PathBuf>,
-    /// Why the file is invalid now. The daemon keeps its settings, and would not start again.
+    /// Why the daemon would not start again: the file is invalid now, or has an address that can't be bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invalid: Option<String>,
     /// All settings.

@@ -9,7 +9,9 @@ pub(crate) use chinwag_daemon::data_dir::{check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
-pub(crate) use chinwag_daemon::{Background, DaemonArgs, command, failure_in_log, log_file, program, run};
+pub(crate) use chinwag_daemon::{
+    Background, DaemonArgs, command, failure_in_log, last_failure, log_file, program, run,
+};
 
 /// Creates an overlay in the data directory of `args`, which no daemon uses.
 pub(crate) fn init_overlay(

@@ -3,6 +3,7 @@
 //! A reboot empties the runtime directory. So the default data directory has a list of the others that the user has started.
 
 use crate::daemon::{self, Background, DaemonArgs};
+use crate::render::time;
 use crate::select::{self, Selector};
 use chinwag_api::Failure;
 use chinwag_api::runtime::Runtime;
@@ -11,6 +12,7 @@ use chinwag_os::autostart::{self, Autostart};
 use chinwag_os::fs::{create_private_dir_all, replace};
 use chinwag_os::hints::quote;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 /// The list's file: one path a line, the latest first.
 const LIST_FILE: &str = "other-directories";
@@ -48,6 +50,21 @@ pub(crate) fn data_flag(default: Option<&Path>, data: &Path) -> String {
         true => String::new(),
         false => format!(" --data {}", quote(data.as_os_str())),
     }
+}
+
+/// The hints of a daemon's error, with `data_flag` in those that change a setting: only its directory selects a stopped daemon.
+pub(crate) fn config_hints(failure: &Failure, data_flag: &str) -> Vec<String> {
+    let config = format!("chinwag config{data_flag} ");
+    failure.tries.iter().map(|hint| hint.replace("chinwag config ", &config)).collect()
+}
+
+/// If the daemon of `data` has last exited with an error: a sentence with its time and reason, and its hints.
+pub(crate) fn last_failure(data: &Path, data_flag: &str) -> Option<(String, Vec<String>)> {
+    let (mut failure, at) = daemon::last_failure(data)?;
+    let at = time::timestamp(at.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64);
+    let hints = config_hints(&failure, data_flag);
+    failure.tries.clear();
+    Some((format!("it failed at {at}: {failure}"), hints))
 }
 
 /// The name in an invalid configuration file, if its line is intact.
@@ -102,6 +119,10 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
     }
     // `chinwag -n NAME up` would rename the member of the default directory.
     failure.tries.retain(|hint| selected.is_empty() && hint != "chinwag up");
+    let flag = |member: &Member| match member.is_default {
+        true => String::new(),
+        false => format!(" --data {}", quote(member.data.as_os_str())),
+    };
     for member in if selected.is_empty() { &others } else { &selected } {
         let Member { name, overlay, data, invalid, .. } = member;
         let who = match name {
@@ -113,12 +134,11 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
             failure = failure.because(format!("it cannot start: {}", invalid.message));
             failure.because.extend(invalid.because.iter().cloned());
             failure = failure.hint(format!("correct {}", daemon::config::file_path(data, None).display()));
+        } else if let Some((why, hints)) = last_failure(data, &flag(member)) {
+            failure = failure.because(why);
+            failure.tries.extend(hints);
         }
     }
-    let flag = |member: &Member| match member.is_default {
-        true => String::new(),
-        false => format!(" --data {}", quote(member.data.as_os_str())),
-    };
     failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
     match selected[..] {
         [only]

@@ -45,7 +45,9 @@ mod tasks;
 pub use config::{Config, DaemonArgs};
 pub use events::log;
 pub use ops::snapshots;
-pub use process::{Background, command, failure_in_log, init_overlay, log_file, main, program, run};
+pub use process::{
+    Background, command, failure_in_log, init_overlay, last_failure, log_file, main, program, run,
+};
 pub use store::data_dir;
 
 // For the benchmark that plays a hostile member. Not a stable interface.

@@ -66,17 +66,31 @@ async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restar
 }
 
 #[tokio::test]
-async fn a_restart_with_an_address_that_the_machine_lacks_names_the_way_back() {
+async fn an_address_that_cannot_be_bound_stops_no_daemon_and_a_failed_start_is_shown_later() {
     let env = TestEnv::new();
     let _guard = KillOnDrop(&env);
     env.run("-n ada init home --data ada --listen 127.0.0.1:0").await.exits(0);
+    let file = env.data_dir("ada").join("config.toml");
+    let valid = fs::read_to_string(&file).unwrap();
     // RFC 5737 reserves this address for documentation.
-    let output = env.run("config set listen 203.0.113.9:7171").await.exits(0);
-    output.assert_stderr("does not have the address 203.0.113.9").assert_stderr("config unset listen");
-    env.run("restart").await.exits(4).assert_stderr("cannot listen on").assert_stderr("ada unset listen");
-    let output = env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
-    assert!(!output.err.contains("does not have the address"), "{output:?}");
+    let (bad, why) = ("203.0.113.9:7171", "does not have the address 203.0.113.9");
+    for command in ["config set listen", "up --data ada --listen"] {
+        env.run(&format!("{command} {bad}")).await.exits(4).assert_stderr(why);
+        assert_eq!(fs::read_to_string(&file).unwrap(), valid);
+    }
+    fs::write(&file, valid.replace("127.0.0.1:0", bad)).unwrap();
+    env.run("restart").await.exits(2).assert_stderr(why).assert_stderr("it keeps running");
+    env.run("down").await.exits(0);
+
+    env.run("up --data ada").await.exits(4);
+    env.run("status").await.exits(3).assert_stderr("cannot listen on").assert_stderr("ada unset listen");
+    let doctor = env.run("doctor --data ada").await.exits(1);
+    assert!(doctor.out.contains("cannot listen on"), "{doctor:?}");
+    env.run(&format!("config --data ada set listen {bad}")).await.exits(4).assert_stderr(why);
+    env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
     env.run("up --data ada").await.exits(0);
+    env.run("down").await.exits(0);
+    assert!(!env.run("status").await.exits(3).err.contains("cannot listen on"));
 }
 
 #[tokio::test]

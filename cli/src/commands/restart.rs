@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 ///
 /// The daemon reads config.toml again, and runs the program that is installed now. It stays a member of its overlay.
 ///
-/// If config.toml is invalid, the daemon keeps running. A stopped member is started.
+/// If config.toml is invalid or has an address that can't be used, the daemon keeps running. A stopped member is started.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag restart  # after an upgrade")]
 pub(crate) struct RestartArgs {}
@@ -42,7 +42,7 @@ impl RestartArgs {
                     Err(why) => {
                         let is_gone = matches!(select::find_at(&before.data, &context.runtime), Ok(None));
                         return Err(Abort::Failure(match is_gone && why.kind != Kind::Timeout {
-                            true => not_started_again(context, &before, why),
+                            true => not_started_again(context, &before, &why),
                             false => why,
                         }));
                     }
@@ -96,14 +96,13 @@ async fn check_config(client: &Client, status: &Status) -> Result<(), Failure> {
 }
 
 /// The error for a daemon that has stopped, and whose next start has failed with `why`.
-fn not_started_again(context: &Context, before: &Status, why: Failure) -> Failure {
+fn not_started_again(context: &Context, before: &Status, why: &Failure) -> Failure {
     let what = format!("{} has stopped, and did not start again", printable(&before.name));
-    let mut failure = Failure::new(why.kind, what).because(why.message);
-    failure.because.extend(why.because);
+    let mut failure = Failure::new(why.kind, what).because(why.message.clone());
+    failure.because.extend(why.because.iter().cloned());
     // Only its directory selects a stopped daemon.
     let data = stopped::data_flag(context.default_data.as_deref(), &before.data);
-    let config = format!("chinwag config{data} ");
-    failure.tries = why.tries.iter().map(|hint| hint.replace("chinwag config ", &config)).collect();
+    failure.tries = stopped::config_hints(why, &data);
     let up = format!("chinwag up{data}");
     if failure.tries.is_empty() {
         return failure.hint(up);
@@ -123,7 +122,7 @@ async fn wait_until_restarted(
     while begun.elapsed() < START_TIMEOUT {
         if !chinwag_os::process::is_running(reply.pid) {
             let why = daemon::failure_in_log(&before.data, log, None);
-            return Err(not_started_again(context, before, why));
+            return Err(not_started_again(context, before, &why));
         }
         // The daemon may have another name now, and so another socket.
         let renamed = select::find_at(&before.data, &context.runtime)?;

@@ -7,6 +7,7 @@
 mod address;
 mod amount;
 mod args;
+mod bind_check;
 mod change;
 mod document;
 mod edit;

@@ -11,7 +11,7 @@ use chinwag_api::{Failure, Kind, Settings};
 pub(crate) async fn list(state: &State) -> Settings {
     let active = state.active_config().lock().await;
     match read_again(&active).await {
-        Ok(next) => compare(&active, &next),
+        Ok(next) => compare(state, &active, &next),
         Err(failure) => {
             Settings { invalid: active.origin.is_some().then(|| failure.to_string()), ..active.settings() }
         }
@@ -48,7 +48,7 @@ pub(crate) async fn reload(state: &State) -> Result<Settings, Failure> {
         active.tags.clone_from(&next.tags);
     }
     events.emit(LogEvent::new(Level::Info, "config.reloaded").with("log", active.log.as_str()));
-    let settings = compare(&active, &next);
+    let settings = compare(state, &active, &next);
     let pending = settings.settings.iter().filter(|setting| setting.after_restart.is_some());
     let pending: Vec<&str> = pending.map(|setting| setting.name.as_str()).collect();
     if !pending.is_empty() {
@@ -67,9 +67,12 @@ async fn read_again(active: &Config) -> Result<Config, Failure> {
     })?
 }
 
-/// Lists the `active` settings, each with its value in `next` if that differs.
-fn compare(active: &Config, next: &Config) -> Settings {
+/// Lists the `active` settings, each with its value in `next` if that differs, and checks that `next` could listen.
+fn compare(state: &State, active: &Config, next: &Config) -> Settings {
     let mut listing = active.settings();
+    let mut own_ports: Vec<u16> = state.addresses().iter().map(|address| address.socket.port()).collect();
+    own_ports.extend(active.ports());
+    listing.invalid = next.check_addresses(&own_ports).err().map(|failure| failure.to_string());
     for (setting, next) in listing.settings.iter_mut().zip(next.settings().settings) {
         if setting.value == next.value {
             setting.source = next.source;

@@ -14,7 +14,7 @@ use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The time that the new daemon has to publish its entry in the runtime directory.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -157,6 +157,26 @@ fn check_compatible(args: &DaemonArgs, config: &Config, entry: &Entry) -> Result
     }
 }
 
+/// The error with which a background daemon has last exited, and its time, if the log ends with one.
+pub fn last_failure(data: &Path) -> Option<(Failure, SystemTime)> {
+    let metadata = log_file(data).metadata().ok()?;
+    let offset = metadata.len().saturating_sub(ERROR_BYTES_MAX);
+    let text = read_log(data, offset);
+    // The further lines of an error are indented.
+    text.lines().rfind(|line| !line.starts_with(' ')).filter(|line| line.starts_with("error: "))?;
+    Some((failure_in_log(data, offset, None), metadata.modified().ok()?))
+}
+
+/// Reads up to [`ERROR_BYTES_MAX`] of the log file. Empty if that fails.
+fn read_log(data: &Path, offset: u64) -> String {
+    let mut bytes = Vec::new();
+    let _ = File::open(log_file(data)).and_then(|mut log| {
+        log.seek(SeekFrom::Start(offset))?;
+        log.take(ERROR_BYTES_MAX).read_to_end(&mut bytes)
+    });
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
 /// Parses the error of a failed background start from the log file, from byte `offset` on.
 pub fn failure_in_log(data: &Path, offset: u64, exit_code: Option<i32>) -> Failure {
     let kind = match exit_code {
@@ -165,11 +185,7 @@ pub fn failure_in_log(data: &Path, offset: u64, exit_code: Option<i32>) -> Failu
         Some(5) => Kind::Timeout,
         _ => Kind::Internal,
     };
-    let mut text = String::new();
-    let _ = File::open(log_file(data)).and_then(|mut log| {
-        log.seek(SeekFrom::Start(offset))?;
-        log.take(ERROR_BYTES_MAX).read_to_string(&mut text)
-    });
+    let text = read_log(data, offset);
     let lines: Vec<&str> = text.lines().collect();
     let Some(first) = lines.iter().rposition(|line| line.starts_with("error: ")) else {
         let failure = Failure::new(kind, "the daemon exited during startup, without an error message");
@@ -179,7 +195,7 @@ pub fn failure_in_log(data: &Path, offset: u64, exit_code: Option<i32>) -> Failu
     let kind = if exit_code.is_none() { Kind::Refused } else { kind };
     let message = lines[first].trim_start_matches("error: ");
     lines[first + 1..].iter().fold(Failure::new(kind, message), |failure, line| {
-        match line.trim().strip_prefix("try: ") {
+        match line.trim().strip_prefix("try: ").or_else(|| line.trim().strip_prefix("or: ")) {
             Some(hint) => failure.hint(hint),
             None => failure.because(line.trim()),
         }

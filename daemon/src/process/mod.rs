@@ -5,7 +5,7 @@ mod launch;
 mod serve;
 mod service;
 
-pub use background::{Background, failure_in_log, log_file};
+pub use background::{Background, failure_in_log, last_failure, log_file};
 pub use launch::program;
 
 use crate::config::{Config, DaemonArgs};

@@ -121,10 +121,10 @@ async fn a_failed_restart_under_the_manager_says_that_the_daemon_has_stopped() {
     init_ada(&env, "ada").await;
     env.run("autostart on --data ada").await.exits(0);
     fs::write(env.stubs().join("await-exit"), "").unwrap();
-    // RFC 5737 reserves this address for documentation.
-    env.run("config set listen 203.0.113.9:7171").await.exits(0);
+    // A running daemon doesn't read its key again.
+    fs::write(env.data_dir("ada").join("identity.key"), "damaged").unwrap();
     let output = env.run("restart").await.exits(4).assert_stderr("ada has stopped, and did not start again");
-    output.assert_stderr("cannot listen on").assert_stderr("chinwag up --data ");
+    output.assert_stderr("is not a key").assert_stderr("chinwag up --data ");
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use crate::daemon::{Background, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::output::Output;
 use crate::render::text;
-use chinwag_api::{Client, Failure, Setting, SettingSource, Settings};
+use chinwag_api::{Client, Failure, Kind, Setting, SettingSource, Settings};
 use chinwag_base::key::printable;
 use std::path::PathBuf;
 
@@ -42,6 +42,10 @@ pub(crate) async fn save(
         saved.edit.undo()?;
         return Err(failure.clone());
     }
+    // A daemon that is about to start reports a bad address itself.
+    if running.is_some() {
+        saved.undo_if_unusable().await?;
+    }
     Ok(SavedFlags(Some(saved)))
 }
 
@@ -61,12 +65,9 @@ impl SavedFlags {
 
     /// Restores the file after the command has failed, so that a setting such as a taken port doesn't block the next start.
     pub(crate) async fn undo(&self) {
-        // An error here must not hide that of the command.
-        if let Some(saved) = &self.0
-            && saved.edit.undo().is_ok()
-            && let Some(daemon) = &saved.daemon
-        {
-            let _ = daemon.reload_config().await;
+        if let Some(saved) = &self.0 {
+            // An error here must not hide that of the command.
+            let _ = saved.undo().await;
         }
     }
 }
@@ -91,6 +92,29 @@ impl SavedChanges {
         let mut names: Vec<String> = changes.iter().map(|change| change.name().to_owned()).collect();
         names.dedup();
         Ok(SavedChanges { names, edit, daemon: target.daemon.cloned(), settings })
+    }
+
+    async fn undo(&self) -> Result<(), Failure> {
+        self.edit.undo()?;
+        if let Some(daemon) = &self.daemon {
+            // The daemon has applied nothing that would last.
+            let _ = daemon.reload_config().await;
+        }
+        Ok(())
+    }
+
+    /// Restores the file and fails if a changed setting has an address that can't be bound. The daemon would be gone after the
+    /// next reboot.
+    pub(super) async fn undo_if_unusable(&self) -> Result<(), Failure> {
+        let is_about_change =
+            |why: &String| self.names.iter().any(|name| why.contains(&format!("(`{name}`)")));
+        let why = self.settings.as_ref().ok().and_then(|listing| listing.invalid.clone());
+        let Some(why) = why.filter(is_about_change) else { return Ok(()) };
+        self.undo().await?;
+        Err(Failure::new(Kind::Taken, why)
+            .because("the daemon would not start with it, so nothing was changed")
+            .hint("choose another address or port")
+            .hint(format!("for an address that comes later, as with a VPN, edit {}", self.file())))
     }
 
     pub(super) fn file(&self) -> String {

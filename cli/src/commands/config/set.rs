@@ -2,19 +2,19 @@ use super::Target;
 use super::save::SavedChanges;
 use super::show::shown;
 use crate::context::Context;
-use crate::daemon::config::{self, Change, Listen};
+use crate::daemon::config::{self, Change};
 use crate::exit::Abort;
 use crate::stopped;
 use chinwag_api::Exit;
 use chinwag_base::key::printable;
 use clap_complete::{ArgValueCandidates, CompletionCandidate};
-use std::io::ErrorKind;
-use std::net::{IpAddr, UdpSocket};
 
 /// Change a setting
 ///
 /// The value is saved in config.toml, whose comments are kept. A running daemon applies `log` and `tags` at once, and other
 /// settings after `chinwag restart`. `chinwagd --help` describes each setting.
+///
+/// An address on which the daemon could not listen is refused.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag config set mdns off
@@ -32,40 +32,11 @@ pub(super) struct SetArgs {
 impl SetArgs {
     pub(super) async fn run(self, context: &mut Context, target: Target<'_>) -> Result<Exit, Abort> {
         let saved = SavedChanges::new(&[Change::set(&self.setting, &self.value)?], target).await?;
+        saved.undo_if_unusable().await?;
         let message =
             format!("saved {} = {} in {}", printable(&self.setting), shown(&self.value), saved.file());
-        let exit = finish(context, target, &saved, &message)?;
-        // The value stays saved, because the address may belong to a VPN that is down.
-        if matches!(self.setting.as_str(), "listen" | "open")
-            && let Some(ip) = find_missing_ip(&self.value)
-        {
-            let data = stopped::data_flag(context.default_data.as_deref(), target.data);
-            let setting = &self.setting;
-            let way_back = match (target.daemon, target.file) {
-                (Some(_), _) => context.out.localize_hint(&format!("chinwag config unset {setting}")),
-                (None, None) => format!("chinwag config unset {setting}{data}"),
-                (None, Some(_)) => format!("remove `{setting}` from {}", saved.file()),
-            };
-            context.out.note(&format!(
-                "! This machine does not have the address {ip} now, so the daemon may not start.\n  try: {way_back}"
-            ))?;
-        }
-        Ok(exit)
+        finish(context, target, &saved, &message)
     }
-}
-
-/// Returns the first IP in a list of listen addresses that this machine doesn't have.
-fn find_missing_ip(addresses: &str) -> Option<IpAddr> {
-    let is_missing =
-        |ip: IpAddr| UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable);
-    addresses
-        .split(',')
-        .filter_map(|address| match address.trim().parse::<Listen>().ok()? {
-            Listen::Port(_) => None,
-            Listen::Socket(socket) => Some(socket.ip()),
-            Listen::Multiaddr(address) => Some(address.socket.ip()),
-        })
-        .find(|ip| !ip.is_unspecified() && is_missing(*ip))
 }
 
 /// Reset a setting to its default

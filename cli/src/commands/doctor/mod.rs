@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text::{UNKNOWN, argument, count, list};
-use crate::{daemon, select};
+use crate::{daemon, select, stopped};
 use chinwag_api::runtime::{Listing, Runtime};
 use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind};
 use chinwag_base::key::printable;
@@ -115,7 +115,11 @@ fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
     let message =
         format!("no daemon is running, so this machine is offline in overlay {overlay}; {unchecked}");
     let of = if is_named { format!(" --data {}", argument(data.as_os_str())) } else { String::new() };
-    Finding::bad("daemon", message, format!("chinwag up{of}"))
+    let Some((why, tries)) = stopped::last_failure(data, &of) else {
+        return Finding::bad("daemon", message, format!("chinwag up{of}"));
+    };
+    let finding = Finding::new("daemon", CheckStatus::Bad, format!("no daemon is running; {why}"));
+    Finding { tries, ..finding }.hint(format!("chinwag up{of}"))
 }
 
 /// Builds the report for a data directory without a responding daemon.
