@@ -274,7 +274,7 @@ impl Failure {
             text += &format!("\n  {}", printable(why));
         }
         if !self.tries.is_empty() {
-            text += &format!("\n  {hint} {}", printable(&self.tries.join("    or: ")));
+            text += &format!("\n  {hint} {}", crate::human::alternatives(&self.tries, 2));
         }
         text
     }

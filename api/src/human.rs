@@ -33,9 +33,28 @@ pub fn size(bytes: u64) -> String {
     format!("{:.1} {}", bytes as f64 / 1024_f64.powi(power as i32), UNITS[power - 1])
 }
 
+/// Joins the hints that follow `try: ` in a line that is indented by `indent` columns, and escapes them. If that line would be
+/// too long, each hint gets its own.
+pub fn alternatives(hints: &[String], indent: usize) -> String {
+    const COLUMNS_MAX: usize = 100;
+    let hints: Vec<_> = hints.iter().map(|hint| chinwag_base::key::printable(hint)).collect();
+    let line = hints.join("    or: ");
+    if indent + "try: ".len() + line.chars().count() <= COLUMNS_MAX {
+        return line;
+    }
+    hints.join(format!("\n{} or: ", " ".repeat(indent)).as_str())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_hints_get_a_line_each() {
+        assert_eq!(alternatives(&["a".into(), "b".into()], 2), "a    or: b");
+        let long = "a".repeat(90);
+        assert_eq!(alternatives(&[long.clone(), "b".into()], 2), format!("{long}\n   or: b"));
+    }
 
     #[test]
     fn durations_round_to_the_next_unit() {

@@ -242,7 +242,7 @@ async fn export_and_import_preserve_all_values() {
         .assert_stderr("line 1: ")
         .assert_stderr("already exists")
         .assert_stderr("lines 1 to ")
-        .assert_stderr(" --existing skip    or: chinwag data import ");
+        .assert_stderr(" --existing skip\n   or: chinwag data import ");
     beta.write(vec![
         set("text", "other"),
         WriteOp::Del { key: "zero".into(), kind: None },
@@ -297,7 +297,8 @@ async fn importing_a_field_keeps_the_other_fields() {
         $ chinwag data import value
         ! error: line 1: m[a] already exists
         !   it is "1"
-        !   try: chinwag data import value --existing skip    or: chinwag data import value --existing overwrite
+        !   try: chinwag data import value --existing skip
+        !    or: chinwag data import value --existing overwrite
         ? 6
         $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
@@ -405,7 +406,8 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         ! error: line 3: a already exists
         !   it is "1"
         !   1 key before this line was written
-        !   try: chinwag data import twice --existing skip    or: chinwag data import twice --existing overwrite
+        !   try: chinwag data import twice --existing skip
+        !    or: chinwag data import twice --existing overwrite
         ? 6
         $ chinwag data import set
         ! error: line 1: a already exists

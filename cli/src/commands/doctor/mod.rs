@@ -7,7 +7,7 @@ use crate::render::output::Tone;
 use crate::render::text::{UNKNOWN, argument, count, list};
 use crate::{daemon, select, stopped};
 use chinwag_api::runtime::{Listing, Runtime};
-use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind};
+use chinwag_api::{CheckStatus, Client, Doctor, Exit, Failure, Finding, Kind, human};
 use chinwag_base::key::printable;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -155,7 +155,7 @@ fn print_finding(context: &mut Context, finding: &Finding, width: usize) -> std:
     if !finding.tries.is_empty() {
         let tries: Vec<String> =
             finding.tries.iter().map(|hint| context.out.localize_hint(&printable(hint))).collect();
-        context.out.line(&format!("  {:<width$}  try: {}", "", tries.join("    or: ")))?;
+        context.out.line(&format!("  {:<width$}  try: {}", "", human::alternatives(&tries, width + 4)))?;
     }
     Ok(())
 }
