@@ -156,6 +156,9 @@ pub struct Problem {
     pub kind: String,
     /// The problem, in a sentence.
     pub message: String,
+    /// What to do about it, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }
 
 /// Number of members in each state.

@@ -28,6 +28,8 @@ pub(crate) struct Member {
     is_default: bool,
     /// The error of its configuration file.
     invalid: Option<Failure>,
+    /// Why it is no longer a member.
+    exclusion: Option<Failure>,
 }
 
 impl Member {
@@ -96,11 +98,11 @@ pub(crate) fn members(default: Option<&Path>, runtime: &Runtime) -> Vec<Member> 
     let member = |data: PathBuf| {
         let overlay = daemon::overlay_of(&data)?;
         let args = DaemonArgs { data: Some(data.clone()), ..DaemonArgs::default() };
-        let (name, invalid) = match Background::new(args) {
-            Ok(background) => (Some(background.config().name.clone()), None),
-            Err(failure) => (name_in_invalid_file(&data), Some(failure)),
+        let (name, invalid, exclusion) = match Background::new(args) {
+            Ok(background) => (Some(background.config().name.clone()), None, background.exclusion()),
+            Err(failure) => (name_in_invalid_file(&data), Some(failure), None),
         };
-        Some(Member { name, overlay, is_default: data == default, data, invalid })
+        Some(Member { name, overlay, is_default: data == default, data, invalid, exclusion })
     };
     let dirs = [default.clone()].into_iter().chain(listed(&default));
     dirs.filter(|data| !running.contains(data)).filter_map(member).collect()
@@ -124,13 +126,17 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
         false => format!(" --data {}", quote(member.data.as_os_str())),
     };
     for member in if selected.is_empty() { &others } else { &selected } {
-        let Member { name, overlay, data, invalid, .. } = member;
+        let Member { name, overlay, data, invalid, exclusion, .. } = member;
+        let former = if exclusion.is_some() { "former " } else { "" };
         let who = match name {
-            Some(name) => format!("{name}, a member of {overlay},"),
+            Some(name) => format!("{name}, a {former}member of {overlay},"),
             None => format!("a member of {overlay}"),
         };
         failure = failure.because(format!("{who} is stopped: {}", data.display()));
-        if let Some(invalid) = invalid {
+        if let Some(exclusion) = exclusion {
+            failure = failure.because(exclusion.message.clone());
+            failure.tries.extend(exclusion.tries.last().cloned());
+        } else if let Some(invalid) = invalid {
             failure = failure.because(format!("it cannot start: {}", invalid.message));
             failure.because.extend(invalid.because.iter().cloned());
             failure = failure.hint(format!("correct {}", daemon::config::file_path(data, None).display()));
@@ -142,7 +148,9 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
     failure.tries.extend(selected.iter().map(|member| format!("chinwag up{}", flag(member))));
     match selected[..] {
         [only]
-            if matches!(Autostart::of(&only.data).read(), Ok(None)) && autostart::check_manager().is_ok() =>
+            if only.exclusion.is_none()
+                && matches!(Autostart::of(&only.data).read(), Ok(None))
+                && autostart::check_manager().is_ok() =>
         {
             failure.hint(format!("chinwag autostart on{}, to start it at each login too", flag(only)))
         }

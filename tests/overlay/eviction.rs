@@ -215,6 +215,8 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         .await;
         let status = run("-n NAME status").await.exits(1);
         assert!(status.out.lines().nth(1).is_some_and(|line| line.contains(why)), "{status:?}");
+        assert!(status.out.contains(hint), "{status:?}");
+        assert_eq!(status.out.contains("from home by alpha "), name == "evicted", "{status:?}");
         assert!(!status.out.contains(" alive") && !status.out.contains("not answered"), "{status:?}");
         let live = run("-n NAME doctor").await.exits(1);
         assert_eq!(live.out.matches(why).count(), 1, "{live:?}");
@@ -227,6 +229,7 @@ async fn former_member_reports_its_removal_with_and_without_a_daemon() {
         // The daemon exits with success, so that a service manager doesn't restart it.
         daemon.terminate();
         assert!(daemon.wait_exit().await.success());
+        run("-n NAME status").await.exits(3).assert_stderr("a former member of home").assert_stderr(why);
         let doctor = run("doctor --data NAME").await.exits(1);
         assert!(doctor.out.contains(why) && doctor.out.contains(hint), "{doctor:?}");
     }

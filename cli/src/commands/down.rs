@@ -1,3 +1,4 @@
+use super::status::REMOVAL_PROBLEM;
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::{daemon, start};
@@ -24,7 +25,12 @@ impl DownArgs {
             return Ok(Exit::Yes);
         }
         let took = human::duration(context.started.elapsed());
-        let stays = status.overlay.map(|o| format!("; it stays a member of {}", o.name)).unwrap_or_default();
+        let is_member = status.problems.iter().all(|problem| problem.kind != REMOVAL_PROBLEM);
+        let stays = status
+            .overlay
+            .filter(|_| is_member)
+            .map(|o| format!("; it stays a member of {}", o.name))
+            .unwrap_or_default();
         context.out.done(&format!("{} has stopped after {took}{stays}", printable(&reply.name)))?;
         context.out.note(&format!("To start it again: {up}"))?;
         Ok(Exit::Yes)

@@ -8,7 +8,7 @@ use chinwag_base::Address;
 use chinwag_base::key::printable;
 
 /// The kind of problem that a former member reports, whether it was evicted, has left or was a guest.
-const REMOVAL_PROBLEM: &str = "evicted";
+pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
 /// Show the daemon's health, version, members, keys and traffic
 ///
@@ -36,6 +36,10 @@ impl StatusArgs {
         for problem in status.problems.iter().filter(|problem| problem.kind != REMOVAL_PROBLEM) {
             let kind = context.out.paint(Tone::Bad, &format!("{:<8}", printable(&problem.kind)));
             context.out.line(&format!("{kind} {}", printable(&problem.message)))?;
+        }
+        let hint = status.problems.iter().find_map(|problem| problem.hint.as_deref());
+        if let Some(hint) = hint {
+            context.out.line(&format!("try:     {}", context.out.localize_hint(&printable(hint))))?;
         }
         Ok(exit)
     }

@@ -109,7 +109,7 @@ async fn members_show_the_connected_address_and_remote_problems() {
             member("beta", MemberState::Alive),
             Member { address: in_use, health: Some("disk_full".into()), ..member("cy", MemberState::Alive) },
         ],
-        problems: vec![Problem { kind: "offline".into(), message: offline.into() }],
+        problems: vec![Problem { kind: "offline".into(), message: offline.into(), hint: None }],
         probe_loss: None,
     };
     let env = daemon_with(members, Vec::new());
@@ -163,7 +163,8 @@ gamma  down           –       –  127.0.0.1:7171  –    –  role=db x=\\u{1
 async fn members_with_the_first_flag_exits_with_0_only_on_the_live_member_whose_name_sorts_first() {
     let gone = Arc::new(Mutex::new(false));
     let is_gone = gone.clone();
-    let offline = Problem { kind: "offline".into(), message: "this machine seems to be offline".into() };
+    let offline =
+        Problem { kind: "offline".into(), message: "this machine seems to be offline".into(), hint: None };
     let env = TestEnv::with_daemon(move |_| {
         let is_gone = *is_gone.lock().unwrap();
         let state = if is_gone { MemberState::Down } else { MemberState::Suspect };
@@ -235,7 +236,7 @@ async fn an_explanation_begins_with_its_conclusion() {
     let not_reached = |why: &str| entry(900, EvidenceKind::NotReached { why: why.into() });
     let earlier = [entry(9_000, EvidenceKind::Broken), entry(8_000, EvidenceKind::Answered)];
     let gone = entry(800, EvidenceKind::Accused { state: MemberState::Down, by: "beta".into(), phi: 8.0 });
-    let offline = Problem { kind: "offline".into(), message: "no answer".into() };
+    let offline = Problem { kind: "offline".into(), message: "no answer".into(), hint: None };
     let down = Member { heard_ms: Some(2_100), ..member("cy", MemberState::Down) };
     let silent = Member { phi: Some(20.6), heard_ms: Some(15_100), ..member("cy", MemberState::Alive) };
     for (member, problems, why, conclusion) in [

@@ -7,7 +7,7 @@ use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::members;
 use crate::store::state::{JoinerProof, Offer, RedeemOutcome, Storage};
 use chinwag_api::event::Level;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
     AccessChange, AccessList, Exclusion, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role,
     WallTime,
@@ -17,6 +17,9 @@ use chinwag_os::lock;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const SHOW_EVICTION: &str = "chinwag status    shows who did it, and when";
 
 /// Decides which peers may connect. Clones share the access list.
 #[derive(Clone)]
@@ -88,10 +91,21 @@ fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTi
         }
         Err(Exclusion::Removed(_)) => refused(format!("this machine was evicted from {overlay}"))
             .because("it no longer receives writes, and no member accepts its writes")
-            .hint("chinwag members --all    shows who did it, and when")
+            .hint(SHOW_EVICTION)
             .hint("chinwag data export    prints the keys that are stored here")
             .hint(JOIN_AGAIN),
     })
+}
+
+/// Formats who has signed an eviction and when, for the end of a sentence: ` by ada 3m10s ago`. Empty for a leave. `signer` is
+/// the signer's name.
+pub(crate) fn format_eviction(removal: &Removal, signer: &str) -> String {
+    let ago = Duration::from_millis(clock::wall().unix_ms().saturating_sub(removal.at().unix_ms()));
+    match removal.admins().next() {
+        _ if removal.is_leave() => String::new(),
+        Some(_) => format!(" by {signer} {} ago", human::duration(ago)),
+        None => format!(" with the root code {} ago", human::duration(ago)),
+    }
 }
 
 /// Returns why the node of a data directory is no longer a member, according to its members file. Returns `None` for a member,
@@ -99,12 +113,15 @@ fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTi
 pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
-    check_member(
-        &AccessList::recovered(credentials.overlay(), &stored.access_changes),
-        &credentials,
-        clock::wall(),
-    )
-    .err()
+    let access_list = AccessList::recovered(credentials.overlay(), &stored.access_changes);
+    let mut failure = check_member(&access_list, &credentials, clock::wall()).err()?;
+    if let Err(removal) = access_list.grant(&credentials.grant) {
+        let signer = stored.members.iter().find(|member| member.record.id() == removal.signer());
+        let name = signer.map_or_else(|| removal.signer().short(), |m| m.record.statement().name.to_string());
+        failure.message += &format_eviction(removal, &name);
+        failure.tries.retain(|hint| hint != SHOW_EVICTION);
+    }
+    Some(failure)
 }
 
 impl Admission for Authorizer {

@@ -134,7 +134,7 @@ impl Problem {
 
 impl From<Problem> for chinwag_api::Problem {
     fn from(problem: Problem) -> Self {
-        Self { kind: problem.kind.as_str().into(), message: problem.message }
+        Self { kind: problem.kind.as_str().into(), message: problem.message, hint: Some(problem.hint) }
     }
 }
 

@@ -91,7 +91,7 @@ pub(crate) fn isolation_problem(node: &Node, reporter: &Reporter, now: Moment) -
             (SILENT_PROBLEM, format!("{n} members have not answered for {silent}: {they}"))
         }
     };
-    Some(Problem { kind: kind.into(), message })
+    Some(Problem { kind: kind.into(), message, hint: None })
 }
 
 /// Converts a member to the API's type.

@@ -2,6 +2,7 @@
 
 use super::members::{OFFLINE_PROBLEM, SILENT_PROBLEM, isolation_problem};
 use super::overlay;
+use crate::engine::authorizer::format_eviction;
 use crate::engine::health::ProblemKind;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
@@ -46,9 +47,16 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let nat =
         engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
     let mut problems = health(state).await.problems;
-    // The members refuse a former member, so their silence is no problem of its own.
-    if !problems.iter().any(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
-        problems.extend(stats.unresponsive);
+    match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
+        // The members refuse a former member, so their silence is no problem of its own.
+        Some(removal) => {
+            let by = engine.query(|node, reporter, _| {
+                let eviction = node.membership().eviction()?;
+                Some(format_eviction(eviction, &reporter.name(&eviction.signer())))
+            });
+            removal.message += &by.await?.unwrap_or_default();
+        }
+        None => problems.extend(stats.unresponsive),
     }
     Ok(Status {
         name: state.name().to_string(),
@@ -135,7 +143,7 @@ impl NodeStats {
                     reporter.name(&member.id),
                     human::duration(member.heard.unwrap_or_default()),
                 );
-                unresponsive.push(Problem { kind: SILENT_PROBLEM.into(), message });
+                unresponsive.push(Problem { kind: SILENT_PROBLEM.into(), message, hint: None });
             }
             in_sync.members += u64::from(node.gossip().agrees_with(member.id));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
