@@ -48,6 +48,7 @@ async fn an_undo_restores_all_values_and_types_of_a_conflict() {
     alpha.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await.unwrap();
     assert_undoes(&env, &["c/note"]).await;
     assert_undoes(&env, &["c/*"]).await;
+    assert!(env.run("get c/note").await.err.contains("2 versions exist"));
     let note = env.run("get c/note --json").await.exits(0).json();
     let values = note["siblings"].as_array().unwrap().iter().map(|one| one["value"].as_str().unwrap());
     assert_eq!(values.collect::<Vec<_>>(), ["b", "a"]);

@@ -92,3 +92,14 @@ async fn wait_returns_when_the_members_have_confirmed_the_same_state() {
     let (waited, ()) = tokio::join!(env.run("-n bob wait"), cleo.restart());
     waited.exits(0);
 }
+
+#[tokio::test]
+async fn tail_limits_the_log_and_is_suggested_for_a_number_after_n() {
+    let env = TestEnv::new();
+    let _alpha = env.overlay(["alpha"]).await;
+    for _ in 0..2 {
+        env.run("config set tags.role db").await.exits(0);
+    }
+    assert_eq!(env.run("logs --tail 1").await.exits(0).out.lines().count(), 1);
+    env.run("logs -n 5").await.exits(3).assert_stderr("try: --tail 5");
+}

@@ -63,10 +63,10 @@ async fn restore_reverts_keys_to_a_snapshot() {
         &env,
         r#"
         $ chinwag data snapshots
-        ! no snapshots: a daemon takes its first one ten minutes after it has started
-        ! to take one now: chinwag data snapshots --take
         ! no deletes are saved on this machine
         ! the undo of a delete is on the machine that made it
+        ! no snapshots yet: a daemon takes its first one ten minutes after it has started
+        ! to take one now: chinwag data snapshots --take
         $ chinwag data restore latest cfg/mail
         ! error: there are no snapshots yet
         !   a daemon takes its first one ten minutes after it has started

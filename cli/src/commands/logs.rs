@@ -25,6 +25,7 @@ const FOLLOW_PAST_EVENTS: usize = 20;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag logs -f
+  chinwag logs --tail 5
   chinwag logs --since 1h --level warn")]
 pub(crate) struct LogsArgs {
     /// Show the last 20 events, then new ones as they happen
@@ -33,6 +34,9 @@ pub(crate) struct LogsArgs {
     /// Show only events newer than this, such as 10m or 1h
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     since: Option<Duration>,
+    /// Show only the last N of the past events
+    #[arg(long, value_name = "N")]
+    tail: Option<usize>,
     /// Show events at this level and above
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = level_parser())]
     level: Level,
@@ -48,6 +52,25 @@ fn level_parser() -> impl TypedValueParser<Value = Level> {
 
 impl LogsArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
+        let number = context.global.name.as_ref().and_then(|name| name.as_str().parse::<usize>().ok());
+        match (self.print(context).await, number) {
+            (Err(Abort::Failure(failure)), Some(number)) if failure.kind == Kind::Unreachable => {
+                Err(Failure::new(Kind::Unreachable, format!("no daemon named {number} is running"))
+                    .because("-n selects a daemon by its name")
+                    .hint(format!("--tail {number} instead of -n {number}, for the last events"))
+                    .into())
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// How many of `past` events are too old to be shown.
+    fn skipped(&self, past: usize) -> usize {
+        let default = (self.follow && self.since.is_none()).then_some(FOLLOW_PAST_EVENTS);
+        self.tail.or(default).map_or(0, |shown| past.saturating_sub(shown))
+    }
+
+    async fn print(&self, context: &mut Context) -> Result<Exit, Abort> {
         let since = self.since.map_or(0, |since| now_unix_ms().saturating_sub(to_ms(since)));
         let running = match &self.data {
             Some(data) => select::find_at(data, &context.runtime)?,
@@ -77,12 +100,7 @@ impl LogsArgs {
         while let EventItem::Event(event) = events.next().await? {
             past.push(event);
         }
-        let skipped = if self.follow && self.since.is_none() {
-            past.len().saturating_sub(FOLLOW_PAST_EVENTS)
-        } else {
-            0
-        };
-        past[skipped..].iter().try_for_each(|event| print_event(context, event))?;
+        past[self.skipped(past.len())..].iter().try_for_each(|event| print_event(context, event))?;
         if !self.follow {
             return Ok(());
         }
@@ -106,8 +124,9 @@ impl LogsArgs {
         let events = daemon::stored_events(data).map_err(|error| {
             not_running().because(format!("its log can't be read: {error}")).hint("chinwag up")
         })?;
-        let mut wanted = events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since);
-        wanted.try_for_each(|event| print_event(context, event))?;
+        let wanted: Vec<&NodeEvent> =
+            events.iter().filter(|event| event.level >= self.level && event.at_unix_ms >= since).collect();
+        wanted[self.skipped(wanted.len())..].iter().try_for_each(|event| print_event(context, event))?;
         if self.follow || self.level < Level::Info {
             return Err(not_running()
                 .because("only past events from info up are kept")

@@ -29,7 +29,11 @@ pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
     let mut text = before.clone().unwrap_or_default();
     for change in changes {
         let changed = document::apply(&text, change).map_err(|error| {
-            file::parse(&text, path).err().unwrap_or_else(|| Failure::new(Kind::BadRequest, error.message()))
+            let failure = file::parse(&text, path).err();
+            failure
+                .unwrap_or_else(|| Failure::new(Kind::BadRequest, error.message()))
+                .because("the file is not valid TOML, so no command can change it")
+                .hint("correct or delete that line in a text editor")
         })?;
         if changed == text && !setting_names().iter().any(|name| name == change.name()) {
             return Err(file::unknown_setting(change.name(), |name| format!("chinwag config unset {name}")));
@@ -131,6 +135,7 @@ mod tests {
             ("mdns = true\n", vec![Change::unset("mdsn")], "try: chinwag config unset mdns"),
             ("relay = 3\n", vec![set("mdns", "off")], "config.toml:1:9: invalid value for `relay`"),
             ("relay = \n", vec![Change::unset("relay")], "config.toml:1:9: "),
+            ("relay = \n", vec![set("mdns", "off")], "try: correct or delete that line"),
         ] {
             fs::write(&path, text).unwrap();
             let error = edit(&path, &changes).unwrap_err().to_string();

@@ -10,6 +10,7 @@ use crate::engine::{State, health};
 use crate::net::nat::Report;
 use crate::ops::members::{OFFLINE_PROBLEM, isolation_problem};
 use crate::ops::status::NodeStats;
+use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{Failure, Finding};
 use chinwag_base::{Address, NodeId, tag};
 use chinwag_membership as membership;
@@ -69,6 +70,18 @@ async fn examine_hosts(state: &State) -> Result<Vec<Finding>, Failure> {
     Ok(hosts::findings(query.await?).await)
 }
 
+/// Counts the keys on which concurrent writes have left several values.
+fn conflicts_finding(keys: u64) -> Option<Finding> {
+    let keys = match keys {
+        0 => return None,
+        1 => "1 key has".to_owned(),
+        CONFLICTS_COUNTED_MAX.. => format!("at least {keys} keys have"),
+        _ => format!("{keys} keys have"),
+    };
+    let message = format!("{keys} several values from concurrent writes; nothing is lost, but get shows one");
+    Some(Finding::warning("conflicts", message, "chinwag keys --conflicts"))
+}
+
 async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     let engine = state.engine().await?;
     let mut findings = health::findings(state).await;
@@ -109,6 +122,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         stats.in_sync.of,
         stats.unreplicated_writes,
     ));
+    findings.extend(conflicts_finding(stats.conflicts));
     findings.extend(engine.udp_fault().map(ports::udp_fault_finding));
     if gauges.connections.is_empty() {
         findings.extend(ports::local_network_finding());

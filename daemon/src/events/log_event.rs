@@ -48,6 +48,10 @@ impl LogEvent {
         1 + self.suppressed
     }
 
+    pub(crate) fn at_level(self, level: Level) -> Self {
+        LogEvent { level, ..self }
+    }
+
     pub(crate) fn renamed(self, name: &'static str) -> Self {
         LogEvent { name, ..self }
     }

@@ -120,6 +120,11 @@ async fn a_failed_restart_under_the_manager_says_that_the_daemon_has_stopped() {
     let _manager = Manager::install(&env);
     init_ada(&env, "ada").await;
     env.run("autostart on --data ada").await.exits(0);
+    let shown = env.run("config show").await.exits(0).out;
+    assert!(
+        shown.lines().any(|row| row.starts_with("leave_on_terminate") && row.contains("autostart")),
+        "{shown}"
+    );
     fs::write(env.stubs().join("await-exit"), "").unwrap();
     // A running daemon doesn't read its key again.
     fs::write(env.data_dir("ada").join("identity.key"), "damaged").unwrap();
@@ -174,6 +179,8 @@ async fn without_a_manager_nothing_is_changed_and_cron_is_suggested() {
         env.run(line).await.exits(4).assert_stderr("autostart needs systemd").assert_stderr(&cron);
         assert!(manager.units().is_empty() && !env.data_dir("ada").exists(), "{line}");
     }
+    let init = env.run("init home --data ada --listen 127.0.0.1:0").await.exits(0).assert_stderr("@reboot ");
+    assert!(!init.err.contains("at each login"), "{init:?}");
 }
 
 #[tokio::test]

@@ -267,14 +267,20 @@ impl Drop for Runner {
     }
 }
 
+/// The directory, below a machine's home, of the programs that stand in for the system's.
+const STUBS: &str = ".local/bin";
+
 impl Machine {
     fn new(dir: &Path, name: &str) -> Self {
         let home = dir.join(if name.is_empty() { "you" } else { name });
         let runtime = home.join("run");
         let data = home.join(".local/share/chinwag");
-        for dir in [&runtime, &data] {
+        let stubs = home.join(STUBS);
+        for dir in [&runtime, &data, &stubs] {
             DirBuilder::new().recursive(true).mode(0o700).create(dir).unwrap();
         }
+        // The book shows a machine that has a service manager.
+        std::os::unix::fs::symlink("/bin/true", stubs.join("systemctl")).unwrap();
         let host = if name.is_empty() { "alpha" } else { name };
         // A fixed port across restarts, like 7171 on a real machine.
         let config = format!("name = \"{host}\"\nlisten = [\"127.0.0.1:{}\"]\n", free_port());
@@ -288,7 +294,10 @@ impl Machine {
 
     fn set_env(&self, command: &mut Command) {
         let bin = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
-        command.env("PATH", format!("{}:/usr/local/bin:/usr/bin:/bin", bin.display()));
+        command.env(
+            "PATH",
+            format!("{}:{}:/usr/local/bin:/usr/bin:/bin", bin.display(), self.home.join(STUBS).display()),
+        );
         command
             .env("HOME", &self.home)
             .env("XDG_RUNTIME_DIR", &self.runtime)

@@ -46,7 +46,7 @@ async fn members_on_one_lan_request_no_port_mapping() {
         (gateway.requests().len(), ada.events("holepunch.sent").len(), bob.events("holepunch.sent").len()),
         (0, 0, 0)
     );
-    wait_for_reach_status(&ada, "no member outside this network is connected").await;
+    wait_for_reach_status(&ada, "local network, which is enough for members in it").await;
 }
 
 #[tokio::test]

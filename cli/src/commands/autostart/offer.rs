@@ -4,7 +4,7 @@ use super::switch::{self, Detail};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::{daemon, select, start};
-use chinwag_api::{Client, Failure};
+use chinwag_api::{Client, Failure, human};
 use chinwag_os::autostart::Autostart;
 use clap::builder::BoolishValueParser;
 use std::path::Path;
@@ -57,17 +57,15 @@ fn ask(context: &mut Context, data: &Path) -> std::io::Result<bool> {
     if !start::is_own(data) || matches!(Autostart::of(data).read(), Ok(Some(_))) {
         return Ok(false);
     }
-    if context.is_interactive() {
-        if let Err(failure) = switch::check_manager(data) {
-            context
-                .out
-                .note(&format!("The daemon won't start by itself after a reboot: {}.", failure.message))?;
-            failure.tries.iter().try_for_each(|hint| context.out.note(&format!("  try: {hint}")))?;
-            return Ok(false);
-        }
-        if context.confirm_by_default("Start the daemon at each login?")? {
-            return Ok(true);
-        }
+    if let Err(failure) = switch::check_manager(data) {
+        let (why, tries) = (&failure.message, human::alternatives(&failure.tries, 2));
+        context
+            .out
+            .note(&format!("The daemon won't start by itself after a reboot: {why}.\n  try: {tries}"))?;
+        return Ok(false);
+    }
+    if context.is_interactive() && context.confirm_by_default("Start the daemon at each login?")? {
+        return Ok(true);
     }
     let hint = context.out.localize_hint("To start it at each login: chinwag autostart on");
     context.out.note(&hint).map(|()| false)

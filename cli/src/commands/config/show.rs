@@ -3,8 +3,9 @@ use crate::context::Context;
 use crate::daemon::config;
 use crate::exit::Abort;
 use crate::render::text::Align;
-use chinwag_api::{Exit, Setting};
+use chinwag_api::{Exit, Setting, SettingSource};
 use chinwag_base::key::printable;
+use chinwag_os::autostart::Autostart;
 use clap::builder::PossibleValuesParser;
 
 /// List the settings, and where each value comes from
@@ -29,8 +30,10 @@ impl ShowArgs {
         if let (Some(_), [setting]) = (&self.setting, &listing.settings[..]) {
             context.out.line(&printable(&setting.value))?;
         } else {
-            let row =
-                |s: &Setting| vec![printable(&s.name).into(), s.source.as_str().into(), shown(&s.value)];
+            let has_autostart = matches!(Autostart::of(target.data).read(), Ok(Some(_)));
+            let row = |s: &Setting| {
+                vec![printable(&s.name).into(), source(s, has_autostart).into(), shown(&s.value)]
+            };
             let rows: Vec<Vec<String>> = listing.settings.iter().map(row).collect();
             let columns = ["SETTING", "SOURCE", "VALUE"].map(|name| (name, Align::Left));
             context.out.table(&columns, &rows, |_| None)?;
@@ -55,6 +58,15 @@ impl ShowArgs {
                 .note(&format!("! The daemon would not start again: {}", crate::render::text::lines(why)))?;
         }
         Ok(Exit::Yes)
+    }
+}
+
+/// The source of a setting. An autostart entry sets one variable, which its user has never typed.
+fn source(setting: &Setting, has_autostart: bool) -> &'static str {
+    let is_set_by_entry = has_autostart && setting.name == "leave_on_terminate" && setting.value == "off";
+    match setting.source {
+        SettingSource::Environment if is_set_by_entry => "autostart",
+        source => source.as_str(),
     }
 }
 

@@ -66,22 +66,10 @@ impl SnapshotsArgs {
         if context.out.json(&listing)? {
             return Ok(Exit::Yes);
         }
-        if rows.is_empty() {
-            let take = context.out.localize_hint("chinwag data snapshots --take");
-            context.out.note(&format!("no snapshots: {FIRST_SNAPSHOT}\nto take one now: {take}"))?;
-        } else {
-            context.out.table(
-                &[("NAME", Align::Left), ("TAKEN", Align::Left), ("SIZE", Align::Right)],
-                &rows,
-                |_| None,
-            )?;
-            let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
-            context.out.note(&format!("to bring back deleted keys: {restore}"))?;
-        }
         if listing.deletes.is_empty() {
             context.out.note("no deletes are saved on this machine")?;
         } else {
-            context.out.note("\ndeletes on this machine, newest first:")?;
+            context.out.note("deletes on this machine, newest first:")?;
         }
         for delete in &listing.deletes {
             let at = delete.at_unix_ms.map_or_else(|| text::UNKNOWN.to_owned(), time::timestamp);
@@ -93,6 +81,21 @@ impl SnapshotsArgs {
             context.out.note(&format!("  {older}: see the files {}", files.display()))?;
         }
         context.out.note("the undo of a delete is on the machine that made it")?;
+        if !listing.deletes.is_empty() {
+            context.out.note("")?;
+        }
+        if rows.is_empty() {
+            let take = context.out.localize_hint("chinwag data snapshots --take");
+            context.out.note(&format!("no snapshots yet: {FIRST_SNAPSHOT}\nto take one now: {take}"))?;
+        } else {
+            context.out.table(
+                &[("NAME", Align::Left), ("TAKEN", Align::Left), ("SIZE", Align::Right)],
+                &rows,
+                |_| None,
+            )?;
+            let restore = context.out.localize_hint("chinwag data restore --existing skip NAME PATTERN");
+            context.out.note(&format!("to bring back deleted keys: {restore}"))?;
+        }
         Ok(Exit::Yes)
     }
 }

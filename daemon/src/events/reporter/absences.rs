@@ -12,6 +12,9 @@ use std::time::Duration;
 /// A member loaded from disk that has been offline for less than this counts as online when this node stopped.
 const OFFLINE_AT_START_MIN: Duration = Duration::from_secs(1);
 
+/// How long after a member was found by its stored record its current record may take to arrive.
+const CURRENT_RECORD_DELAY_MAX: Duration = Duration::from_secs(10);
+
 /// Tracks which members the log has already mentioned, and since when each unresponsive member has been missing.
 #[derive(Debug, Default)]
 pub(super) struct Absences {
@@ -22,6 +25,8 @@ pub(super) struct Absences {
     since: BTreeMap<NodeId, (Moment, Duration)>,
     /// The members that were logged as unreachable but are not yet suspected or declared down, with the time of that log line.
     unreachable: BTreeMap<NodeId, Moment>,
+    /// The members that were loaded from disk and have not been missing since, each with the time at which it was found.
+    remembered: BTreeMap<NodeId, Option<Moment>>,
 }
 
 impl Absences {
@@ -32,7 +37,8 @@ impl Absences {
         let offline =
             membership.members(now).filter_map(|member| Some((member.id, (now, member.offline_for?))));
         let since = offline.filter(|(_, (_, offline))| *offline >= OFFLINE_AT_START_MIN).collect();
-        Absences { known, is_newcomer, since, unreachable: BTreeMap::new() }
+        let remembered = known.iter().map(|id| (*id, None)).collect();
+        Absences { known, is_newcomer, since, unreachable: BTreeMap::new(), remembered }
     }
 
     /// Marks all current members as known after a join. Call this when this node has converged, and so has the member list.
@@ -63,6 +69,8 @@ impl Absences {
                     .with("role", grant.role().to_string())
                     .with("invited_by", inviter)
             }
+            // A member that has restarted too is found twice: with its stored record, and then with its current one.
+            Event::Alive { id, .. } if self.is_found_again(now, id) => line.at_level(Level::Debug),
             Event::Alive { id, .. } => self.end_absence(now, id, line),
             Event::Suspect { id, .. } | Event::Stopped { id, .. } => {
                 self.begin_absence(now, id, membership);
@@ -80,9 +88,18 @@ impl Absences {
         }
     }
 
+    /// Records that a member is alive. Returns whether that only repeats its discovery after this node's start.
+    fn is_found_again(&mut self, now: Moment, id: &NodeId) -> bool {
+        let found = self.remembered.get_mut(id).and_then(|found| found.replace(now));
+        let Some(found) = found else { return false };
+        self.remembered.remove(id);
+        now.since(found) <= CURRENT_RECORD_DELAY_MAX
+    }
+
     /// Marks a member as missing, and returns for how long it has been silent.
     fn begin_absence(&mut self, now: Moment, id: &NodeId, membership: &Membership) -> Duration {
         self.known.insert(*id);
+        self.remembered.remove(id);
         self.unreachable.remove(id);
         // In a large overlay a live member that this node doesn't probe may be silent for long.
         let heard =
@@ -143,5 +160,22 @@ impl Absences {
         ids.iter()
             .map(|id| self.end_absence(now, id, LogEvent::about(Level::Info, "member.alive", id, names)))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_prompt_second_discovery_of_a_stored_member_is_a_repetition() {
+        let [prompt, late, new] = [1, 2, 3].map(|n| NodeId::from_bytes([n; 32]));
+        let mut absences =
+            Absences { remembered: [(prompt, None), (late, None)].into(), ..Absences::default() };
+        let now = chinwag_os::clock::now();
+        assert_eq!([now; 3].map(|at| absences.is_found_again(at, &prompt)), [false, true, false]);
+        assert_eq!([now; 2].map(|at| absences.is_found_again(at, &new)), [false; 2]);
+        let later = now + 2 * CURRENT_RECORD_DELAY_MAX;
+        assert_eq!([now, later].map(|at| absences.is_found_again(at, &late)), [false; 2]);
     }
 }

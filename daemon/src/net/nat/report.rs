@@ -67,7 +67,7 @@ impl Report {
             ReachKind::EasyNat => "behind a NAT that opens when both sides dial".into(),
             ReachKind::HardNat => "behind a hard NAT, which changes ports".into(),
             ReachKind::NoUdp => "TCP only: UDP seems to be blocked here".into(),
-            ReachKind::Local => "no member outside this network is connected".into(),
+            ReachKind::Local => "local network, which is enough for members in it".into(),
         }];
         parts.extend(match self.external_addresses.mapping() {
             Mapping::NotRequested => None,
