@@ -334,6 +334,12 @@ pub const TOMBSTONE_TTL_MS_MAX: u64 = 2 * 366 * 24 * 3_600 * 1_000;
 pub const TOMBSTONE_TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
 /// Overhead of a record on its owner besides its value, rounded up: index row, key and id.
 pub const RECORD_OVERHEAD_BYTES: usize = 256;
+/// Length of a file's name, as in most file systems.
+pub const FILE_NAME_BYTES_MAX: usize = 255;
+/// Time for which the removal of a file can be undone, unless the owners need the space: long enough to notice a mistake.
+pub const REMOVED_FILE_TTL_MS: u64 = 7 * 24 * 3_600 * 1_000;
+/// Files that share one blob. Each adds a pin of about 50 bytes, which travels in one frame with the blob.
+pub const BLOB_PINS_MAX: usize = 1_024;
 /// Records on one owner, whose index is in memory.
 pub const RECORDS_MAX: usize = 1_000_000;
 /// Memory for cells and index on one owner; a quarter of the limit for the replicated state.

@@ -10,16 +10,19 @@ use crate::Pattern;
 pub enum ReservedPrefix {
     /// `_services/MEMBER_ID/SERVICE_ID`: the services that each member offers.
     Services,
+    /// `_files/NAME/NONCE`: the versions of the shared files.
+    Files,
 }
 
 impl ReservedPrefix {
     /// All reserved prefixes.
-    pub const ALL: &[ReservedPrefix] = &[ReservedPrefix::Services];
+    pub const ALL: &[ReservedPrefix] = &[ReservedPrefix::Services, ReservedPrefix::Files];
 
     /// The prefix, with its final slash.
     pub const fn as_str(self) -> &'static str {
         match self {
             ReservedPrefix::Services => "_services/",
+            ReservedPrefix::Files => "_files/",
         }
     }
 
@@ -27,6 +30,7 @@ impl ReservedPrefix {
     pub const fn command(self) -> &'static str {
         match self {
             ReservedPrefix::Services => "chinwag services",
+            ReservedPrefix::Files => "chinwag file",
         }
     }
 
@@ -35,6 +39,8 @@ impl ReservedPrefix {
         match self {
             // A member writes its services again, so a deletion only removes those of a member that is gone.
             ReservedPrefix::Services => true,
+            // Owners would delete the file's chunks at once.
+            ReservedPrefix::Files => false,
         }
     }
 
