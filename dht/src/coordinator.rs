@@ -19,13 +19,14 @@ pub(crate) use steps::LocalRequest;
 
 use crate::context::{AttemptId, Context};
 use crate::event::Event;
+use crate::index_entry::IndexEntry;
 use crate::io::{DhtError, Outcome, Output, RecordOp, Reply, RequestId};
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text};
 use crate::owner::{PutSource, Store};
-use crate::record::{Record, RecordKey};
+use crate::record::Record;
 use chinwag_base::limits::{DHT_OPERATION_BYTES_MAX, DHT_OPERATIONS_MAX};
-use chinwag_base::{Moment, NodeId, WallTime};
+use chinwag_base::{Moment, NodeId};
 use latency::Latencies;
 use operation::{NextAction, Operation, Origin};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -82,14 +83,13 @@ impl Coordinator {
         cx: &mut Context,
         members: &Members,
         store: &Store,
-        key: RecordKey,
-        expires: Option<WallTime>,
+        damaged: &IndexEntry,
     ) {
+        let key = damaged.key.clone();
+        let origin =
+            Origin::BlobRepair { key: key.clone(), expires: damaged.expires, pins: damaged.pins.clone() };
         let (get, until) = (RecordOp::Get { key: key.clone(), quorum: None }, cx.now() + BLOB_REPAIR_TIMEOUT);
-        if self
-            .start(cx, members, store, Origin::BlobRepair { key: key.clone(), expires }, get, until)
-            .is_err()
-        {
+        if self.start(cx, members, store, origin, get, until).is_err() {
             cx.event(Event::Irreparable { key });
         }
     }
@@ -103,7 +103,9 @@ impl Coordinator {
         op: RecordOp,
         until: Moment,
     ) -> Result<(), DhtError> {
-        if matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. }) && members.is_reader(&cx.me()) {
+        if matches!(op, RecordOp::Put { .. } | RecordOp::PutBlob { .. } | RecordOp::PutChunk { .. })
+            && members.is_reader(&cx.me())
+        {
             return Err(DhtError::Reader);
         }
         let request = if let Origin::Client(request) = origin { Some(request) } else { None };
@@ -427,10 +429,11 @@ impl Coordinator {
                 cx.output(Output::Reply { request, reply });
             }
             (
-                Some(Origin::BlobRepair { expires, .. }),
+                Some(Origin::BlobRepair { expires, pins, .. }),
                 Reply { result: Ok(Outcome::Found(Some(blob))), .. },
             ) => {
-                if let Ok(record) = (Record { expires, ..blob }).validate(cx.wall()) {
+                // The copy takes the place of the damaged one, whose pins its holder may lack.
+                if let Ok(record) = (Record { expires, pins, ..blob }).validate(cx.wall()) {
                     self.steps.push_local(LocalRequest::Put { record, source: PutSource::BlobRepair });
                 }
             }

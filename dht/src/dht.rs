@@ -160,6 +160,7 @@ impl Core for Dht {
                     coordinator.hint_rtt(node, rtt);
                 }
             }
+            Input::Pins(states) => owner.set_pin_states(states),
             Input::Wall(wall) => cx.set_wall(wall),
             Input::Request { request, op, until } => {
                 coordinator.on_request(cx, members, owner.store(), request, op, until);
@@ -301,7 +302,7 @@ impl Dht {
         if let Some(damage) = damage {
             let Dht { cx, members, coordinator, owner, handoff } = self;
             handoff.on_digest_changed(members, damage.change);
-            coordinator.repair_blob(cx, members, owner.store(), damage.key, damage.expires);
+            coordinator.repair_blob(cx, members, owner.store(), &damage.entry);
             self.run_coordinator();
         }
         let Dht { cx, members, coordinator, owner, handoff } = self;

@@ -52,6 +52,11 @@ pub enum Event {
         /// Number of records.
         records: usize,
     },
+    /// Blobs were deleted, because their files are purged or have expired, or are removed and the space is needed.
+    Collected {
+        /// Number of blobs.
+        records: usize,
+    },
     /// Expired records or old tombstones were deleted.
     Expired {
         /// Number of records.

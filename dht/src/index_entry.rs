@@ -1,10 +1,12 @@
 //! An owner's index entry, and the join of two entries of one key.
 
 use crate::cell::{Cell, CellError};
-use crate::record::{Content, Record, RecordKey, ValidRecord};
+use crate::distance::Id;
+use crate::pins::Pins;
+use crate::record::{Content, KEPT_BY_PINS_ONLY, Record, RecordKey, ValidRecord};
 use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_TTL_MS_MAX};
 use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime, codec};
-use chinwag_crdt::Signer;
+use chinwag_crdt::{Dot, Signer};
 use serde::{Deserialize, Serialize};
 
 /// The content of an index entry.
@@ -35,6 +37,8 @@ pub struct IndexEntry {
     pub expires: Option<WallTime>,
     /// How long the entry is kept at least, even if it has expired or is a tombstone.
     pub retention: Retention,
+    /// See [`Record::pins`].
+    pub pins: Pins,
 }
 
 /// The minimum time that a node keeps an entry, by its own uptime.
@@ -61,7 +65,7 @@ impl Retention {
 impl IndexEntry {
     /// Splits a record into its index entry and a blob's bytes.
     pub fn of(record: ValidRecord) -> (Self, Option<Blob>) {
-        let Record { key, content, publisher, expires, ttl_ms } = record.into_record();
+        let Record { key, content, publisher, expires, ttl_ms, pins } = record.into_record();
         let (body, blob) = match content {
             Content::Cell(cell) => (IndexedContent::Cell(cell), None),
             Content::Blob(bytes) => (IndexedContent::Blob { len: bytes.len() as u32 }, Some(bytes)),
@@ -74,6 +78,7 @@ impl IndexEntry {
                 is_charged: true,
                 expires,
                 retention: Retention { since: Uptime::ZERO, ttl_ms },
+                pins,
             },
             blob,
         )
@@ -86,7 +91,7 @@ impl IndexEntry {
             IndexedContent::Blob { .. } => Content::Blob(blob?),
         };
         let (publisher, expires, ttl_ms) = (self.publisher, self.expires, self.retention.ttl_ms);
-        Some(Record { key: self.key.clone(), content, publisher, expires, ttl_ms })
+        Some(Record { key: self.key.clone(), content, publisher, expires, ttl_ms, pins: self.pins.clone() })
     }
 
     /// The entry's cell; `None` for a blob.
@@ -139,6 +144,7 @@ impl IndexEntry {
             }
             // For a blob, the later expiry wins, and "never" is later than any time.
             _ => {
+                self.pins = self.pins.union(&other.pins);
                 if self.expires.is_some() && self.expires != other.expires {
                     self.retention = longer;
                 }
@@ -152,12 +158,14 @@ impl IndexEntry {
 
     /// The digest that owners compare. It excludes the retention, which each owner measures itself.
     pub fn digest(&self) -> Digest {
-        Digest::of("chinwag dht record", &codec::encode(&(&self.key, &self.body, self.expires)))
+        Digest::of("chinwag dht record", &codec::encode(&(&self.key, &self.body, self.expires, &self.pins)))
     }
 
     /// The entry's size in memory.
     pub fn memory_bytes(&self) -> usize {
-        RECORD_OVERHEAD_BYTES + self.cell().map_or(0, Cell::weight)
+        RECORD_OVERHEAD_BYTES
+            + self.cell().map_or(0, Cell::weight)
+            + self.pins.len() * (size_of::<Dot>() + size_of::<Id>())
     }
 
     /// The size of the blob's bytes on disk; 0 for a cell.
@@ -168,8 +176,18 @@ impl IndexEntry {
         }
     }
 
+    /// See [`Record::expiry`].
+    pub fn expiry(&self) -> Option<WallTime> {
+        self.expires.filter(|_| self.pins.is_empty())
+    }
+
+    /// Whether the entry is a blob that was put only as a part of files.
+    pub(crate) fn is_kept_by_pins_only(&self) -> bool {
+        self.expires == KEPT_BY_PINS_ONLY && !self.pins.is_empty()
+    }
+
     pub(crate) fn has_expired(&self, now: WallTime) -> bool {
-        self.expires.is_some_and(|expires| expires <= now)
+        self.expiry().is_some_and(|expires| expires <= now)
     }
 
     /// The tombstone of an expired cell, if the cell has removals. All owners compute the same cell.
@@ -183,6 +201,7 @@ impl IndexEntry {
             body: IndexedContent::Cell(cell),
             expires: None,
             retention,
+            pins: Pins::default(),
         })
     }
 }
@@ -225,6 +244,7 @@ mod tests {
             body: IndexedContent::Cell(cell),
             expires: None,
             retention,
+            pins: Pins::default(),
         };
         let is_signed =
             |entry: &IndexEntry| entry.to_record(None).unwrap().verify(&Verifier::default(), OVERLAY);

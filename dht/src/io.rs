@@ -5,8 +5,10 @@ use crate::distance::Id;
 use crate::event::Event;
 use crate::message::{Message, Refusal};
 use crate::owner::{Change, StoreLimits};
+use crate::pins::PinStates;
 use crate::record::{Record, RecordError, RecordKey};
 use chinwag_base::{Blob, Key, Moment, NodeId, Role, WallTime};
+use chinwag_crdt::Dot;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -119,6 +121,8 @@ pub enum Input {
     Leaving(bool),
     /// Round-trip times of peers, as measured by membership.
     RoundTrips(Vec<(NodeId, Duration)>),
+    /// The states of the pins, from a replica whose cells agree with its clock. Until the first such input, all pins are held.
+    Pins(PinStates),
     /// A wall-clock reading. The monotonic clock extrapolates in between.
     Wall(WallTime),
     /// A client's request. Answered by [`Output::Reply`].
@@ -177,6 +181,15 @@ pub enum RecordOp {
         /// The blob's expiry; `None` for never.
         expires: Option<WallTime>,
         /// Number of owners that must store the record durably before the reply; `None` for a majority.
+        quorum: Option<usize>,
+    },
+    /// Store a blob of a file under its hash, until `pin` is released. An owner that has the blob adds the pin to it.
+    PutChunk {
+        /// The blob's bytes.
+        bytes: Blob,
+        /// The pin of the file's upload.
+        pin: Dot,
+        /// Number of owners that must store the blob and the pin durably before the reply; `None` for a majority.
         quorum: Option<usize>,
     },
     /// Read a record.

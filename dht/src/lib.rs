@@ -20,7 +20,8 @@
 //! # Content of a record
 //! A *blob* is named by its hash: it can't be forged and never changes. A *cell* is a register or a set under a chosen
 //! key; concurrent puts merge, because the cell carries its own causal context (`cell.rs`). Its values and removals are
-//! signed by the members that put them. A deleted cell leaves a tombstone that outlives outdated copies.
+//! signed by the members that put them. A deleted cell leaves a tombstone that outlives outdated copies. The blobs of files carry
+//! *pins*, and are deleted once the replicated state shows that all of these are released (`pins.rs`).
 //!
 //! # Operations
 //! - **Quorums** (Gifford, "Weighted Voting for Replicated Data", SOSP 1979; DeCandia and others, "Dynamo", SOSP 2007,
@@ -49,6 +50,7 @@
 //!   `members.rs` decides about the authors.
 //! - An owner acknowledges a record only once it is durable.
 //! - A node deletes a record that it doesn't own only after every owner has confirmed that it holds the record.
+//! - A blob with a pin is deleted only on causal evidence of its files' removal, or as a stray.
 //! - The wall clock hides records, and deletes none (`owner/expiry.rs`).
 //! - Time is an argument. There is no I/O here, and iteration order depends on the ids alone.
 
@@ -64,6 +66,7 @@ mod io;
 mod members;
 mod message;
 mod owner;
+mod pins;
 mod placement;
 mod record;
 
@@ -79,6 +82,7 @@ pub use io::{
 };
 pub use message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId, Text, Want};
 pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
+pub use pins::{PinState, PinStates, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
 

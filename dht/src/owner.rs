@@ -20,17 +20,17 @@ use crate::index_entry::IndexEntry;
 use crate::io::BatchId;
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, Refusal, RpcId, Text, Want};
+use crate::pins::PinStates;
 use crate::record::{Record, RecordKey, ValidRecord};
 use chinwag_base::limits::SCAN_RECORDS_MAX;
-use chinwag_base::{Blob, Moment, NodeId, Uptime, WallTime};
+use chinwag_base::{Blob, Moment, NodeId, Uptime};
 use commit::Commits;
 use expiry::Expiry;
 use std::sync::Arc;
 
 /// A blob that failed its check and was removed from the index.
 pub(crate) struct DamagedBlob {
-    pub(crate) key: RecordKey,
-    pub(crate) expires: Option<WallTime>,
+    pub(crate) entry: Arc<IndexEntry>,
     pub(crate) change: DigestChange,
 }
 
@@ -62,6 +62,10 @@ impl Owner {
 
     pub(crate) fn set_uptime(&mut self, uptime: Uptime) {
         self.store.set_uptime(uptime);
+    }
+
+    pub(crate) fn set_pin_states(&mut self, states: PinStates) {
+        self.store.set_pin_states(states);
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
@@ -129,6 +133,7 @@ impl Owner {
         } else if self.commits.is_full() {
             Err(Refusal::Busy)
         } else {
+            self.make_room_for(cx, &record);
             match self.store.stage(record, source.is_forwarded(), cx.wall()) {
                 Ok(Some(_)) => {
                     self.commits.add_waiter(&self.store, id, source, delta, bytes);
@@ -139,6 +144,15 @@ impl Owner {
             }
         };
         self.acknowledge(cx, Completion { source, delta, result })
+    }
+
+    /// Deletes blobs of removed files if `record` needs their space. The deletions are written before the record.
+    fn make_room_for(&mut self, cx: &mut Context, record: &ValidRecord) {
+        let deleted = self.store.make_room_for(record);
+        if !deleted.is_empty() {
+            cx.event(Event::Collected { records: deleted.len() });
+        }
+        deleted.into_iter().for_each(|id| self.commits.enqueue(id));
     }
 
     /// Replies to a finished put. Returns the result instead if this node coordinates the put.
@@ -238,12 +252,11 @@ impl Owner {
             Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why))), None),
             Ok(Ok(record)) => (GetResult::Record(record), None),
             Ok(Err(why)) => {
+                // A put that waits for the disk may have added a pin, and the repair acknowledges that put.
+                let entry = self.store.newest(&id, cx.wall()).cloned().unwrap_or(entry);
                 let change = self.store.remove_damaged(id);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });
-                (
-                    GetResult::Absent,
-                    Some(DamagedBlob { key: entry.key.clone(), expires: entry.expires, change }),
-                )
+                (GetResult::Absent, Some(DamagedBlob { entry, change }))
             }
         }
     }

@@ -5,10 +5,10 @@
 //! associative and idempotent, which makes owners converge:
 //!
 //! - Cells merge ([`crate::cell`]). A cell without live items is a tombstone.
-//! - Blobs are equal, because their name is their hash.
+//! - Blobs are equal, because their name is their hash. Their pins are united.
 //! - The later expiry wins. A tombstone has none: `owner/expiry.rs` says when it is deleted.
 //!
-//! Blobs can't be deleted, because other members may have put the same bytes. They expire.
+//! Blobs can't be deleted, because other members may have put the same bytes. A blob stays until it has expired and has no pin.
 //!
 //! # Validation
 //! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked before a record
@@ -16,11 +16,14 @@
 //! claim: a receiver knows the sender by its connection, and refuses a put that names another publisher; a handoff between
 //! owners contains blobs of many publishers, and these use no publisher's quota.
 
+mod encoding;
+
 use crate::cell::Cell;
 use crate::distance::Id;
+use crate::pins::Pins;
 use chinwag_base::limits::{BLOB_BYTES_MAX, JOINED_CELL_BYTES_MAX, RECORD_TTL_MS_MAX, TOMBSTONE_TTL_MS_MAX};
 use chinwag_base::{Blob, BlobHash, Key, NodeId, OverlayId, WallTime};
-use chinwag_crdt::Verifier;
+use chinwag_crdt::{Dot, Verifier};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -28,6 +31,9 @@ use std::fmt;
 const BLOB_PREFIX: &[u8] = b"/chinwag/blob/";
 /// Prefix of a cell's key.
 const CELL_PREFIX: &[u8] = b"/chinwag/cell/";
+
+/// The expiry of a blob that only its pins keep. It is the earliest time, so any other expiry wins in a join.
+pub(crate) const KEPT_BY_PINS_ONLY: Option<WallTime> = Some(WallTime::from_unix_ms(0));
 
 /// The key of a record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -102,7 +108,7 @@ impl fmt::Debug for Content {
 }
 
 /// A record as sent between members. It may be forged: see [`Record::validate`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// The key.
     pub key: RecordKey,
@@ -114,6 +120,8 @@ pub struct Record {
     pub expires: Option<WallTime>,
     /// The minimum time for which the receiver keeps the record, regardless of its wall clock.
     pub ttl_ms: u64,
+    /// The files that a blob belongs to. While it has pins, a blob doesn't expire.
+    pub pins: Pins,
 }
 
 /// Why a record is invalid, regardless of the store's content.
@@ -151,7 +159,24 @@ impl Record {
         let bytes: Blob = bytes.into();
         let key = RecordKey::Blob(bytes.hash());
         let expires = Some(now.plus_ms(RECORD_TTL_MS_MAX));
-        Record { key, content: Content::Blob(bytes), publisher, expires, ttl_ms: RECORD_TTL_MS_MAX }
+        Record {
+            key,
+            content: Content::Blob(bytes),
+            publisher,
+            expires,
+            ttl_ms: RECORD_TTL_MS_MAX,
+            pins: Pins::default(),
+        }
+    }
+
+    /// Makes a blob one of a file, which is kept until `pin` is released.
+    pub fn pinned(self, pin: Dot) -> Self {
+        Record { expires: KEPT_BY_PINS_ONLY, ttl_ms: 0, pins: Pins::from_iter([pin]), ..self }
+    }
+
+    /// When the record expires; `None` if it doesn't, or if it has pins.
+    pub fn expiry(&self) -> Option<WallTime> {
+        self.expires.filter(|_| self.pins.is_empty())
     }
 
     /// A record for a cell or a change of one. Without live items it is a tombstone; otherwise it expires with the cell.
@@ -159,7 +184,14 @@ impl Record {
         let publisher = cell.publisher();
         let expires = cell.expires();
         let ttl_ms = if cell.is_deleted() { TOMBSTONE_TTL_MS_MAX } else { ms_until(expires, now) };
-        Record { key: RecordKey::Cell(key), content: Content::Cell(cell), publisher, expires, ttl_ms }
+        Record {
+            key: RecordKey::Cell(key),
+            content: Content::Cell(cell),
+            publisher,
+            expires,
+            ttl_ms,
+            pins: Pins::default(),
+        }
     }
 
     /// Sets the expiry of a blob. Has no effect on a cell, whose expiry follows from its items.
@@ -206,7 +238,7 @@ impl Record {
             self.publisher = cell.publisher();
             self.expires = cell.expires();
         }
-        if let Some(expires) = self.expires
+        if let Some(expires) = self.expiry()
             && expires <= now
         {
             return Err(RecordError::Expired { since_ms: now.unix_ms() - expires.unix_ms() });

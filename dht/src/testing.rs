@@ -96,6 +96,7 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
             publisher: node(publisher),
             expires,
             ttl_ms: expires.map_or(u64::MAX, WallTime::unix_ms),
+            pins: crate::Pins::default(),
         }
     })
 }

@@ -40,7 +40,7 @@ struct Cache {
 
 impl Cache {
     fn get(&mut self, hash: &BlobHash, now: WallTime) -> Option<Record> {
-        self.blobs.retain(|(_, record)| record.expires.is_none_or(|end| end > now));
+        self.blobs.retain(|(_, record)| record.expiry().is_none_or(|end| end > now));
         self.blobs.iter().find(|(entry, _)| entry == hash).map(|(_, record)| record.clone())
     }
 

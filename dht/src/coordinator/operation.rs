@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::distance::Id;
 use crate::io::{AttemptStatus, DhtError, Outcome, Reply, RequestId};
 use crate::members::Members;
+use crate::pins::Pins;
 use crate::record::{Content, Record, RecordKey};
 use chinwag_base::limits::{OWNERS_MAX, RECORD_OVERHEAD_BYTES};
 use chinwag_base::{Moment, NodeId, WallTime};
@@ -29,6 +30,7 @@ pub(super) enum Origin {
     BlobRepair {
         key: RecordKey,
         expires: Option<WallTime>,
+        pins: Pins,
     },
 }
 

@@ -46,6 +46,10 @@ impl CellWriter {
                 let record = Record::blob(bytes, cx.me(), wall).until(expires, wall).validate(wall)?;
                 (RoundKind::put(record.into_record(), None), quorum)
             }
+            RecordOp::PutChunk { bytes, pin, quorum } => {
+                let record = Record::blob(bytes, cx.me(), cx.wall()).pinned(pin).validate(cx.wall())?;
+                (RoundKind::put(record.into_record(), None), quorum)
+            }
             RecordOp::Get { key, quorum } => (RoundKind::Get { key, then: None, found: None }, quorum),
             RecordOp::Find { key } => (RoundKind::Find { key }, None),
         })

@@ -36,7 +36,7 @@ pub struct Ages {
 /// The changes of the store in one expiry step.
 #[derive(Default)]
 pub(super) struct ExpiryStep {
-    /// Records that have expired, or are valid again because the clock was set back.
+    /// Records that have expired or whose files are removed, or that are valid again because the clock was set back.
     pub(super) toggled: Vec<DigestChange>,
     /// Records with a newly staged change, which must be committed.
     pub(super) staged: Vec<Id>,
@@ -104,21 +104,27 @@ impl Expiry {
 
     pub(super) fn next_deadline(&self, cx: &Context, store: &Store) -> Option<Moment> {
         let deadlines = store.deadlines();
-        let has_work =
-            deadlines.to_toggle(cx.wall()).chain(self.tombstones_synced_by_all(store)).next().is_some();
+        let has_work = store.has_blobs_to_collect()
+            || deadlines.to_toggle(cx.wall()).chain(self.tombstones_synced_by_all(store)).next().is_some();
         let hide = deadlines.next_expiry().map(|expires| cx.moment_of(expires));
         let delete = unstaged_by_retention_end(store).next().map(|(end, _)| cx.uptime_clock().moment_of(end));
         let earliest = [has_work.then_some(cx.now()), hide, delete].into_iter().flatten().min()?;
         Some(earliest.max(self.next_step))
     }
 
-    /// Hides and deletes the records that are due, a few at a time.
+    /// Collects blobs, and hides and deletes the records that are due, a few at a time.
     pub(super) fn on_tick(&mut self, cx: &mut Context, store: &mut Store) -> ExpiryStep {
         let mut step = ExpiryStep::default();
         if self.next_step > cx.now() {
             return step;
         }
         self.next_step = cx.now() + STEP_INTERVAL;
+        let collected = store.collect();
+        if !collected.deleted.is_empty() {
+            cx.event(Event::Collected { records: collected.deleted.len() });
+        }
+        step.toggled = collected.changed;
+        step.staged = [collected.rewritten, collected.deleted].concat();
         let (wall, uptime) = (cx.wall(), cx.uptime());
         for id in store.deadlines().to_toggle(wall).take(RECORDS_PER_STEP).collect::<Vec<_>>() {
             step.toggled.push(store.track_digest(id, |store| store.toggle_hidden(id)));
@@ -127,8 +133,8 @@ impl Expiry {
         if store.deadlines().to_toggle(wall).next().is_some() {
             return step;
         }
-        step.staged = self.tombstones_synced_by_all(store).take(RECORDS_PER_STEP).collect();
-        step.staged.retain(|id| store.stage_short_retention(*id));
+        let synced: Vec<Id> = self.tombstones_synced_by_all(store).take(RECORDS_PER_STEP).collect();
+        step.staged.extend(synced.into_iter().filter(|id| store.stage_short_retention(*id)));
         let due = unstaged_by_retention_end(store).take_while(|(end, _)| *end <= uptime).map(|(_, id)| id);
         let mut due: Vec<Id> = due.take(RECORDS_PER_STEP).collect();
         due.retain(|id| store.stage_expiry(*id));

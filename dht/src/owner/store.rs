@@ -7,20 +7,23 @@
 //! batch that the disk refuses leaves the store unchanged.
 //!
 //! An expired row is *hidden* until it is deleted (`owner/expiry.rs`). Readers and other owners then see only its tombstone, if it
-//! has replaced values, and otherwise nothing.
+//! has replaced values, and otherwise nothing. A blob of removed files is hidden from other owners only: an undo reads it.
 
+mod collect;
 mod deadlines;
+mod pin_index;
 
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
 use crate::index_entry::{IndexEntry, Retention};
 use crate::record::ValidRecord;
 use chinwag_base::limits::{
-    BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
-    TOMBSTONE_TTL_MS,
+    BLOB_PINS_MAX, BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX,
+    RECORDS_MAX, TOMBSTONE_TTL_MS,
 };
 use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime};
 use deadlines::Deadlines;
+use pin_index::PinIndex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -91,6 +94,9 @@ pub enum PutError {
         /// The current size of the publisher's records.
         bytes: usize,
     },
+    /// Too many files share the blob.
+    #[error("at most {BLOB_PINS_MAX} files can share a chunk")]
+    Pins,
     /// The cell would be too large.
     #[error(transparent)]
     Cell(#[from] CellError),
@@ -161,12 +167,17 @@ pub struct Store {
     /// Changes waiting for the disk or being written.
     staged: BTreeMap<Id, Change>,
     deadlines: Deadlines,
+    pin_index: PinIndex,
+    /// The sizes of the blobs whose deletion is staged to make room. Their space counts as free.
+    reclaimed: BTreeMap<Id, usize>,
     /// The node's uptime, from which the retention of a staged record counts.
     uptime: Uptime,
     publishers: BTreeMap<NodeId, Usage>,
     all: Usage,
     /// The space used by the staged writes.
     all_staged: Usage,
+    /// Size of the staged blobs whose bytes aren't on disk yet. A change of pins or expiry needs no more room.
+    new_blob_bytes: usize,
 }
 
 impl Store {
@@ -226,6 +237,7 @@ impl Store {
         if let Some(before) = self.latest_row(&id) {
             let mut joined = IndexEntry::clone(before);
             joined.join(&entry)?;
+            self.limit_pins(&mut joined)?;
             if joined == **before {
                 return Ok(self.staged.contains_key(&id).then_some(id));
             }
@@ -246,6 +258,7 @@ impl Store {
         self.check_capacity(&id, &entry)?;
         self.unstage(&id);
         self.all_staged.add(&entry);
+        self.new_blob_bytes += blob.as_ref().map_or(0, |blob| blob.len());
         self.staged.insert(id, Change::Write { entry: Arc::new(entry), blob });
         Ok(Some(id))
     }
@@ -325,7 +338,9 @@ impl Store {
 
     /// Drops the staged change of a record after the disk refused it.
     pub fn unstage(&mut self, id: &Id) {
-        if let Some(Change::Write { entry, .. }) = self.staged.remove(id) {
+        self.reclaimed.remove(id);
+        if let Some(Change::Write { entry, blob }) = self.staged.remove(id) {
+            self.new_blob_bytes -= blob.map_or(0, |blob| blob.len());
             self.all_staged.subtract(&entry);
         }
     }
@@ -394,7 +409,8 @@ impl Store {
         if memory_bytes + entry.memory_bytes() > limits.memory_bytes_max {
             return Err(PutError::Memory { bytes_max: limits.memory_bytes_max, bytes: memory_bytes });
         }
-        let blob_bytes = self.all.blob_bytes + self.all_staged.blob_bytes - freed(IndexEntry::blob_bytes);
+        let blob_bytes = self.all.blob_bytes + self.new_blob_bytes - freed(IndexEntry::blob_bytes);
+        let blob_bytes = blob_bytes - (self.reclaimed_bytes() - self.reclaimed.get(id).unwrap_or(&0));
         if blob_bytes + entry.blob_bytes() > limits.blob_bytes_max {
             return Err(PutError::Blobs { bytes_max: limits.blob_bytes_max, bytes: blob_bytes });
         }
@@ -421,8 +437,12 @@ impl Store {
             self.publishers.entry(entry.publisher).or_default().add(&entry);
         }
         self.deadlines.insert(id, &entry, is_hidden);
-        let shown =
-            if is_hidden { entry.to_tombstone(self.uptime).map(Arc::new) } else { Some(entry.clone()) };
+        self.pin_index.insert(id, &entry);
+        let shown = if is_hidden {
+            entry.to_tombstone(self.uptime).map(Arc::new)
+        } else {
+            Some(entry.clone()).filter(|entry| !self.pin_index.is_removed(entry))
+        };
         let shown = shown.map(|shown| (shown.clone(), shown.digest()));
         self.rows.insert(id, Row { entry, is_hidden, shown });
     }
@@ -431,6 +451,7 @@ impl Store {
         let Row { entry, is_hidden, .. } = self.rows.remove(id)?;
         self.all.subtract(&entry);
         self.deadlines.remove(*id, &entry, is_hidden);
+        self.pin_index.remove(*id, &entry);
         if let Some(usage) = self.publishers.get_mut(&entry.publisher).filter(|_| entry.is_charged) {
             usage.subtract(&entry);
             if usage.records == 0 {

@@ -69,6 +69,9 @@ impl<'a> Describer<'a> {
             Record::Dropped { records } => {
                 LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
             }
+            Record::Collected { records } => {
+                LogEvent::new(Level::Debug, "record.collected").with("records", *records as u64)
+            }
             Record::Expired { records } => {
                 LogEvent::new(Level::Debug, "record.expired").with("records", *records as u64)
             }

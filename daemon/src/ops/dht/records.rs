@@ -63,7 +63,7 @@ fn to_row(entry: &IndexEntry, rank: Option<usize>, reporter: &Reporter) -> DhtRo
         kind,
         bytes: bytes as u64,
         rank: rank.map(|rank| rank as u64),
-        expires_unix_ms: entry.expires.map(WallTime::unix_ms),
+        expires_unix_ms: entry.expiry().map(WallTime::unix_ms),
         publisher: reporter.name(&entry.publisher),
     }
 }

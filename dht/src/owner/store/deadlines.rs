@@ -35,7 +35,7 @@ impl Deadlines {
                 index.remove(&entry)
             };
         }
-        if let Some(expires) = entry.expires {
+        if let Some(expires) = entry.expiry() {
             set(if is_hidden { &mut self.hidden } else { &mut self.visible }, (expires, id), is_present);
         }
         if is_hidden || entry.is_tombstone() {

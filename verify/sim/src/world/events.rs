@@ -177,6 +177,7 @@ impl World {
             E::ReadRepaired { .. } => "reads_repaired",
             E::HandedOff { .. } => "handoffs",
             E::Dropped { .. } => "records_dropped",
+            E::Collected { .. } => "collections",
             E::Expired { .. } => "records_expired",
         });
     }

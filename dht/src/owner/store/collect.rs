@@ -1,0 +1,113 @@
+//! Collection: a store drops released pins, deletes a blob with its last pin, and deletes the blobs of removed files when it needs
+//! their space. `pins.rs` has the rule.
+//!
+//! A row with a staged change is left alone, because that change may add a pin.
+
+use super::{DigestChange, PutError, Store};
+use crate::distance::Id;
+use crate::index_entry::IndexEntry;
+use crate::pins::{PinState, PinStates};
+use crate::record::ValidRecord;
+use chinwag_base::limits::{BLOB_PINS_MAX, SCAN_RECORDS_MAX};
+
+/// The changes of the store in one step of collection.
+#[derive(Default)]
+pub(in crate::owner) struct Collection {
+    /// Rows that may now be hidden from other owners, because their files are removed.
+    pub(in crate::owner) changed: Vec<DigestChange>,
+    /// Rows that are staged with fewer pins.
+    pub(in crate::owner) rewritten: Vec<Id>,
+    /// Rows whose deletion is staged.
+    pub(in crate::owner) deleted: Vec<Id>,
+}
+
+impl Store {
+    /// Whether any stored blob has a pin.
+    pub fn has_pins(&self) -> bool {
+        !self.pin_index.is_empty()
+    }
+
+    pub(in crate::owner) fn set_pin_states(&mut self, states: PinStates) {
+        self.pin_index.set_states(states);
+    }
+
+    /// Whether [`Store::collect`] would change anything.
+    pub(in crate::owner) fn has_blobs_to_collect(&self) -> bool {
+        self.due_rows().next().is_some() || self.lacks_room(0) && self.reclaimable_rows().next().is_some()
+    }
+
+    /// Applies the pins' states to some of the rows that they affect.
+    pub(in crate::owner) fn collect(&mut self) -> Collection {
+        let mut step = Collection::default();
+        for id in self.due_rows().collect::<Vec<_>>() {
+            let Some(entry) = self.rows.get(&id).map(|row| row.entry.clone()) else { continue };
+            let pins = self.pin_index.at_least(PinState::Removed, &entry);
+            if pins == entry.pins {
+                step.changed.push(self.track_digest(id, |store| {
+                    store.remove(&id);
+                    store.insert(id, entry, false);
+                }));
+            } else if pins.is_empty() && entry.is_kept_by_pins_only() {
+                self.stage_delete(id);
+                step.deleted.push(id);
+            } else {
+                self.stage_row(id, IndexEntry { pins, ..IndexEntry::clone(&entry) });
+                step.rewritten.push(id);
+            }
+        }
+        // The limit may have been lowered.
+        step.deleted.extend(self.reclaim(0));
+        step
+    }
+
+    /// Stages the deletion of removed files' blobs until `record` fits. Returns their ids.
+    pub(in crate::owner) fn make_room_for(&mut self, record: &ValidRecord) -> Vec<Id> {
+        let needs_room = record.content.cell().is_none() && self.latest_row(&record.key.id()).is_none();
+        if needs_room { self.reclaim(record.content.len()) } else { Vec::new() }
+    }
+
+    /// Drops the pins of removed files from an entry that has too many.
+    pub(super) fn limit_pins(&self, entry: &mut IndexEntry) -> Result<(), PutError> {
+        if entry.pins.len() > BLOB_PINS_MAX {
+            entry.pins = self.pin_index.at_least(PinState::Held, entry);
+            if entry.pins.is_empty() || entry.pins.len() > BLOB_PINS_MAX {
+                return Err(PutError::Pins);
+            }
+        }
+        Ok(())
+    }
+
+    /// Size of the blobs that are being deleted to make room.
+    pub(super) fn reclaimed_bytes(&self) -> usize {
+        self.reclaimed.values().sum()
+    }
+
+    fn reclaim(&mut self, bytes: usize) -> Vec<Id> {
+        let mut deleted = Vec::new();
+        while self.lacks_room(bytes) {
+            let Some((id, len)) = self.reclaimable_rows().next() else { break };
+            self.stage_delete(id);
+            self.reclaimed.insert(id, len);
+            deleted.push(id);
+        }
+        deleted
+    }
+
+    fn lacks_room(&self, bytes: usize) -> bool {
+        self.all.blob_bytes + self.new_blob_bytes + bytes
+            > self.limits.blob_bytes_max.saturating_add(self.reclaimed_bytes())
+    }
+
+    fn due_rows(&self) -> impl Iterator<Item = Id> + '_ {
+        self.pin_index.due().take(SCAN_RECORDS_MAX).filter(|id| !self.staged.contains_key(id))
+    }
+
+    /// Blobs that only removed files need, each with its size.
+    fn reclaimable_rows(&self) -> impl Iterator<Item = (Id, usize)> + '_ {
+        let ids = self.pin_index.removed().take(SCAN_RECORDS_MAX).filter(|id| !self.staged.contains_key(id));
+        ids.filter_map(|id| {
+            let entry = &self.rows.get(&id)?.entry;
+            self.pin_index.is_removed(entry).then(|| (id, entry.blob_bytes()))
+        })
+    }
+}

@@ -1,0 +1,74 @@
+//! The rows of a store by their pins, and the rows that a change of the pins' states affects.
+
+use crate::distance::Id;
+use crate::index_entry::IndexEntry;
+use crate::pins::{PinState, PinStates, Pins};
+use chinwag_crdt::Dot;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct PinIndex {
+    states: PinStates,
+    rows: BTreeMap<Dot, BTreeSet<Id>>,
+    /// Rows with a released pin, or with a pin whose state has changed since the row was inserted.
+    due: BTreeSet<Id>,
+    /// Rows that only removed files needed when they were inserted.
+    removed: BTreeSet<Id>,
+}
+
+impl PinIndex {
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    pub(super) fn set_states(&mut self, states: PinStates) {
+        for (pin, ids) in &self.rows {
+            if states.of(*pin) != self.states.of(*pin) {
+                self.due.extend(ids);
+            }
+        }
+        self.states = states;
+    }
+
+    pub(super) fn insert(&mut self, id: Id, entry: &IndexEntry) {
+        for pin in entry.pins.iter() {
+            self.rows.entry(pin).or_default().insert(id);
+            if self.states.of(pin) == PinState::Released {
+                self.due.insert(id);
+            }
+        }
+        if self.is_removed(entry) {
+            self.removed.insert(id);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: Id, entry: &IndexEntry) {
+        for pin in entry.pins.iter() {
+            let Some(ids) = self.rows.get_mut(&pin) else { continue };
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.rows.remove(&pin);
+            }
+        }
+        self.due.remove(&id);
+        self.removed.remove(&id);
+    }
+
+    /// Whether the entry is a blob that no named file, no upload and no put without a pin needs.
+    pub(super) fn is_removed(&self, entry: &IndexEntry) -> bool {
+        entry.is_kept_by_pins_only() && entry.pins.iter().all(|pin| self.states.of(pin) < PinState::Held)
+    }
+
+    /// The entry's pins whose state is `weakest` or stronger.
+    pub(super) fn at_least(&self, weakest: PinState, entry: &IndexEntry) -> Pins {
+        entry.pins.iter().filter(|pin| self.states.of(*pin) >= weakest).collect()
+    }
+
+    pub(super) fn due(&self) -> impl Iterator<Item = Id> + '_ {
+        self.due.iter().copied()
+    }
+
+    pub(super) fn removed(&self) -> impl Iterator<Item = Id> + '_ {
+        self.removed.iter().copied()
+    }
+}

@@ -1,0 +1,92 @@
+//! Pins: the reasons for which owners keep the blobs of files.
+//!
+//! A *pin* is the dot of the write that begins an upload in the replicated state. Each blob of the file carries it, and a blob
+//! that several files share carries the union of their pins. A pin is *released* once a replica covers its dot and no longer
+//! has a value for it. That is the rule by which an observed-remove set tells a removed element from one that hasn't arrived
+//! (Almeida, Shoker, Baquero: *Delta state replicated data types*, 2018, section 7). Owners drop released pins, and delete a blob
+//! with its last pin.
+//!
+//! So a name that is merely absent deletes nothing: a newcomer, a restored backup or a member behind a partition doesn't cover
+//! the dot.
+
+use chinwag_base::limits::BLOB_PINS_MAX;
+use chinwag_crdt::{Clock, Dot};
+use serde::{Deserialize, Deserializer, Serialize, de};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The pins of one blob, sorted. A stored or received blob has at most [`BLOB_PINS_MAX`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Pins(Box<[Dot]>);
+
+impl Pins {
+    /// The pins, in order.
+    pub fn iter(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.0.iter().copied()
+    }
+
+    /// Number of pins.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether there is no pin.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn union(&self, other: &Pins) -> Pins {
+        self.iter().chain(other.iter()).collect()
+    }
+}
+
+impl FromIterator<Dot> for Pins {
+    fn from_iter<I: IntoIterator<Item = Dot>>(pins: I) -> Self {
+        Pins(BTreeSet::from_iter(pins).into_iter().collect())
+    }
+}
+
+impl<'de> Deserialize<'de> for Pins {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let pins = Vec::<Dot>::deserialize(deserializer)?;
+        if pins.len() > BLOB_PINS_MAX || !pins.is_sorted_by(|one, next| one < next) {
+            return Err(de::Error::custom("a blob's pins are too many, or not in order"));
+        }
+        Ok(Pins(pins.into()))
+    }
+}
+
+/// What a pin asks of the owners, from the weakest claim to the strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PinState {
+    /// The file is purged or has expired, or its upload was abandoned.
+    Released,
+    /// The file is removed, and the removal can be undone. Owners keep the blobs while they have room, and don't hand them off.
+    Removed,
+    /// The file has a name or is being uploaded, or the replica doesn't know the pin yet.
+    Held,
+}
+
+/// The state of every pin, according to one replica at one time. The default releases nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PinStates {
+    clock: Clock,
+    present: BTreeMap<Dot, PinState>,
+}
+
+impl PinStates {
+    /// `present` must have each pin for which the replica with this `clock` has a value: all others that `clock` covers are
+    /// released.
+    pub fn new(clock: Clock, present: BTreeMap<Dot, PinState>) -> Self {
+        PinStates { clock, present }
+    }
+
+    /// The state of `pin`.
+    pub fn of(&self, pin: Dot) -> PinState {
+        match self.present.get(&pin) {
+            Some(state) => *state,
+            None if self.clock.covers(pin) => PinState::Released,
+            None => PinState::Held,
+        }
+    }
+}
