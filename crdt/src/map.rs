@@ -10,7 +10,7 @@
 //! A key has one kind: a register with fields beneath is a conflict, which only concurrent writes can cause.
 
 use crate::set::Set;
-use crate::{Cell, KeyContent, Kind, Replica};
+use crate::{Cell, KeyContent, Kind, Replica, Sibling};
 use chinwag_base::ReservedPrefix;
 use chinwag_base::{Digest, Key, Value};
 use std::borrow::Cow;
@@ -123,6 +123,19 @@ impl Replica {
         let reserved =
             ReservedPrefix::ALL.iter().map(|prefix| self.keys_with_prefix(prefix.as_str()).count());
         self.len().saturating_sub(reserved.sum())
+    }
+
+    /// The registers whose key starts with `prefix`, each with all its values, including those that a lease hides. Empty
+    /// unless `prefix` is a valid key.
+    pub fn stored_registers<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a Key, Vec<Sibling>)> + 'a {
+        let cells = prefix.parse::<Key>().ok().into_iter().flat_map(move |from| self.store().range(from..));
+        cells
+            .take_while(move |(key, _)| key.as_str().starts_with(prefix))
+            .filter(|(_, cell)| cell.register.is_live())
+            .map(|(key, cell)| (key, cell.register.stored().iter().map(|stored| stored.sibling()).collect()))
     }
 
     /// The root keys with visible content from a bound on, as long as they start with `prefix`.

@@ -383,6 +383,11 @@ impl Gossip {
         self.state.agrees(member)
     }
 
+    /// Whether `peer` has this node's state, and has had an exchange with this node that began after `since`.
+    pub fn agrees_since(&self, peer: NodeId, since: Moment) -> bool {
+        self.state.agrees(peer) && self.anti_entropy.has_exchanged_since(peer, since)
+    }
+
     /// Whether all members, online or not, are known to have this node's state.
     pub fn is_converged(&self) -> bool {
         self.convergence() == Convergence::All

@@ -84,7 +84,7 @@ pub enum Input {
         /// The frame's `slot` from `Output::Send`, which tells whether membership, gossip or the DHT sent the frame.
         slot: u8,
     },
-    /// A wall-clock reading. Once a second is enough.
+    /// A wall-clock reading. The node needs one each second, and checks the pins of files then.
     Wall(WallTime),
     /// A client waits until a write is visible on this node. Answered by [`Reply::Visible`].
     Await {

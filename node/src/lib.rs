@@ -2,7 +2,7 @@
 //!
 //! The node composes `membership` (live members), `gossip` with `crdt` (replicated state) and `dht` (records). These crates
 //! don't import each other: this crate passes information between them, and encodes all their messages with the common codec
-//! [`wire`].
+//! [`wire`]. [`files`] builds on two of them: names are in the replicated state, and chunks in the DHT.
 //!
 //! A node is itself a [`Core`](chinwag_base::Core). The daemon runs it with sockets, a disk and a clock; the simulator
 //! runs the same type without them.
@@ -14,6 +14,7 @@
 
 mod admitted;
 mod event;
+pub mod files;
 mod io;
 pub mod lanes;
 mod leave;

@@ -2,6 +2,7 @@
 
 use crate::admitted::AdmittedPeers;
 use crate::event::{Event, FrameError};
+use crate::files::PinReview;
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
 use crate::member_feed::{MemberFeed, pass_access};
@@ -24,6 +25,7 @@ pub struct Node {
     admitted: AdmittedPeers,
     pending_reads: PendingReads,
     feed: MemberFeed,
+    pins: PinReview,
     /// Number of undecodable or forged frames from each peer since the peer connected.
     bad_frames: BTreeMap<NodeId, u32>,
     /// The running request to leave.
@@ -70,6 +72,7 @@ impl Node {
             admitted: AdmittedPeers::default(),
             pending_reads: PendingReads::default(),
             feed,
+            pins: PinReview::default(),
             bad_frames: BTreeMap::new(),
             leave: None,
             overlay,
@@ -161,6 +164,9 @@ impl Core for Node {
                 self.review_peers(now);
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
+                if self.waiting.is_none() && self.leave.is_none() && !self.has_sent_leave() {
+                    self.pins.run(now, &mut self.membership, &mut self.gossip, &mut self.dht);
+                }
             }
             Input::Await { request, token, until } => {
                 self.outputs.extend(self.pending_reads.add(self.gossip.replica(), request, token, until));
@@ -411,6 +417,7 @@ impl Node {
                 return self.membership.handle(now, chinwag_membership::Input::ConnectionNeeded { peer });
             }
             From::Checkpoint { checkpoint, cut } => Output::Checkpoint { checkpoint, cut },
+            From::Reply { request: PinReview::REQUEST, .. } => return,
             From::Reply { request, reply } => Output::Reply { request, reply: Reply::Gossip(reply) },
             From::Event(event) => Output::Event(Event::Gossip(event)),
         };

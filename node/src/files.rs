@@ -1,0 +1,97 @@
+//! Files: their names in the replicated state, and the writes that put, remove and purge them.
+//!
+//! Each *version* of a file is one register, `_files/NAME/NONCE`, so concurrent puts of one name keep both files. The register
+//! passes through these values:
+//!
+//! ```text
+//! begin ──► Uploading ──finish──► Named ──remove, or the next finish──► Removed
+//!               │                   │                                      │
+//!        abort, or its         purge, or its                     purge, or a week
+//!        writer is gone        ttl is over                       is over
+//!               └───────────────────┴───────► deleted ◄────────────────────┘
+//! ```
+//!
+//! The dot of the first write is the version's *pin*. Each blob of the file carries it, and owners keep the blob until they have
+//! seen the register's deletion ([`chinwag_dht::PinStates`]). Name and pin are one register, so no order of delivery shows a
+//! name whose pin is released.
+//!
+//! A version never returns to an earlier value, because some owner may have acted on the later one. Undoing a removal is a new
+//! [`Upload`], whose blobs are read from the DHT.
+//!
+//! The functions here only read a replica and return operations, so the daemon and the simulator follow the same rules.
+
+mod abandoned;
+mod review;
+mod upload;
+mod version;
+
+pub(crate) use review::PinReview;
+pub use upload::Upload;
+pub use version::FileVersion;
+
+use chinwag_base::limits::BATCH_OPS_MAX;
+use chinwag_base::{FileName, Key, ReservedPrefix};
+use chinwag_crdt::{Op, Replica};
+use version::{StoredVersion, prefix_of};
+
+const PREFIX: &str = ReservedPrefix::Files.as_str();
+
+/// The named files, by name. Several versions of one name were put concurrently; the newest is first.
+pub fn list(replica: &Replica) -> Vec<FileVersion> {
+    shown(replica, PREFIX, false).into_iter().map(StoredVersion::into_file).collect()
+}
+
+/// The versions that have this name, the newest first. Empty if there is no such file.
+pub fn versions(replica: &Replica, name: &FileName) -> Vec<FileVersion> {
+    shown(replica, &prefix_of(name), false).into_iter().map(StoredVersion::into_file).collect()
+}
+
+/// The removed or replaced versions that an undo would bring back, by name; the latest removal is first.
+pub fn list_removed(replica: &Replica) -> Vec<FileVersion> {
+    removed(replica, PREFIX)
+}
+
+/// The version of this name that was removed or replaced last.
+pub fn last_removed(replica: &Replica, name: &FileName) -> Option<FileVersion> {
+    removed(replica, &prefix_of(name)).into_iter().next()
+}
+
+/// The batch that removes the versions of this name, so that the removal can be undone. Empty if there is no such file.
+pub fn remove(replica: &Replica, name: &FileName) -> Vec<Op> {
+    // The newest version is written last, so that an undo finds it first. One operation is left for `Upload::finish`.
+    let versions = shown(replica, &prefix_of(name), false);
+    versions.iter().rev().take(BATCH_OPS_MAX - 1).map(StoredVersion::removal).collect()
+}
+
+/// A batch that deletes named and removed versions of this name, so that the owners delete their blobs. Repeat it until it is
+/// empty. Running uploads stay.
+pub fn purge(replica: &Replica, name: &FileName) -> Vec<Op> {
+    let prefix = prefix_of(name);
+    let mut ops = Vec::new();
+    for version in StoredVersion::all(replica, &prefix).take(BATCH_OPS_MAX / 2) {
+        // A wall clock that is ahead hides the value, and only a visible value can be deleted.
+        if replica.get(version.key()).is_none() {
+            ops.push(version.removal());
+        }
+        ops.push(Op::IfPresent { op: Box::new(delete(version.key().clone())) });
+    }
+    ops
+}
+
+fn delete(key: Key) -> Op {
+    Op::Delete { key, kind: None }
+}
+
+/// The named or the removed versions that readers see, by name and then the latest write first.
+fn shown(replica: &Replica, prefix: &str, is_removed: bool) -> Vec<StoredVersion> {
+    let mut versions: Vec<_> =
+        StoredVersion::shown(replica, prefix).filter(|version| version.is_removed() == is_removed).collect();
+    versions.sort_by(StoredVersion::cmp_for_listing);
+    versions
+}
+
+/// Leaves out the removed versions whose content has the name again.
+fn removed(replica: &Replica, prefix: &str) -> Vec<FileVersion> {
+    let removed = shown(replica, prefix, true).into_iter().map(StoredVersion::into_file);
+    removed.filter(|old| versions(replica, &old.name).iter().all(|named| named.hash != old.hash)).collect()
+}

@@ -1,0 +1,88 @@
+//! Derives the states of all pins from the replicated state, for the DHT, and finds the unfinished uploads.
+
+use super::PREFIX;
+use super::abandoned::AbandonedUploads;
+use super::version::Phase;
+use chinwag_base::{Core, Digest, Key, Moment, RequestId};
+use chinwag_crdt::{Dot, Replica};
+use chinwag_dht::{Dht, PinState, PinStates};
+use chinwag_gossip::Gossip;
+use chinwag_membership::Membership;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Pause after a scan, for each version that it has read. Reading one takes less than a microsecond, so scans take less than a
+/// hundredth of the time.
+const PAUSE_PER_VERSION: Duration = Duration::from_micros(100);
+
+#[derive(Debug, Default)]
+pub(crate) struct PinReview {
+    /// The digests of the replica's clock and cells at the last scan.
+    scanned: Option<(Digest, Digest)>,
+    next_scan: Moment,
+    /// The unfinished uploads at the last scan, by pin.
+    uploads: BTreeMap<Dot, Key>,
+    abandoned: AbandonedUploads,
+}
+
+impl PinReview {
+    /// The request id of the writes that end abandoned uploads. No client waits for their replies.
+    pub(crate) const REQUEST: RequestId = RequestId(u64::MAX);
+
+    /// Passes the pins' states to the DHT if they may have changed, and ends abandoned uploads. Called about once a second.
+    pub(crate) fn run(
+        &mut self,
+        now: Moment,
+        membership: &mut Membership,
+        gossip: &mut Gossip,
+        dht: &mut Dht,
+    ) {
+        let replica = gossip.replica();
+        // While cells and clock may disagree, a covered pin without a value is no evidence of a removal.
+        if replica.is_unsettled() || replica.session().is_some() || !replica.is_intact() {
+            return;
+        }
+        let digests = Some((replica.clock_digest(), replica.digest()));
+        if self.scanned != digests && self.next_scan <= now {
+            let has_files = replica.stored_registers(PREFIX).next().is_some();
+            self.uploads.clear();
+            if has_files || dht.store().has_pins() {
+                self.scanned = digests;
+                if let Some(states) = self.scan(now, replica) {
+                    dht.handle(now, chinwag_dht::Input::Pins(states));
+                }
+            }
+        }
+        self.abandoned.run(now, &self.uploads, membership, gossip);
+    }
+
+    /// Returns `None` if a value is unreadable: a later release may have written it, and it may hold any pin.
+    fn scan(&mut self, now: Moment, replica: &Replica) -> Option<PinStates> {
+        let mut present = BTreeMap::new();
+        let mut is_readable = true;
+        // Values that the wall clock hides count too, because the clock may be wrong.
+        for (key, siblings) in replica.stored_registers(PREFIX) {
+            for sibling in &siblings {
+                let (pin, state) = match Phase::decode(&sibling.value) {
+                    Some(Phase::Uploading) => {
+                        // Beside a later value, this one only waits for the write that has replaced it.
+                        if siblings.len() == 1 {
+                            self.uploads.insert(sibling.dot, key.clone());
+                        }
+                        (sibling.dot, PinState::Held)
+                    }
+                    Some(Phase::Named { pin, .. }) => (pin, PinState::Held),
+                    Some(Phase::Removed { pin, .. }) => (pin, PinState::Removed),
+                    None => {
+                        is_readable = false;
+                        continue;
+                    }
+                };
+                let strongest = present.entry(pin).or_insert(state);
+                *strongest = state.max(*strongest);
+            }
+        }
+        self.next_scan = now + PAUSE_PER_VERSION * present.len() as u32;
+        is_readable.then(|| PinStates::new(replica.clock().clone(), present))
+    }
+}

@@ -1,0 +1,137 @@
+//! The register of one version of a file: its key, and its values.
+
+use super::PREFIX;
+use chinwag_base::limits::REMOVED_FILE_TTL_MS;
+use chinwag_base::{BlobHash, FileName, Key, NodeId, Value, WallTime, codec};
+use chinwag_crdt::{Dot, Hlc, KeyContent, Lease, LeaseDuration, Op, Replica, Sibling};
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+
+/// Upper bound of an encoded [`Phase`].
+const PHASE_BYTES_MAX: usize = 256;
+
+/// One content of a file's name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileVersion {
+    /// The file's name.
+    pub name: FileName,
+    /// The hash of the file's top manifest.
+    pub hash: BlobHash,
+    /// The file's length in bytes.
+    pub size: u64,
+    /// The member that put the file.
+    pub by: NodeId,
+    /// When the put finished, by that member's clock.
+    pub added: WallTime,
+    /// The end of the file's ttl, if any. For a removed file, until when the removal can be undone.
+    pub expires: Option<WallTime>,
+    /// The pin that the file's blobs carry.
+    pub pin: Dot,
+}
+
+/// The value of a version's register.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Phase {
+    /// The dot of this value is the pin.
+    Uploading,
+    Named {
+        pin: Dot,
+        hash: BlobHash,
+        size: u64,
+    },
+    Removed {
+        pin: Dot,
+        hash: BlobHash,
+        size: u64,
+        added: WallTime,
+    },
+}
+
+impl Phase {
+    /// `None` if the value is not a `Phase` of this release.
+    pub(super) fn decode(value: &Value) -> Option<Self> {
+        codec::decode::<PHASE_BYTES_MAX, Phase>(value.as_bytes()).ok()
+    }
+
+    pub(super) fn encode(self) -> Value {
+        Value::new(codec::encode(&self)).expect("a phase is far below the size limit of a value")
+    }
+}
+
+/// The prefix of the keys of all versions of `name`.
+pub(super) fn prefix_of(name: &FileName) -> String {
+    format!("{PREFIX}{name}/")
+}
+
+pub(super) fn key_of(name: &FileName, nonce: u64) -> Key {
+    format!("{}{nonce:016x}", prefix_of(name))
+        .parse()
+        .expect("a file name is printable, and short enough for a key")
+}
+
+/// A named or removed version, as a replica stores it.
+pub(super) struct StoredVersion {
+    key: Key,
+    written: Hlc,
+    is_removed: bool,
+    file: FileVersion,
+}
+
+impl StoredVersion {
+    /// The versions under `prefix` that readers see.
+    pub(super) fn shown<'a>(replica: &'a Replica, prefix: &'a str) -> impl Iterator<Item = Self> + 'a {
+        replica.keys_with_prefix(prefix).filter_map(move |key| {
+            let KeyContent::Register { siblings, .. } = replica.get(&key)? else { return None };
+            let mut version = siblings.iter().find_map(|sibling| Self::parse(&key, sibling))?;
+            version.file.expires = replica.expiries(&key).first().and_then(|expiry| match expiry.lease {
+                Lease::Until { unix_ms, .. } => Some(WallTime::from_unix_ms(unix_ms)),
+                Lease::Ephemeral => None,
+            });
+            Some(version)
+        })
+    }
+
+    /// The versions under `prefix`, including those that are hidden as expired. Their expiry isn't set.
+    pub(super) fn all<'a>(replica: &'a Replica, prefix: &'a str) -> impl Iterator<Item = Self> + 'a {
+        let registers = replica.stored_registers(prefix);
+        registers.filter_map(|(key, siblings)| siblings.iter().find_map(|sibling| Self::parse(key, sibling)))
+    }
+
+    fn parse(key: &Key, sibling: &Sibling) -> Option<Self> {
+        let (name, _nonce) = key.as_str().strip_prefix(PREFIX)?.split_once('/')?;
+        let (pin, hash, size, added, is_removed) = match Phase::decode(&sibling.value)? {
+            Phase::Uploading => return None,
+            Phase::Named { pin, hash, size } => (pin, hash, size, sibling.hlc.wall(), false),
+            Phase::Removed { pin, hash, size, added } => (pin, hash, size, added, true),
+        };
+        let (name, by) = (name.parse().ok()?, pin.replica.node);
+        let file = FileVersion { name, hash, size, by, added, expires: None, pin };
+        Some(StoredVersion { key: key.clone(), written: sibling.hlc, is_removed, file })
+    }
+
+    pub(super) fn key(&self) -> &Key {
+        &self.key
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.is_removed
+    }
+
+    pub(super) fn into_file(self) -> FileVersion {
+        self.file
+    }
+
+    /// Orders by name, and then the latest write first.
+    pub(super) fn cmp_for_listing(&self, other: &Self) -> Ordering {
+        (&self.file.name, other.written).cmp(&(&other.file.name, self.written))
+    }
+
+    /// The write that removes this version. Its lease counts the time for an undo, so that all owners delete the blobs together;
+    /// with a timer of its own, each owner would receive them again from the others.
+    pub(super) fn removal(&self) -> Op {
+        let FileVersion { pin, hash, size, added, .. } = self.file;
+        let set =
+            Op::Set { key: self.key.clone(), value: Phase::Removed { pin, hash, size, added }.encode() };
+        Op::Leased { term: LeaseDuration::Ms(REMOVED_FILE_TTL_MS), op: Box::new(set) }
+    }
+}
