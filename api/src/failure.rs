@@ -52,6 +52,8 @@ pub enum Kind {
     Inconclusive,
     /// No member has this name or id.
     NoSuchMember,
+    /// This daemon has no service, or no check, with this id.
+    NoSuchService,
     /// The write is durable on this daemon, but too few members confirmed it in time.
     WaitNotMet,
     /// The condition of a conditional write is false; `because` has the current value.
@@ -136,6 +138,7 @@ impl Kind {
         (Kind::NoSuchKey, Exit::No, 404),
         (Kind::Inconclusive, Exit::Inconclusive, 503),
         (Kind::NoSuchMember, Exit::No, 404),
+        (Kind::NoSuchService, Exit::No, 404),
         (Kind::WaitNotMet, Exit::No, 409),
         (Kind::ConditionFailed, Exit::Unmet, 412),
         (Kind::CheckFailed, Exit::No, 409),

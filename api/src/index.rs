@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, base path, path suffix and description.
-const ENDPOINTS: [(&str, &str, &str, &str); 48] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 51] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -53,6 +53,9 @@ const ENDPOINTS: [(&str, &str, &str, &str); 48] = [
     ("GET", paths::DHT_FIND_CELL, "/KEY", "which members hold a cell of the DHT"),
     ("GET", paths::DHT_FIND_BLOB, "/HASH", "which members hold a blob"),
     ("GET", paths::DHT_RECORDS, "", "the DHT's records on this daemon, in pages"),
+    ("GET", paths::SERVICES, "", "the services of all members, with their health"),
+    ("PUT", paths::SERVICES, "/ID", "registers a service of this daemon"),
+    ("DELETE", paths::SERVICES, "/ID", "removes a service of this daemon"),
     ("POST", paths::INIT, "", "creates an overlay"),
     ("POST", paths::INVITE, "", "creates an invite"),
     ("POST", paths::JOIN, "", "joins an overlay"),

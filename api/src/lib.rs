@@ -30,6 +30,9 @@
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
 //! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
 //! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
+//! | `GET /v1/services` | [`Catalog`] |
+//! | `PUT /v1/services/ID` [`Registration`] | [`Instance`] |
+//! | `DELETE /v1/services/ID` | [`Deregistered`] |
 //! | `POST /v1/init` [`InitRequest`] | [`InitReply`] |
 //! | `POST /v1/invite` [`InviteRequest`] | [`InviteReply`] |
 //! | `POST /v1/join` [`JoinRequest`] | [`JoinReply`] |
@@ -85,6 +88,7 @@ pub mod paths;
 pub mod reach;
 pub mod runtime;
 pub mod schema;
+pub mod service;
 pub mod snapshot;
 pub mod status;
 pub mod text_file;
@@ -130,6 +134,10 @@ pub use overlay::{
 };
 pub use reach::{Reach, ReachAnswer, ReachFailure, ReachMember, UnreachableMember};
 pub use schema::{Schema, from_json, to_json, to_printable_json};
+pub use service::{
+    Catalog, CatalogMember, CheckDefinition, CheckKind, Deregistered, HealthCheck, HealthStatus, Instance,
+    Probe, Registration, Service, Weights,
+};
 pub use snapshot::SnapshotTaken;
 pub use status::{
     Counts, Gossip, Health, KadGatewayStatus, Phi, Problem, ReachKind, Reachability, StateTransfer, Status,

@@ -36,6 +36,9 @@ pub const WRITE: &str = "/v1/write";
 pub const WATCH: &str = "/v1/watch";
 /// `GET`: server-sent [`NodeEvent`](crate::NodeEvent).
 pub const EVENTS: &str = "/v1/events";
+/// `GET`: [`Catalog`](crate::Catalog). Followed by a slash and the escaped id: [`Instance`](crate::Instance) for `PUT`, and
+/// [`Deregistered`](crate::Deregistered) for `DELETE`.
+pub const SERVICES: &str = "/v1/services";
 /// `POST`: [`InitReply`](crate::InitReply).
 pub const INIT: &str = "/v1/init";
 /// `POST`: [`InviteReply`](crate::InviteReply).

@@ -11,8 +11,7 @@
 
 use crate::set::Set;
 use crate::{Cell, KeyContent, Kind, Replica, Sibling};
-use chinwag_base::ReservedPrefix;
-use chinwag_base::{Digest, Key, Value};
+use chinwag_base::{Digest, Key, ReservedPrefix, Value};
 use std::borrow::Cow;
 use std::iter::Peekable;
 use std::ops::{Add as _, Bound};

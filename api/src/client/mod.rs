@@ -6,6 +6,7 @@
 mod dht;
 pub mod file;
 mod request;
+mod service;
 pub mod sse;
 mod store;
 mod stream;

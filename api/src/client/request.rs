@@ -61,9 +61,23 @@ impl Client {
     where
         T: Schema + DeserializeOwned,
     {
-        let reply = async {
-            read_body(self.send(Method::POST, path, body, content, JSON).await?, REPLY_BYTES_MAX).await
-        };
+        self.call(Method::POST, path, body, content, timeout).await
+    }
+
+    /// Sends a request with a body of this content type, and parses the reply.
+    pub(super) async fn call<T>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        content: &str,
+        timeout: Duration,
+    ) -> Result<T, Failure>
+    where
+        T: Schema + DeserializeOwned,
+    {
+        let reply =
+            async { read_body(self.send(method, path, body, content, JSON).await?, REPLY_BYTES_MAX).await };
         parse(&with_timeout(timeout, reply).await?)
     }
 

@@ -26,6 +26,7 @@ pub(crate) mod members;
 mod pattern;
 pub(crate) mod restart;
 pub(crate) mod sadd;
+pub(crate) mod services;
 pub(crate) mod set;
 pub(crate) mod srem;
 pub(crate) mod status;

@@ -46,6 +46,7 @@ const FILES: &[(&str, &str)] = files![
     "overview.js",
     "reach.js",
     "server.js",
+    "services.js",
     "strip.js",
     "text.js",
     "summary.js",

@@ -18,8 +18,15 @@ const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The API paths whose `GET` requests are forwarded, because the web page needs them.
-const FORWARDED_READ_PATHS: [&str; 6] =
-    [paths::STATUS, paths::MEMBERS, paths::HISTORY, paths::WRITES, paths::CELLS, paths::REACH];
+const FORWARDED_READ_PATHS: [&str; 7] = [
+    paths::STATUS,
+    paths::MEMBERS,
+    paths::HISTORY,
+    paths::WRITES,
+    paths::CELLS,
+    paths::REACH,
+    paths::SERVICES,
+];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
 const FORWARDED_READ_PATHS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
 

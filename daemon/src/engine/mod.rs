@@ -12,6 +12,7 @@ pub(crate) mod health;
 mod listen;
 mod recovery;
 mod registration;
+pub(crate) mod services;
 mod state;
 mod supervisor;
 
@@ -209,6 +210,7 @@ impl Engine {
             reporter,
             recorder: Recorder::new(state.history().clone(), clock::now()),
             gauges: gauges.clone(),
+            services: state.services().clone(),
             progress: driver_progress.clone(),
         };
         let (report_stop, stopped) = watch::channel(None);

@@ -2,6 +2,7 @@
 
 use super::health::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
+use super::services::Services;
 use super::{Command, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
 use crate::config::Config;
 use crate::events::bus::EventBus;
@@ -38,6 +39,7 @@ pub(crate) struct State {
     started: Moment,
     events: EventSink,
     history: History,
+    services: Arc<Services>,
     locks: OperationLocks,
     /// The current engine. It is write-locked during a restart, and `None` after the shutdown.
     engine: RwLock<Option<Arc<Engine>>>,
@@ -89,6 +91,7 @@ impl State {
         let mut state = State {
             name: claim.as_ref().map_or(&config.name, Claim::name).clone(),
             history: History::open(data_dir.history_path(), me, clock::wall(), events.clone()),
+            services: Arc::new(Services::open(data_dir.services_path())?),
             tags: Mutex::new(config.tags.clone()),
             health_tag: Mutex::default(),
             active_config: tokio::sync::Mutex::new(config.clone()),
@@ -144,6 +147,10 @@ impl State {
 
     pub(crate) fn history(&self) -> &History {
         &self.history
+    }
+
+    pub(crate) fn services(&self) -> &Arc<Services> {
+        &self.services
     }
 
     pub(crate) fn locks(&self) -> &OperationLocks {

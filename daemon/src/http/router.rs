@@ -21,8 +21,8 @@ use axum::routing::{get, post};
 use chinwag_api::event::Level;
 use chinwag_api::json::parse;
 use chinwag_api::{
-    CellQuery, CellsQuery, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite, Failure, Index, KeyQuery,
-    KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
+    Catalog, CellQuery, CellsQuery, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite,
+    Failure, Index, KeyQuery, KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
 };
 use chinwag_base::key::printable;
 
@@ -31,6 +31,7 @@ pub(super) fn router(api: Api) -> Router {
         .merge(daemon_routes())
         .merge(member_routes())
         .merge(key_routes())
+        .merge(service_routes())
         .merge(dht_routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
@@ -86,6 +87,13 @@ fn key_routes() -> Router<Api> {
         .route(paths::WATCH, get(sse::watch))
         .route(paths::WRITES, get(async |d: Daemon, Query(q)| json(history::latest_writes(&d, q).await)))
         .route(&format!("{}/{{*key}}", paths::TRACE), get(trace))
+}
+
+fn service_routes() -> Router<Api> {
+    Router::new().route(paths::SERVICES, get(list_services)).route(
+        &format!("{}/{{*id}}", paths::SERVICES),
+        axum::routing::put(put_service).delete(delete_service),
+    )
 }
 
 fn dht_routes() -> Router<Api> {
@@ -164,6 +172,20 @@ async fn cells(daemon: Daemon, Query(query): Query<CellsQuery>) -> ApiResult {
 async fn trace(daemon: Daemon, uri: Uri) -> ApiResult {
     let (key, field) = paths::parse_trace_path(uri.path()).ok_or_else(invalid_path)?;
     json(ops::trace::trace(&daemon, &key, &field).await)
+}
+
+async fn list_services(daemon: Daemon) -> ApiResult {
+    let catalog = ops::catalog::current(&daemon).await?;
+    Ok(offload(true, move || Json(Catalog::clone(&catalog)).into_response()).await?)
+}
+
+async fn put_service(daemon: Daemon, Segment(id): Segment, body: Body) -> ApiResult {
+    json(ops::services::probe_and_register(&daemon, id, parse(&body)?).await)
+}
+
+async fn delete_service(daemon: Daemon, Segment(id): Segment) -> ApiResult {
+    ops::services::deregister(&daemon, &id).await?;
+    json(Ok(Deregistered { id }))
 }
 
 async fn dht_write(daemon: Daemon, body: Body) -> ApiResult {

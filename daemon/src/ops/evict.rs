@@ -61,6 +61,8 @@ pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicte
                 .because(why)
                 .hint("free space on the disk, and evict it again")
         })?;
+        // The catalog ignores the keys of a former member, so the eviction is complete even if this daemon can't write.
+        let _ = super::services::keys::replace(state, id, Vec::new()).await;
     }
     Ok(Evicted { name, id, renewed, informed, connected, after_ms })
 }

@@ -26,6 +26,9 @@ pub(crate) async fn leave(
     if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {
         engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
     }
+    // Without a peer the deletions would reach no member, and only count as lost writes.
+    let has_peers = !engine.gauges().connections.is_empty();
+    let _withdrawal = if has_peers { Some(super::services::withdraw(state).await) } else { None };
     let until = timeout.map(|timeout| clock::now() + timeout);
     let Reply::Left(result) = engine.call(move |request| Input::Leave { request, force, until }).await?
     else {

@@ -11,6 +11,7 @@
 //! [`State::member_engine`]: crate::engine::State::member_engine
 //! [`State::engine`]: crate::engine::State::engine
 
+pub(crate) mod catalog;
 pub(crate) mod config;
 pub(crate) mod convergence;
 pub(crate) mod dht;
@@ -29,6 +30,7 @@ pub(crate) mod members;
 pub(crate) mod overlay;
 pub(crate) mod reach;
 pub(crate) mod read;
+pub(crate) mod services;
 pub mod snapshots;
 pub(crate) mod status;
 pub(crate) mod store;

@@ -7,6 +7,7 @@ mod hook;
 #[cfg(feature = "rendezvous")]
 mod rendezvous;
 mod runtime_dir;
+mod services;
 mod snapshots;
 pub(crate) mod unattended;
 
@@ -21,6 +22,7 @@ pub(crate) fn spawn_all(state: &Arc<State>, hook: Option<(String, Subscription)>
     tasks.spawn("mdns", discovery::run(state.clone()));
     tasks.spawn("health", health::check(state.clone()));
     tasks.spawn("health-tag", health::update_tag(state.clone()));
+    tasks.spawn("services", services::run(state.clone()));
     tasks.spawn("history", state.history().clone().persist());
     tasks.spawn("backlog", state.events().clone().persist());
     if let Some(dir) = config.runtime_dir.clone() {

@@ -7,6 +7,7 @@ import { lab, observerSwitch } from "./lab.js";
 import { now } from "./overview.js";
 import { reach } from "./reach.js";
 import { request, MEMBERS_TIMEOUT_MS, FetchError, takeToken } from "./server.js";
+import { services } from "./services.js";
 import { brief } from "./text.js";
 import { opening } from "./view.js";
 
@@ -20,8 +21,8 @@ const RETRY_MS = [1000, 2000, 5000];
  * returns null if their replies have not arrived. If it `hasPast` it can show an earlier moment. `poll(page)` starts
  * requests that the others don't wait for.
  */
-const SCREENS = { "": now, member, keys, reach, lab };
-const TABS = { "": "Now", keys: "Keys", reach: "Connectivity", lab: "Lab" };
+const SCREENS = { "": now, member, keys, services, reach, lab };
+const TABS = { "": "Now", keys: "Keys", services: "Services", reach: "Connectivity", lab: "Lab" };
 
 /** The state that all screens share. */
 const page = {

@@ -13,6 +13,7 @@ pub(super) use disks::Disks;
 
 use super::authorizer::Authorizer;
 use super::gauges::Gauges;
+use super::services::Services;
 use super::{Command, StopMode, StopReason};
 use crate::events::Reporter;
 use crate::events::history::Recorder;
@@ -55,6 +56,7 @@ pub(super) struct DriverResources {
     pub(super) reporter: Reporter,
     pub(super) recorder: Recorder,
     pub(super) gauges: Arc<Mutex<Gauges>>,
+    pub(super) services: Arc<Services>,
     pub(super) progress: Progress,
 }
 
@@ -70,6 +72,7 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         reporter,
         recorder,
         gauges,
+        services,
         progress,
     } = parts;
     let (clients, last_request, was_stalled, frames_ended, exit) = Default::default();
@@ -83,6 +86,7 @@ pub(super) async fn run(parts: DriverResources) -> StopReason {
         reporter,
         recorder,
         gauges,
+        services,
         clients,
         last_request,
         was_stalled,
@@ -104,6 +108,7 @@ struct Driver {
     reporter: Reporter,
     recorder: Recorder,
     gauges: Arc<Mutex<Gauges>>,
+    services: Arc<Services>,
     /// Clients that wait for a reply of the node.
     clients: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     last_request: u64,
@@ -235,7 +240,16 @@ impl Driver {
     /// Updates the addresses in our member record.
     fn advertise_addresses(&mut self, now: Moment) {
         let addresses = self.connections.advertised_addresses(now, self.node.membership());
-        self.handle(now, Membership::Addresses(addresses));
+        self.handle_own_change(now, Membership::Addresses(addresses).into());
+    }
+
+    /// Handles an input that may change our member record. No event reports that, and the catalog has its addresses and tags.
+    fn handle_own_change(&mut self, now: Moment, input: Input) {
+        let before = self.node.membership().record().clone();
+        self.handle(now, input);
+        if !Arc::ptr_eq(&before, self.node.membership().record()) {
+            self.services.invalidate_catalog();
+        }
     }
 
     fn report_stall(&mut self, lasted: Duration) {
@@ -337,6 +351,7 @@ impl Driver {
         for input in self.connections.on_event(now, event, &self.reporter) {
             self.handle(now, input);
         }
+        self.services.invalidate_catalog();
         if affects_addresses {
             self.advertise_addresses(now);
         }
@@ -358,6 +373,7 @@ impl Driver {
                 damage.into_iter().for_each(|event| self.reporter.emit(event));
                 self.node.recover(now, clock::wall(), *gossip);
                 self.disks.on_recovered(now, &self.node);
+                self.services.invalidate_keys();
                 self.drain_outputs();
             }
             Command::Call(input, client) => {
@@ -366,7 +382,7 @@ impl Driver {
                 self.clients.insert(request, client);
                 self.handle(now, input(request));
             }
-            Command::Input(input) => self.handle(now, input),
+            Command::Input(input) => self.handle_own_change(now, input),
             Command::Snapshot(client) => self.disks.request_snapshot(client),
             Command::Compact(client) => {
                 self.disks.request_compaction(client);
@@ -387,6 +403,7 @@ impl Driver {
     }
 
     async fn close(mut self) {
+        self.services.invalidate_catalog();
         self.reporter.close(clock::now(), clock::wall(), &self.node);
         self.connections.close().await;
         if let Some(members) = self.members {
@@ -433,6 +450,8 @@ impl Driver {
             Output::Checkpoint { checkpoint, cut } => self.disks.state().checkpoint(checkpoint, cut),
             Output::Store { serial, members } => {
                 self.reporter.learn_names(self.node.membership());
+                // No event reports that a member has other addresses.
+                self.services.invalidate_catalog();
                 match &self.members {
                     Some(writer) => writer.store(serial, members),
                     None => return Some(Membership::Stored { serial }.into()),
@@ -448,6 +467,7 @@ impl Driver {
                 // An eviction revokes all open invites, because the evicted node may know one of them.
                 let ends_invites = access_changes.iter().any(evicts);
                 self.authorizer.update(access_list.clone());
+                self.services.invalidate_keys();
                 if ends_invites {
                     self.disks.state().revoke_invites();
                     self.connections.renew_invite_file();
@@ -499,5 +519,6 @@ impl Driver {
         let wall = clock::wall();
         self.recorder.on_event(wall, event);
         self.reporter.on_event(clock::now(), wall, event, &self.node);
+        self.services.on_event(event);
     }
 }

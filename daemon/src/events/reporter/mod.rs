@@ -18,7 +18,7 @@ use absences::Absences;
 use changes::ChangeFeed;
 use chinwag_api::Writes;
 use chinwag_api::event::Level;
-use chinwag_base::{Moment, Name, NodeId, WallTime};
+use chinwag_base::{Moment, Name, NodeId, ReservedPrefix, WallTime};
 use chinwag_gossip::{Event as Gossip, Gossip as Replication};
 use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
@@ -91,7 +91,7 @@ impl Reporter {
         match event {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
                 let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
-                if let Some(dot) = change.dot {
+                if let Some(dot) = change.dot.filter(|_| ReservedPrefix::of(change.key.as_str()).is_none()) {
                     changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);

@@ -13,13 +13,14 @@ const ARCHIVE_PREFIX: &str = "left-";
 
 /// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
 /// only copy, so it is not erased.
-const ARCHIVED: [&str; 11] = [
+const ARCHIVED: [&str; 12] = [
     "store.",
     "store-before-join.",
     "records.",
     "records-before-join.",
     "history",
     "ages",
+    "services.json",
     "snapshots",
     "replaced-",
     "unsent-",

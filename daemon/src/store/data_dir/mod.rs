@@ -11,6 +11,7 @@
 //! | `store.end` | how many writes the journal has | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
 //! | `gateway.key` | the Kademlia gateway's Ed25519 secret, if the gateway was ever opened | 0600 |
+//! | `services.json` | this member's services, with their checks | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
@@ -170,6 +171,11 @@ impl DataDir {
     /// The path of the member list and the access list.
     pub(crate) fn members_path(&self) -> PathBuf {
         self.dir.join("members")
+    }
+
+    /// The path of this member's registrations of services.
+    pub(crate) fn services_path(&self) -> PathBuf {
+        self.dir.join("services.json")
     }
 
     /// The path of the latest events.

@@ -1,0 +1,309 @@
+//! This member's registrations and the status of their checks: the content of `services.json`. Time is an argument.
+
+use super::validate::complete_registration;
+use chinwag_api::{
+    CheckDefinition, CheckKind, Failure, HealthCheck, HealthStatus, Kind, Probe, Registration, Service,
+};
+use chinwag_base::key::{is_unprintable, printable};
+use chinwag_base::limits::{CHECK_OUTPUT_BYTES_MAX, MEMBER_SERVICES_MAX};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The output of a new check.
+const NO_RESULT: &str = "no result yet";
+
+/// The services of this member, by id.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Registry(BTreeMap<String, LocalService>);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct LocalService {
+    registration: Registration,
+    /// One for each check of the registration.
+    results: Vec<CheckState>,
+    /// The reason, while the service is in maintenance.
+    maintenance: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct CheckState {
+    status: HealthStatus,
+    output: String,
+    /// The time of the next probe, or the end of the TTL; `None` while a probe runs, and after the TTL.
+    #[serde(skip)]
+    due: Option<Instant>,
+    #[serde(skip)]
+    deregister_at: Option<Instant>,
+}
+
+/// A check that must be probed now, with the address and port of its service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DueProbe {
+    pub(crate) check: CheckDefinition,
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) port: u16,
+}
+
+/// A check that has a new status, or its first result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StatusChange {
+    pub(crate) service: String,
+    pub(crate) check: HealthCheck,
+}
+
+impl Registry {
+    /// Checks a registry that was read from the disk, and starts its timers. Each check keeps its status until its first
+    /// result, or for one TTL.
+    pub(super) fn resume(self, now: Instant) -> Result<Self, Failure> {
+        let mut resumed = Registry::default();
+        for (id, stored) in self.0 {
+            let service = resumed.insert(now, &id, complete_registration(&id, stored.registration)?)?;
+            service.maintenance = stored.maintenance.as_deref().map(shorten);
+            for ((check, state), result) in service.checks_mut().zip(stored.results) {
+                state.set(now, check, result.status, &result.output);
+            }
+        }
+        Ok(resumed)
+    }
+
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.0.contains_key(id)
+    }
+
+    /// Adds or replaces a service. An unchanged check keeps its status, so a repeated registration interrupts no traffic.
+    ///
+    /// # Errors
+    /// If the member has too many services, or a check's id is in use. The registry is unchanged then.
+    pub(crate) fn register(
+        &mut self,
+        now: Instant,
+        id: &str,
+        registration: Registration,
+    ) -> Result<(), Failure> {
+        self.insert(now, id, registration).map(drop)
+    }
+
+    fn insert(
+        &mut self,
+        now: Instant,
+        id: &str,
+        registration: Registration,
+    ) -> Result<&mut LocalService, Failure> {
+        let refused = |kind, why: String| Failure::new(kind, format!("cannot register {id}")).because(why);
+        if !self.contains(id) && self.0.len() >= MEMBER_SERVICES_MAX {
+            return Err(refused(
+                Kind::TooLarge,
+                format!("a member has at most {MEMBER_SERVICES_MAX} services"),
+            ));
+        }
+        let others = self.0.iter().filter(|(other, _)| *other != id);
+        let mut taken: BTreeSet<&str> =
+            others.flat_map(|(_, other)| other.registration.checks.iter().map(check_id)).collect();
+        taken.extend(["", "serfHealth", "chinwagRoute"]);
+        if let Some(check) = registration.checks.iter().find(|check| !taken.insert(check_id(check))) {
+            return Err(refused(Kind::BadRequest, format!("the check id `{}` is taken", check_id(check))));
+        }
+        let old = self.0.remove(id);
+        let state_of = |check: &CheckDefinition| {
+            let kept = old.iter().flat_map(LocalService::checks).find(|(old, _)| *old == check);
+            kept.map_or_else(|| CheckState::new(now, check), |(_, state)| state.clone())
+        };
+        let results = registration.checks.iter().map(state_of).collect();
+        let service =
+            LocalService { registration, results, maintenance: old.and_then(|old| old.maintenance) };
+        Ok(self.0.entry(id.to_owned()).or_insert(service))
+    }
+
+    pub(crate) fn deregister(&mut self, id: &str) -> Result<(), Failure> {
+        self.0.remove(id).map(drop).ok_or_else(|| self.no_such_service(id))
+    }
+
+    /// Starts maintenance for this reason, or ends it.
+    pub(crate) fn set_maintenance(&mut self, id: &str, reason: Option<&str>) -> Result<(), Failure> {
+        let unknown = self.no_such_service(id);
+        self.0.get_mut(id).ok_or(unknown)?.maintenance = reason.map(shorten);
+        Ok(())
+    }
+
+    fn no_such_service(&self, id: &str) -> Failure {
+        let own = match self.0.keys().map(String::as_str).collect::<Vec<_>>().as_slice() {
+            [] => "this member has no services".to_owned(),
+            ids => format!("this member has {}", ids.join(", ")),
+        };
+        Failure::new(Kind::NoSuchService, format!("no such service on this member: {}", printable(id)))
+            .because(format!("{own}, and can change only its own"))
+            .hint("chinwag services")
+    }
+
+    /// The TTL check with this id.
+    pub(crate) fn ttl_check(&self, id: &str) -> Result<CheckDefinition, Failure> {
+        let mut checks = self.0.values().flat_map(|service| &service.registration.checks);
+        match checks.find(|check| check_id(check) == id) {
+            Some(check) if matches!(check.probe, Probe::Ttl { .. }) => Ok(check.clone()),
+            Some(_) => Err(Failure::new(Kind::BadRequest, format!("{} is not a TTL check", printable(id)))),
+            None => Err(Failure::new(
+                Kind::NoSuchService,
+                format!("no such check on this member: {}", printable(id)),
+            )),
+        }
+    }
+
+    /// Records the result of a probe or a client's report, unless `check` was removed or replaced meanwhile. The output is
+    /// kept only with a new status, so that a check writes nothing while its status stays.
+    pub(crate) fn record(
+        &mut self,
+        now: Instant,
+        check: &CheckDefinition,
+        status: HealthStatus,
+        output: &str,
+    ) -> Option<StatusChange> {
+        let (id, state) = self.0.iter_mut().find_map(|(id, service)| {
+            service.checks_mut().find(|(own, _)| *own == check).map(|(_, state)| (id, state))
+        })?;
+        let (Probe::Http { interval_ms: ms, .. }
+        | Probe::Tcp { interval_ms: ms, .. }
+        | Probe::Ttl { ttl_ms: ms }) = &check.probe;
+        state.due = Some(now + Duration::from_millis(*ms));
+        state.update(now, id, check, status, output)
+    }
+
+    /// Returns the probes that are due, and marks them as running.
+    pub(crate) fn take_due_probes(&mut self, now: Instant) -> Vec<DueProbe> {
+        let mut probes = Vec::new();
+        for service in self.0.values_mut() {
+            let (address, port) = (service.registration.address, service.registration.port);
+            for (check, state) in service.checks_mut() {
+                if !matches!(check.probe, Probe::Ttl { .. }) && state.due.take_if(|due| *due <= now).is_some()
+                {
+                    probes.push(DueProbe { check: check.clone(), address, port });
+                }
+            }
+        }
+        probes
+    }
+
+    /// Makes the checks critical whose TTL has ended.
+    pub(crate) fn expire_ttls(&mut self, now: Instant) -> Vec<StatusChange> {
+        let mut changes = Vec::new();
+        for (id, service) in &mut self.0 {
+            for (check, state) in service.checks_mut() {
+                if matches!(check.probe, Probe::Ttl { .. }) && state.due.take_if(|due| *due <= now).is_some()
+                {
+                    changes.extend(state.update(now, id, check, HealthStatus::Critical, "TTL expired"));
+                }
+            }
+        }
+        changes
+    }
+
+    /// Removes the services with a check that has been critical for its `deregister_after_ms`, and returns their ids.
+    pub(crate) fn deregister_critical(&mut self, now: Instant) -> Vec<String> {
+        let is_overdue = |state: &CheckState| state.deregister_at.is_some_and(|at| at <= now);
+        let overdue = self.0.iter().filter(|(_, service)| service.results.iter().any(is_overdue));
+        let ids: Vec<String> = overdue.map(|(id, _)| id.clone()).collect();
+        self.0.retain(|id, _| !ids.contains(id));
+        ids
+    }
+
+    /// The time of the next probe, TTL expiry or deregistration; `None` if no timer is needed.
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let states = self.0.values().flat_map(|service| &service.results);
+        states.flat_map(|state| [state.due, state.deregister_at]).flatten().min()
+    }
+
+    /// The services as they are published: without URLs and headers.
+    pub(crate) fn services(&self) -> Vec<Service> {
+        self.0.iter().map(|(id, service)| service.to_service(id)).collect()
+    }
+}
+
+impl LocalService {
+    fn checks(&self) -> impl Iterator<Item = (&CheckDefinition, &CheckState)> {
+        self.registration.checks.iter().zip(&self.results)
+    }
+
+    fn checks_mut(&mut self) -> impl Iterator<Item = (&CheckDefinition, &mut CheckState)> {
+        self.registration.checks.iter().zip(&mut self.results)
+    }
+
+    fn to_service(&self, id: &str) -> Service {
+        let maintenance = self.maintenance.as_ref().map(|reason| HealthCheck {
+            id: format!("_service_maintenance:{id}"),
+            name: "Service Maintenance Mode".into(),
+            kind: CheckKind::Maintenance,
+            status: HealthStatus::Critical,
+            notes: reason.clone(),
+            output: "in maintenance".into(),
+        });
+        let checks = self.checks().map(|(check, state)| state.describe(check)).chain(maintenance).collect();
+        let Registration { name, port, address, tags, meta, weights, checks: _ } = self.registration.clone();
+        Service { id: id.to_owned(), name, port, registered_address: address, tags, meta, weights, checks }
+    }
+}
+
+impl CheckState {
+    fn new(now: Instant, check: &CheckDefinition) -> Self {
+        let wait_ms = if let Probe::Ttl { ttl_ms } = check.probe { ttl_ms } else { 0 };
+        let due = Some(now + Duration::from_millis(wait_ms));
+        let mut state =
+            CheckState { status: HealthStatus::Critical, output: String::new(), due, deregister_at: None };
+        state.set(now, check, check.status.unwrap_or(HealthStatus::Critical), NO_RESULT);
+        state
+    }
+
+    /// Like [`CheckState::set`], but only for a new status or the first result.
+    fn update(
+        &mut self,
+        now: Instant,
+        service: &str,
+        check: &CheckDefinition,
+        status: HealthStatus,
+        output: &str,
+    ) -> Option<StatusChange> {
+        (status != self.status || self.output == NO_RESULT).then(|| {
+            self.set(now, check, status, output);
+            StatusChange { service: service.to_owned(), check: self.describe(check) }
+        })
+    }
+
+    fn set(&mut self, now: Instant, check: &CheckDefinition, status: HealthStatus, output: &str) {
+        let deregister_after = check.deregister_after_ms.filter(|_| status == HealthStatus::Critical);
+        self.deregister_at =
+            deregister_after.map(|ms| self.deregister_at.unwrap_or(now + Duration::from_millis(ms)));
+        self.status = status;
+        self.output = shorten(output);
+    }
+
+    fn describe(&self, check: &CheckDefinition) -> HealthCheck {
+        HealthCheck {
+            id: check_id(check).to_owned(),
+            name: check.name.clone().unwrap_or_default(),
+            kind: match check.probe {
+                Probe::Http { .. } => CheckKind::Http,
+                Probe::Tcp { .. } => CheckKind::Tcp,
+                Probe::Ttl { .. } => CheckKind::Ttl,
+            },
+            status: self.status,
+            notes: check.notes.clone(),
+            output: self.output.clone(),
+        }
+    }
+}
+
+/// The id that [`complete_registration`] has filled in.
+fn check_id(check: &CheckDefinition) -> &str {
+    check.id.as_deref().unwrap_or_default()
+}
+
+/// Cuts a text to [`CHECK_OUTPUT_BYTES_MAX`], and replaces its control characters.
+fn shorten(text: &str) -> String {
+    let end = (0..=CHECK_OUTPUT_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
+    text[..end.unwrap_or(0)].replace(is_unprintable, " ").trim_end().to_owned()
+}
+
+#[cfg(test)]
+mod tests;

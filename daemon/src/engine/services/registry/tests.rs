@@ -1,0 +1,146 @@
+//! Tests the registry's timers and rules in virtual time.
+
+use super::*;
+use HealthStatus::{Critical, Passing, Warning};
+use chinwag_base::limits::{SERVICE_BYTES_MAX, SERVICE_CHECKS_MAX, SERVICE_VALUE_BYTES_MAX};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn ttl() -> CheckDefinition {
+    CheckDefinition::new(Probe::Ttl { ttl_ms: 10_000 })
+}
+
+fn tcp() -> CheckDefinition {
+    CheckDefinition::new(Probe::Tcp { address: "nas:80".into(), interval_ms: 5, timeout_ms: None })
+}
+
+fn web(checks: Vec<CheckDefinition>) -> Registration {
+    Registration { name: "web".into(), port: 80, checks, ..Registration::default() }
+}
+
+fn register(
+    registry: &mut Registry,
+    now: Instant,
+    id: &str,
+    registration: Registration,
+) -> Result<(), Failure> {
+    registry.register(now, id, complete_registration(id, registration)?)
+}
+
+fn with_web(now: Instant, checks: Vec<CheckDefinition>) -> Registry {
+    let mut registry = Registry::default();
+    register(&mut registry, now, "web", web(checks)).unwrap();
+    registry
+}
+
+fn statuses(registry: &Registry) -> Vec<HealthStatus> {
+    registry.services().iter().flat_map(|service| &service.checks).map(|check| check.status).collect()
+}
+
+#[test]
+fn a_registry_without_checks_needs_no_timer() {
+    assert_eq!(Registry::default().next_deadline(), None);
+    assert_eq!(with_web(Instant::now(), vec![]).next_deadline(), None);
+}
+
+#[test]
+fn a_probe_runs_at_once_never_overlaps_and_changes_nothing_while_its_status_stays() {
+    let now = Instant::now();
+    let mut registry = with_web(now, vec![tcp()]);
+    assert_eq!(statuses(&registry), [Critical]);
+    let check = registry.take_due_probes(now).remove(0).check;
+    assert!(registry.take_due_probes(now + 60 * SECOND).is_empty(), "the first is still running");
+    assert!(registry.record(now, &check, Critical, "refused").is_some(), "the first result has the reason");
+    assert_eq!(registry.next_deadline(), Some(now + SECOND), "the interval is raised");
+    let before = registry.services();
+    assert_eq!(registry.record(now, &check, Critical, "timed out"), None);
+    assert_eq!(registry.services(), before);
+    assert_eq!(registry.record(now, &check, Passing, "open").unwrap().check.output, "open");
+
+    register(&mut registry, now, "web", web(vec![tcp()])).unwrap();
+    assert_eq!(statuses(&registry), [Passing], "an unchanged check keeps its status");
+    register(&mut registry, now, "web", web(vec![ttl()])).unwrap();
+    assert_eq!(registry.record(now, &check, Passing, "late"), None, "the result is that of a replaced check");
+    assert_eq!(statuses(&registry), [Critical]);
+}
+
+#[test]
+fn a_ttl_check_expires_and_keeps_its_status_for_one_ttl_after_a_restart() {
+    let now = Instant::now();
+    let mut registry = with_web(now, vec![ttl()]);
+    let check = registry.ttl_check("service:web").unwrap();
+    registry.record(now, &check, Warning, "busy");
+    registry.record(now + 9 * SECOND, &check, Warning, "busy");
+    assert!(registry.expire_ttls(now + 18 * SECOND).is_empty());
+    registry.set_maintenance("web", Some("upgrade")).unwrap();
+
+    let (stored, restart) = (serde_json::to_vec(&registry).unwrap(), now + 100 * SECOND);
+    let mut resumed = serde_json::from_slice::<Registry>(&stored).unwrap().resume(restart).unwrap();
+    assert_eq!(resumed.services(), registry.services());
+    assert!(resumed.expire_ttls(restart + 9 * SECOND).is_empty());
+    assert_eq!(resumed.expire_ttls(restart + 10 * SECOND)[0].check.output, "TTL expired");
+    assert_eq!((statuses(&resumed), resumed.next_deadline()), (vec![Critical, Critical], None));
+}
+
+#[test]
+fn a_service_is_deregistered_only_after_an_unbroken_critical_time() {
+    let now = Instant::now();
+    let mut registry = with_web(now, vec![CheckDefinition { deregister_after_ms: Some(60_000), ..ttl() }]);
+    let check = registry.ttl_check("service:web").unwrap();
+    registry.record(now + 50 * SECOND, &check, Passing, "");
+    registry.expire_ttls(now + 60 * SECOND);
+    registry.record(now + 100 * SECOND, &check, Critical, "");
+    assert!(registry.deregister_critical(now + 119 * SECOND).is_empty());
+    assert_eq!(registry.deregister_critical(now + 120 * SECOND), ["web"]);
+    assert!(registry.services().is_empty());
+}
+
+#[test]
+fn invalid_and_excessive_registrations_are_refused_and_change_nothing() {
+    let now = Instant::now();
+    let mut registry = with_web(now, vec![ttl()]);
+    let before = registry.services();
+    let named = |name: &str| Registration { name: name.into(), ..web(vec![]) };
+    let with_id = |id: &str| web(vec![CheckDefinition { id: Some(id.into()), ..ttl() }]);
+    let forever = CheckDefinition::new(Probe::Ttl { ttl_ms: u64::MAX });
+    for (id, registration, kind) in [
+        ("web", named(""), Kind::BadRequest),
+        ("web", named("a b"), Kind::BadRequest),
+        ("web", named(&"a".repeat(64)), Kind::BadRequest),
+        ("a\nb", named("a"), Kind::BadRequest),
+        ("a".repeat(129).as_str(), named("a"), Kind::BadRequest),
+        ("web", Registration { address: Some([0; 4].into()), ..named("a") }, Kind::BadRequest),
+        ("web", web(vec![forever]), Kind::BadRequest),
+        ("web", with_id("serfHealth"), Kind::BadRequest),
+        ("other", with_id("service:web"), Kind::BadRequest),
+        ("web", web(vec![ttl(); SERVICE_CHECKS_MAX + 1]), Kind::TooLarge),
+        ("web", Registration { tags: vec!["t".repeat(SERVICE_BYTES_MAX)], ..named("a") }, Kind::TooLarge),
+    ] {
+        assert_eq!(register(&mut registry, now, id, registration).unwrap_err().kind, kind, "{id}");
+        assert_eq!(registry.services(), before);
+    }
+    for number in 1..MEMBER_SERVICES_MAX {
+        register(&mut registry, now, &number.to_string(), named("a")).unwrap();
+    }
+    assert_eq!(register(&mut registry, now, "more", named("a")).unwrap_err().kind, Kind::TooLarge);
+    register(&mut registry, now, "web", named("a")).unwrap();
+}
+
+#[test]
+fn the_largest_registration_with_the_longest_outputs_fits_its_key() {
+    let (now, id, quotes) = (Instant::now(), "\"".repeat(128), "\"".repeat(1_000));
+    let mut registration = complete_registration(&id, web(vec![ttl(); SERVICE_CHECKS_MAX])).unwrap();
+    let free = SERVICE_BYTES_MAX - serde_json::to_vec(&registration).unwrap().len();
+    registration.tags = vec!["t".repeat(free - 2)];
+    let mut registry = Registry::default();
+    register(&mut registry, now, &id, registration.clone()).unwrap();
+    for check in &registration.checks {
+        assert_eq!(
+            registry.record(now, check, Warning, &quotes).unwrap().check.output.len(),
+            CHECK_OUTPUT_BYTES_MAX
+        );
+    }
+    registry.set_maintenance(&id, Some(&quotes)).unwrap();
+    assert!(serde_json::to_vec(&registry.services()[0]).unwrap().len() <= SERVICE_VALUE_BYTES_MAX);
+    assert_eq!(shorten(&format!("a\n{}", "€".repeat(100))), format!("a {}", "€".repeat(84)));
+}

@@ -1,0 +1,160 @@
+//! The catalog: the services in the replicated state, joined with this daemon's view of the members.
+//!
+//! A member's health and its address are added here and never written. So each side of a partition lists the instances that it
+//! reaches, and a member that moves to another network writes nothing.
+
+mod address;
+
+use super::members::member_state;
+use super::services::keys;
+use crate::engine::State;
+use crate::events::Reporter;
+use crate::net::transport::Path;
+use address::MemberAddress;
+use chinwag_api::{
+    Catalog, CatalogMember, CheckKind, Failure, HealthCheck, HealthStatus, Instance, Kind, MemberState,
+    Service,
+};
+use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
+use chinwag_base::{Key, Moment, NodeId, Role, Value, tag};
+use chinwag_node::Node;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// Returns the catalog. It is cached until a service, a member or a connection changes.
+///
+/// # Errors
+/// `not_member` on a former member, `leaving` during the shutdown, and `busy` while a new member waits for the overlay's state.
+/// None of them may be mistaken for an empty catalog.
+pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
+    state.member_engine().await?;
+    state.services().catalog(derive(state)).await
+}
+
+/// Subscribes to possible changes of the catalog. Subscribe before calling [`current`], so that no change is missed.
+pub(crate) fn changes(state: &State) -> watch::Receiver<u64> {
+    state.services().watch_catalog()
+}
+
+/// The address of this member's services that have no registered one.
+pub(super) async fn own_address(state: &State) -> Option<IpAddr> {
+    current(state).await.ok()?.members.iter().find(|member| member.is_self).map(|member| member.address)
+}
+
+/// A member with its unparsed services.
+struct Publisher {
+    member: CatalogMember,
+    address: MemberAddress,
+    values: Vec<(Key, Value)>,
+}
+
+async fn derive(state: &State) -> Result<Catalog, Failure> {
+    let engine = state.member_engine().await?;
+    let connections = engine.gauges().connections;
+    let read = engine.query(move |node, reporter, now| {
+        let is_loading =
+            !node.membership().knows_all_members() || node.gossip().replica().session().is_some();
+        (publishers(node, reporter, now, &connections), is_loading)
+    });
+    let (mut publishers, is_loading) = read.await?;
+    publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
+    let mut instances: Vec<Instance> =
+        publishers.iter().flat_map(Publisher::instances).take(CATALOG_INSTANCES_MAX).collect();
+    if instances.is_empty() && is_loading {
+        return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
+            .hint("chinwag status"));
+    }
+    // The sort is stable, and keeps the order of members and ids.
+    instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
+    Ok(Catalog {
+        overlay: engine.credentials().map(|credentials| credentials.name.to_string()),
+        members: publishers.into_iter().map(|publisher| publisher.member).collect(),
+        instances,
+    })
+}
+
+/// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.
+fn publishers(
+    node: &Node,
+    reporter: &Reporter,
+    now: Moment,
+    connections: &BTreeMap<NodeId, Path>,
+) -> Vec<Publisher> {
+    let membership = node.membership();
+    let own = &membership.record().statement().addresses;
+    let publisher = |mut member: chinwag_membership::Member| {
+        let (id, name, state) = (member.id, reporter.name(&member.id), member_state(member.state));
+        let is_self = id == membership.me();
+        let address = if is_self {
+            MemberAddress::of_self(own)
+        } else {
+            MemberAddress::of_peer(&member.addresses, own, connections.get(&id))
+        };
+        member.tags.remove(tag::HEALTH);
+        // A member that has become a reader can't update the status of its checks.
+        let values = if member.role == Role::Reader {
+            Vec::new()
+        } else {
+            keys::published_by(node.gossip().replica(), id)
+        };
+        let (health, socket) = (member_check(&name, state), address.socket());
+        let member = CatalogMember {
+            name,
+            id,
+            is_self,
+            state,
+            address: socket.ip(),
+            port: socket.port(),
+            tags: member.tags,
+            health,
+        };
+        Publisher { member, address, values }
+    };
+    membership.members(now).map(publisher).collect()
+}
+
+impl Publisher {
+    fn instances(&self) -> Vec<Instance> {
+        let services = self.values.iter().filter_map(|(key, value)| keys::parse(self.member.id, key, value));
+        services.take(MEMBER_SERVICES_MAX).map(|service| self.instance(service)).collect()
+    }
+
+    fn instance(&self, mut service: Service) -> Instance {
+        let route = self.address.obstacle(service.registered_address).map(|obstacle| HealthCheck {
+            id: "chinwagRoute".into(),
+            name: "Route to the member".into(),
+            kind: CheckKind::Route,
+            status: HealthStatus::Critical,
+            notes: String::new(),
+            output: format!("{} {obstacle}; register with --address", self.member.name),
+        });
+        let own_checks = std::mem::take(&mut service.checks);
+        service.checks = std::iter::once(self.member.health.clone()).chain(route).chain(own_checks).collect();
+        Instance {
+            member: self.member.name.clone(),
+            member_id: self.member.id,
+            address: service.registered_address.unwrap_or(self.member.address),
+            status: service.checks.iter().map(|check| check.status).fold(HealthStatus::Passing, Ord::max),
+            service,
+        }
+    }
+}
+
+/// The check `serfHealth`. Its id and name are Consul's, because clients look for them.
+fn member_check(name: &str, state: MemberState) -> HealthCheck {
+    let (status, output) = match state {
+        // One output for both, so that a refuted suspicion wakes no client.
+        MemberState::Alive | MemberState::Suspect => (HealthStatus::Passing, format!("{name} is online")),
+        MemberState::Down | MemberState::Stopped => (HealthStatus::Critical, format!("{name} is {state}")),
+    };
+    HealthCheck {
+        id: "serfHealth".into(),
+        name: "Serf Health Status".into(),
+        kind: CheckKind::Member,
+        status,
+        notes: String::new(),
+        output,
+    }
+}

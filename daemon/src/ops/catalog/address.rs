@@ -1,0 +1,167 @@
+//! Chooses the IP address at which this machine reaches a member's services.
+//!
+//! Only a TCP address counts. A member behind a NAT also announces a QUIC address of its router, where the ports of its services
+//! are closed.
+
+use crate::net::transport::Path;
+use chinwag_base::address::{self, Address, Transport};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// A member's address, and whether it leads there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct MemberAddress {
+    socket: SocketAddr,
+    location: Location,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Location {
+    ThisMachine,
+    Reachable,
+    BehindNat,
+}
+
+impl MemberAddress {
+    /// The address of this daemon, which announces `own`. Without an overlay it announces none, and has the loopback address.
+    pub(super) fn of_self(own: &[Address]) -> Self {
+        let socket = best(own, own).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+        MemberAddress { socket, location: Location::ThisMachine }
+    }
+
+    /// The address of another member, given the addresses that both announce and the connection between them.
+    pub(super) fn of_peer(announced: &[Address], own: &[Address], connection: Option<&Path>) -> Self {
+        let tcp_at =
+            |ip: IpAddr| tcp(announced).find(|at| at.socket.ip() == ip.to_canonical()).map(|at| at.socket);
+        let is_own = |ip: IpAddr| own.iter().any(|own| own.socket.ip() == ip);
+        let Some(mut socket) = best(announced, own) else {
+            return MemberAddress {
+                socket: (Ipv4Addr::UNSPECIFIED, 0).into(),
+                location: Location::BehindNat,
+            };
+        };
+        let location = match connection.map(|path| path.address.filter(|_| path.is_direct())) {
+            Some(Some(peer)) if peer.is_loopback() => Location::ThisMachine,
+            Some(Some(peer)) => match tcp_at(peer.socket.ip()) {
+                Some(at) if is_own(at.ip()) => Location::ThisMachine,
+                Some(at) => {
+                    socket = at;
+                    Location::Reachable
+                }
+                None => Location::BehindNat,
+            },
+            Some(None) => Location::BehindNat,
+            None => {
+                // Without this, a member behind a NAT would pass from the loss of its connection until it is declared down.
+                let is_foreign_router = |at: &Address| {
+                    at.is_public() && tcp_at(at.socket.ip()).is_none() && !is_own(at.socket.ip())
+                };
+                if announced.iter().any(is_foreign_router) {
+                    Location::BehindNat
+                } else if address::is_here(announced, own) {
+                    Location::ThisMachine
+                } else {
+                    Location::Reachable
+                }
+            }
+        };
+        MemberAddress { socket, location }
+    }
+
+    /// The IP address, and the daemon's port there.
+    pub(super) const fn socket(&self) -> SocketAddr {
+        self.socket
+    }
+
+    /// Why this machine can't reach a service of the member that has this registered address, as the end of a sentence.
+    pub(super) fn obstacle(&self, registered: Option<IpAddr>) -> Option<&'static str> {
+        match (registered, self.location) {
+            (_, Location::ThisMachine) | (None, Location::Reachable) => None,
+            (Some(ip), _) => {
+                ip.to_canonical().is_loopback().then_some("offers it only on its loopback address")
+            }
+            (None, Location::BehindNat) => Some("is behind a NAT"),
+        }
+    }
+}
+
+fn tcp(addresses: &[Address]) -> impl Iterator<Item = &Address> {
+    addresses.iter().filter(|address| address.transport == Transport::Tcp)
+}
+
+/// The first TCP address by [`address::sort`]. Loopback comes last, because clients on other machines may get the answer.
+fn best(announced: &[Address], own: &[Address]) -> Option<SocketAddr> {
+    let mut sorted = announced.to_vec();
+    address::sort(&mut sorted, own);
+    tcp(&sorted).min_by_key(|address| address.is_loopback()).map(|address| address.socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use chinwag_base::Keypair;
+    use chinwag_membership::Route;
+
+    fn tcp_at(ips: &[&str]) -> Vec<Address> {
+        ips.iter()
+            .map(|ip| Address::new(Transport::Tcp, SocketAddr::new(ip.parse().unwrap(), 7171)))
+            .collect()
+    }
+
+    fn quic_at(ip: &str) -> Address {
+        Address::new(Transport::Quic, SocketAddr::new(ip.parse().unwrap(), 40_000))
+    }
+
+    fn direct(ip: &str) -> Option<Path> {
+        Some(Path { route: Route::Local, address: Some(quic_at(ip)), dialled: false })
+    }
+
+    fn seen_from_home(announced: &[Address], connection: Option<Path>) -> MemberAddress {
+        let own =
+            [tcp_at(&["192.168.1.10", "100.64.0.1", "127.0.0.1"]), vec![quic_at("198.51.100.1")]].concat();
+        MemberAddress::of_peer(announced, &own, connection.as_ref())
+    }
+
+    fn assert_choice(chosen: MemberAddress, ip: &str, is_reachable: bool) {
+        assert_eq!(
+            (chosen.socket().ip().to_string().as_str(), chosen.obstacle(None).is_none()),
+            (ip, is_reachable)
+        );
+    }
+
+    #[test]
+    fn the_connection_decides_between_a_members_tcp_addresses() {
+        let nas =
+            [tcp_at(&["172.17.0.1", "192.168.1.12", "100.64.0.2", "fd00::2"]), vec![quic_at("198.51.100.1")]]
+                .concat();
+        assert_choice(seen_from_home(&nas, direct("100.64.0.2")), "100.64.0.2", true);
+        assert_choice(seen_from_home(&nas, direct("::ffff:100.64.0.2")), "100.64.0.2", true);
+        assert_choice(seen_from_home(&nas, direct("fd00::2")), "fd00::2", true);
+        assert_choice(seen_from_home(&nas, None), "192.168.1.12", true);
+    }
+
+    #[test]
+    fn a_member_behind_a_nat_is_reachable_only_at_a_registered_address() {
+        let travel = [tcp_at(&["192.168.7.2"]), vec![quic_at("203.0.113.9")]].concat();
+        let relay = Route::Relay(Keypair::from_secret([1; 32]).id());
+        for connection in
+            [direct("203.0.113.9"), Some(Path { route: relay, address: None, dialled: true }), None]
+        {
+            let chosen = seen_from_home(&travel, connection);
+            assert_choice(chosen, "192.168.7.2", false);
+            assert_eq!(chosen.obstacle(Some([100, 64, 0, 7].into())), None);
+        }
+    }
+
+    #[test]
+    fn loopback_is_the_last_choice_and_leads_only_to_this_machine() {
+        let (here, loopback) = (tcp_at(&["127.0.0.1", "192.168.1.10"]), Some(Ipv4Addr::LOCALHOST.into()));
+        assert_choice(MemberAddress::of_self(&here), "192.168.1.10", true);
+        assert_choice(MemberAddress::of_self(&[]), "127.0.0.1", true);
+        let neighbour = seen_from_home(&here, direct("127.0.0.1"));
+        assert_choice(neighbour, "192.168.1.10", true);
+        assert_eq!(neighbour.obstacle(loopback), None);
+        assert!(
+            seen_from_home(&tcp_at(&["192.168.1.12"]), direct("192.168.1.12")).obstacle(loopback).is_some()
+        );
+    }
+}
