@@ -36,7 +36,7 @@ const REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 12] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 13] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
@@ -61,6 +61,7 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 12] = [
         9000676,
         "the repair of a damaged cell waited for a member that was permanently gone, and no admin evicted it",
     ),
+    (12000493, "a hostile transfer covered a write without delivering it, and its only copy was wiped"),
 ];
 
 #[test]

@@ -22,6 +22,8 @@ pub(crate) struct Disk {
     pub(crate) state: MemoryStore,
     /// The writes that the disk contains.
     covers: Clock,
+    /// The writes that arrived as entries, and not by a state transfer.
+    logged: Clock,
     /// The writes that the disk contained before it was damaged.
     covered: Clock,
     /// The hosts that this disk ever stored as members, or that all hosts knew when this disk's host joined.
@@ -52,7 +54,12 @@ impl Disk {
     pub(crate) fn commit(&mut self, first: u64, rows: &[Row]) {
         for row in rows {
             match row {
-                Row::Bundle(bundle) => bundle.dots().for_each(|dot| _ = self.covers.insert(dot)),
+                Row::Bundle(bundle) => {
+                    for dot in bundle.dots() {
+                        _ = self.covers.insert(dot);
+                        _ = self.logged.insert(dot);
+                    }
+                }
                 Row::TransferBegun(transfer_context) => self.transfer_clock = transfer_context.clock.clone(),
                 Row::ContextPiece(piece) => self.transfer_clock.merge(&piece.clock),
                 Row::TransferCompleted => self.covers.merge(&self.transfer_clock),
@@ -75,6 +82,10 @@ impl Disk {
     /// As [`Disk::holds`], but also true for a damaged cell, which contains the writes made since the damage.
     pub(crate) fn may_hold(&self, dot: Dot) -> bool {
         self.covers.covers(dot)
+    }
+
+    pub(crate) fn has_logged(&self, dot: Dot) -> bool {
+        self.logged.covers(dot)
     }
 
     pub(crate) fn commit_records(&mut self, changes: &[(Id, Change)]) {

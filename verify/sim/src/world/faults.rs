@@ -306,9 +306,13 @@ impl World {
 
     /// Returns the writes on the disk `before` that no other disk is certain to contain.
     pub(crate) fn writes_only_on_disk(&self, before: &Disk) -> Vec<LostWrite> {
+        // A hostile member's transfer can make a clock cover writes that it didn't deliver, so only entries are certain then.
+        let trusts_transfers = !self.plan.has_hostile_writer();
         let is_gone = |entry: &&Arc<Entry>| {
-            before.may_hold(entry.dot)
-                && !self.honest_machines().any(|machine| machine.disk.holds(entry.dot, &entry.key))
+            let has_copy = |disk: &Disk| {
+                disk.holds(entry.dot, &entry.key) && (trusts_transfers || disk.has_logged(entry.dot))
+            };
+            before.may_hold(entry.dot) && !self.honest_machines().any(|machine| has_copy(&machine.disk))
         };
         let records = &before.records;
         let mut lost: Vec<LostWrite> =
