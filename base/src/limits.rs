@@ -248,7 +248,7 @@ pub const INVITE_TTL_S_MAX: u64 = 30 * 24 * 3_600;
 pub const API_BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// API requests waiting for the driver; further ones are answered "busy".
 pub const API_QUEUE_MAX: usize = 1_024;
-/// Open connections to the API. Each can hold a buffer and a frame of a stream. Further clients are answered "busy".
+/// Open connections to the API, and as many to `--http`. Each can hold a buffer and a frame of a stream. Further clients are answered "busy".
 pub const API_CONNECTIONS_MAX: usize = 512;
 /// Connections above [`API_CONNECTIONS_MAX`] that are answered "busy" at a time. Further ones are closed without an answer.
 pub const API_BUSY_REPLIES_MAX: usize = 64;
@@ -266,6 +266,14 @@ pub const API_ANSWERS_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// An answer of at most this size doesn't count against [`API_ANSWERS_BYTES_MAX`], so that a daemon whose large answers stay
 /// unread still reports its status. With all connections in use, small answers take at most 32 MiB.
 pub const API_SMALL_ANSWER_BYTES: usize = 64 * 1024;
+/// Bytes of one answer under `/v1/kv` of Consul's API, which has no pages: about a hundred values of the largest size.
+pub const CONSUL_ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Lists under `/v1/kv` that are built at a time, each of up to [`CONSUL_ANSWER_BYTES_MAX`]. Further requests wait.
+pub const CONSUL_LISTS_MAX: usize = 4;
+/// How long a blocking query waits unless it has `wait`. Consul's default.
+pub const CONSUL_WAIT_MS_DEFAULT: u64 = 300_000;
+/// The longest `wait` of a blocking query, as in Consul. It frees the connection of a client that has vanished.
+pub const CONSUL_WAIT_MS_MAX: u64 = 600_000;
 /// Changes that a daemon keeps for slow or reconnecting watchers: minutes of a busy overlay, hours of a quiet one. A watcher that
 /// is further behind is sent all current values instead.
 pub const WATCH_KEPT_MAX: usize = 4_096;

@@ -95,6 +95,11 @@ pub fn query<T: serde::de::DeserializeOwned>(path: &str) -> Option<T> {
     crate::http::parse_query(&path.parse().ok()?).ok()
 }
 
+/// Parses a request to Consul's API, and returns the error that the client would see.
+pub fn consul_request(method: &str, target: &str, body: &[u8]) -> Result<(), String> {
+    crate::http::parse_consul_request(method, target, body)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,6 +113,22 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_consul_request_is_parsed_or_gets_an_error_of_one_line(
+            method in "GET|PUT|DELETE|[A-Z]{1,4}",
+            path in "(kv|agent|health|catalog|session)?(/(service|check|register|update|%0a|%ff|[a-z%]{0,3})){0,3}",
+            query in "((index|wait|keys|recurse|tag|cas|%0a)(=[0-9]{0,21}[a-z.%-]{0,3})?&){0,3}",
+            field in "Port|Tags|Meta|Weights|Address|Check|checks|[a-z_]{0,4}",
+            value in r#"null|-?[0-9]{1,21}|"[ -~]{0,8}"|\[?\{"(ttl|http|passing|\\n)":("[0-9]{1,21}[a-z]{0,2}"|[0-9]{1,21})\}\]?"#,
+        ) {
+            let body = format!(r#"{{"Name":"web","{field}":{value}}}"#);
+            for (method, path) in [(method.as_str(), path.as_str()), ("PUT", "agent/service/register")] {
+                if let Err(text) = consul_request(method, &format!("/v1/{path}?{query}"), body.as_bytes()) {
+                    prop_assert!(!text.is_empty() && !text.contains(char::is_control), "{:?}", text);
+                }
+            }
+        }
+
         /// A quick version of the fuzz targets, for `cargo test`.
         #[test]
         fn decoders_never_panic_on_arbitrary_input(

@@ -41,6 +41,11 @@ impl Handle {
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
+        // Bound before the join, so that a port that is in use doesn't use up the invite.
+        let tcp_server = match config.http {
+            Some(address) => Some(http::TcpServer::bind(address, &events).await?),
+            None => None,
+        };
         // Subscribed before the engine starts, so that the hook misses no event.
         let hook = config.on_member.clone().map(|command| (command, events.bus().events(Level::Info)));
         if let Some(path) = &config.invite_to {
@@ -63,6 +68,9 @@ impl Handle {
             }
         };
         let tasks = tasks::spawn_all(&state, hook);
+        if let Some(server) = tcp_server {
+            server.serve(&state, &tasks).await;
+        }
         if listener.is_some() {
             // The API task restarts after a panic, because clients could not learn of the panic otherwise.
             let state = state.clone();

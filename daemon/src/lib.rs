@@ -16,7 +16,7 @@
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
 //! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
-//! | `http` | the HTTP API: routes to `ops`, event streams, metrics |
+//! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with Consul's API |
 //! | `handle` | starting and stopping a daemon |
 //! | `library` | the interface to `ops` for other programs: [`library::Node`] |
 //! | `process` | the program `chinwagd`: signals, detaching, the service manager |

@@ -26,6 +26,7 @@ mod book;
 mod browser;
 mod clocks;
 mod configuration;
+mod consul;
 mod deleting;
 mod dht;
 mod dns;

@@ -118,7 +118,10 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         false => format!("address  {}", addresses.join("  ")),
     });
     lines.extend(status.reach.iter().map(|reach| format!("reach    {}", printable(&reach.message))));
-    lines.extend(status.http.map(|address| format!("http     {address}")));
+    if let Some(address) = status.http {
+        let warning = if address.ip().is_loopback() { "" } else { " · open to the network, without TLS" };
+        lines.push(format!("http     {address}{warning}"));
+    }
     lines.extend(status.dns.map(|address| format!("dns      {address}")));
     if let Some(gateway) = &status.gateway {
         let addresses: Vec<_> = gateway.addresses.iter().map(|address| printable(address)).collect();

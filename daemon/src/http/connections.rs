@@ -1,4 +1,4 @@
-//! Accepts connections to the API's socket: checks the client's user, limits their number, and closes stalled ones.
+//! Accepts connections to the API's socket and to `--http`: limits their number, and closes stalled ones.
 
 use super::response::ApiError;
 use crate::events::EventSink;
@@ -16,8 +16,12 @@ use chinwag_os::socket::{LocalListener, LocalStream};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_io_timeout::TimeoutStream;
@@ -27,34 +31,77 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Serves `router` to processes of the daemon's user and of root. Aborting the task leaves open connections running.
 pub(super) async fn serve(listener: LocalListener, router: Router, events: EventSink) {
-    let slots = Arc::new(Semaphore::new(API_CONNECTIONS_MAX));
-    let busy_slots = Arc::new(Semaphore::new(API_BUSY_REPLIES_MAX));
-    let busy_router = Router::new().fallback(reply_busy);
+    let connections = Connections::new(router, events);
     loop {
-        let stream = match listener.accept().await {
-            Ok(stream) => stream,
-            Err(error) => {
-                events.emit(LogEvent::new(Level::Warn, "api.accept_failed").with("why", error.to_string()));
-                sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
+        match listener.accept().await {
+            Ok(stream) if is_own_user(&stream) => connections.spawn(Box::pin(stream)),
+            Ok(_) => {
+                connections.events.emit(LogEvent::new(Level::Warn, "api.refused").with("why", "another user"))
             }
-        };
-        if !is_own_user(&stream) {
-            events.emit(LogEvent::new(Level::Warn, "api.refused").with("why", "another user"));
-            continue;
+            Err(error) => connections.back_off(error).await,
         }
-        let (slot, router) = match slots.clone().try_acquire_owned() {
-            Ok(slot) => (slot, router.clone()),
-            Err(_) => match busy_slots.clone().try_acquire_owned() {
-                Ok(slot) => (slot, busy_router.clone()),
-                Err(_) => continue,
+    }
+}
+
+/// Like [`serve`], but for any client. The router checks its access.
+pub(super) async fn serve_tcp(listener: Arc<TcpListener>, router: Router, events: EventSink) {
+    let connections = Connections::new(router, events);
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                // Nagle's algorithm would delay the end of a response that takes several writes.
+                let _ = stream.set_nodelay(true);
+                connections.spawn(Box::pin(stream));
+            }
+            Err(error) => connections.back_off(error).await,
+        }
+    }
+}
+
+/// A stream of either listener. As a trait object, it needs only one copy of hyper's code.
+trait Stream: AsyncRead + AsyncWrite + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Send> Stream for S {}
+
+/// The open connections of one listener.
+struct Connections {
+    router: Router,
+    slots: Arc<Semaphore>,
+    busy_router: Router,
+    busy_slots: Arc<Semaphore>,
+    events: EventSink,
+}
+
+impl Connections {
+    fn new(router: Router, events: EventSink) -> Self {
+        Connections {
+            router,
+            slots: Arc::new(Semaphore::new(API_CONNECTIONS_MAX)),
+            busy_router: Router::new().fallback(reply_busy),
+            busy_slots: Arc::new(Semaphore::new(API_BUSY_REPLIES_MAX)),
+            events,
+        }
+    }
+
+    /// Serves `stream` in a task of its own. Beyond the limits, it gets a `busy` error or is closed.
+    fn spawn(&self, stream: Pin<Box<dyn Stream>>) {
+        let (slot, router) = match self.slots.clone().try_acquire_owned() {
+            Ok(slot) => (slot, self.router.clone()),
+            Err(_) => match self.busy_slots.clone().try_acquire_owned() {
+                Ok(slot) => (slot, self.busy_router.clone()),
+                Err(_) => return,
             },
         };
-        let events = events.clone();
+        let events = self.events.clone();
         tokio::spawn(async move {
             let _slot = slot;
             serve_connection(stream, router, &events).await;
         });
+    }
+
+    async fn back_off(&self, error: io::Error) {
+        self.events.emit(LogEvent::new(Level::Warn, "api.accept_failed").with("why", error.to_string()));
+        sleep(ACCEPT_RETRY_DELAY).await;
     }
 }
 
@@ -63,7 +110,7 @@ fn is_own_user(stream: &LocalStream) -> bool {
     stream.peer_user().is_ok_and(|user| user == User::current() || user.is_superuser())
 }
 
-async fn serve_connection(stream: LocalStream, router: Router, events: &EventSink) {
+async fn serve_connection(stream: Pin<Box<dyn Stream>>, router: Router, events: &EventSink) {
     let mut stream = TimeoutStream::new(stream);
     // A write waits only while the client reads nothing and the socket's buffer is full.
     stream.set_write_timeout(Some(Duration::from_millis(API_UNREAD_MS_MAX)));

@@ -4,18 +4,25 @@
 //! the transport: on connections, on buffered bytes, and on slow clients.
 //!
 //! The socket has mode 0600 in a directory of mode 0700, and each client's user id is checked.
+//!
+//! Other programs use a second server, on TCP and with other paths: see [`tcp`].
 
+mod access;
 mod budget;
 mod connections;
+mod consul;
 mod extract;
 mod metrics;
 mod response;
 mod router;
 mod socket;
 mod sse;
+mod tcp;
 
+pub(crate) use consul::parse_request as parse_consul_request;
 pub(crate) use extract::parse_query;
 pub(crate) use socket::bind;
+pub(crate) use tcp::TcpServer;
 
 use crate::engine::State;
 use axum::extract::FromRef;
@@ -24,7 +31,7 @@ use chinwag_base::limits::{API_ANSWERS_BYTES_MAX, API_REQUESTS_BYTES_MAX};
 use chinwag_os::socket::LocalListener;
 use std::sync::Arc;
 
-/// The state that all handlers share.
+/// The state that the handlers of one server share.
 #[derive(Clone)]
 struct Api {
     state: Arc<State>,
@@ -32,6 +39,18 @@ struct Api {
     requests: ByteBudget,
     /// Bounds the responses that clients haven't read yet.
     responses: ByteBudget,
+    refusals: consul::RefusalLog,
+}
+
+impl Api {
+    fn new(state: Arc<State>) -> Self {
+        Api {
+            state,
+            requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
+            responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
+            refusals: consul::RefusalLog::default(),
+        }
+    }
 }
 
 impl FromRef<Api> for Arc<State> {
@@ -47,11 +66,7 @@ pub(crate) async fn serve(state: Arc<State>, listener: Option<LocalListener>) {
         Some(listener) => listener,
         None => socket::claim_again(&state).await,
     };
-    let router = router::router(Api {
-        state: state.clone(),
-        requests: ByteBudget::new(API_REQUESTS_BYTES_MAX),
-        responses: ByteBudget::new(API_ANSWERS_BYTES_MAX),
-    });
+    let router = router::router(Api::new(state.clone()));
     loop {
         tokio::select! {
             () = connections::serve(listener, router.clone(), state.events().clone()) => return,

@@ -111,7 +111,7 @@ async fn index() -> Json<Index> {
     Json(Index::all())
 }
 
-async fn health(daemon: Daemon) -> Response {
+pub(super) async fn health(daemon: Daemon) -> Response {
     let health = status::health(&daemon).await;
     (if health.ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(health)).into_response()
 }
@@ -214,7 +214,7 @@ async fn get_blob(daemon: Daemon, Segment(hash): Segment, Query(query): Query<Dh
 }
 
 /// Middleware that charges each response to the byte budget for responses, and logs the call.
-async fn budget_and_log(State(api): State<Api>, request: Request, next: Next) -> Response {
+pub(super) async fn budget_and_log(State(api): State<Api>, request: Request, next: Next) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = budget::charge(&api.responses, next.run(request).await).await;
     let events = api.state.events();

@@ -36,6 +36,19 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
     Ok(engine.query(find).await?)
 }
 
+/// Checks that no state transfer is arriving, for a client that takes a missing key for a deleted one.
+///
+/// # Errors
+/// `busy` during a transfer.
+pub(crate) async fn check_no_transfer(state: &State) -> Result<(), Failure> {
+    let engine = state.member_engine().await?;
+    if engine.query(|node, _, _| node.gossip().transfer_progress().is_some()).await? {
+        return Err(Failure::new(Kind::Busy, "this daemon is still receiving the overlay's keys")
+            .hint("chinwag status"));
+    }
+    Ok(())
+}
+
 /// Returns a register's value, or a counter's sum in decimal digits.
 pub(crate) async fn plain_value(state: &State, key: String, query: KeyQuery) -> Result<Bytes, Failure> {
     let query = CellQuery { siblings: false, token: query.token, timeout_ms: query.timeout_ms };

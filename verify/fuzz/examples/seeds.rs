@@ -623,6 +623,17 @@ mod daemon {
         {
             write_seed_with_selector("config", &format!("listen-{n}"), 1, text.as_bytes());
         }
+        let service = r#"{"Name":"web","Port":80,"Tags":["a"],"Meta":{"k":"v"},"Weights":{"Passing":2},"Check":{"TTL":"1m30s"},
+            "Checks":[{"HTTP":"http://localhost/","Header":{"X":["y"]},"Interval":1000000000,"Status":"passing"}]}"#;
+        for (name, method, target, body) in [
+            ("register", "PUT", "/v1/agent/service/register", service),
+            ("update", "PUT", "/v1/agent/check/update/c", r#"{"Status":"warning","Output":"slow"}"#),
+            ("keys", "GET", "/v1/kv/a%20b/?keys&separator=/&index=4294967297&wait=1.5s", ""),
+            ("health", "GET", "/v1/health/service/web?passing=1&tag=a&node-meta=k:v&dc=home", ""),
+        ] {
+            fuzzing::consul_request(method, target, body.as_bytes()).expect("a valid request");
+            write("consul", name, format!("{method} {target} {body}").as_bytes());
+        }
         let named = Some((samples::replica(2), 3_u64, 9_u64));
         let token: String = codec::encode(&named).iter().map(|byte| format!("{byte:02x}")).collect();
         assert!(fuzzing::token(&token).is_some(), "the token doesn't decode");

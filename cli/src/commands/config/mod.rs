@@ -4,6 +4,7 @@ pub(crate) mod root_code;
 mod save;
 mod set;
 mod show;
+mod token;
 
 pub(crate) use save::save;
 
@@ -39,6 +40,7 @@ enum ConfigCommand {
     Show(show::ShowArgs),
     Set(set::SetArgs),
     Unset(set::UnsetArgs),
+    Token(token::TokenArgs),
     RootCode(root_code::RootCodeArgs),
 }
 
@@ -50,6 +52,7 @@ impl ConfigArgs {
             ConfigCommand::Show(args) => args.run(context, target).await,
             ConfigCommand::Set(args) => args.run(context, target).await,
             ConfigCommand::Unset(args) => args.run(context, target).await,
+            ConfigCommand::Token(args) => args.run(context, &data),
             ConfigCommand::RootCode(args) => args.run(context, &data),
         }
     }

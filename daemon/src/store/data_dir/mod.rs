@@ -12,6 +12,7 @@
 //! | `records.redb` | the DHT records that this node holds | 0600 |
 //! | `gateway.key` | the Kademlia gateway's Ed25519 secret, if the gateway was ever opened | 0600 |
 //! | `services.json` | this member's services, with their checks | 0600 |
+//! | `http.key` | the secret of the tokens for `--http`, once `chinwag config token` has run | 0600 |
 //! | `events.jsonl` | the latest events, for `chinwag logs` | 0600 |
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
@@ -31,11 +32,13 @@
 mod archive;
 mod credentials;
 mod defaults;
+mod http_tokens;
 mod keys;
 
 pub use credentials::{Credentials, overlay_of};
 pub use defaults::default_dir;
 pub(crate) use defaults::default_name;
+pub use http_tokens::{HttpTokens, TokenScope};
 pub use keys::{remove_root, root_of};
 
 use chinwag_api::{Failure, Kind};

@@ -1,0 +1,123 @@
+//! Access control of `--http`.
+//!
+//! | request | needs |
+//! |---|---|
+//! | a read other than of keys, on a loopback listener, whose `Host` is `localhost` or an IP address | nothing |
+//! | every other read | the read token or the write token |
+//! | every other method | the write token |
+//!
+//! Any local user can connect to a loopback port, and any website can make a browser send requests to it. A website can't read
+//! the answers, because there are no CORS headers. DNS rebinding would get around that, but leaves the website's name in `Host`.
+
+use super::consul::KV_PATH;
+use super::extract::{Daemon, parse_query};
+use crate::engine::State;
+use crate::store::data_dir::{HttpTokens, TokenScope};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+/// Middleware that answers 403 unless the request has the token that it needs.
+pub(super) async fn guard(daemon: Daemon, request: Request, next: Next) -> Response {
+    let is_loopback = daemon.http_address().get().is_some_and(|address| address.ip().is_loopback());
+    let needed = needed_scope(request.method(), request.uri().path(), request.headers(), is_loopback);
+    let query: Vec<(String, String)> = parse_query(request.uri()).unwrap_or_default();
+    let parameter =
+        |name: &str| query.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str());
+    let token = token_in(request.headers()).or(parameter("token")).map(str::to_owned);
+    let may_block = needed == Some(TokenScope::Read) && parameter("index").is_some();
+
+    if let Err(why) = check(&daemon, needed, token.as_deref()).await {
+        return forbidden(&why);
+    }
+    let mut response = next.run(request).await;
+    // The tokens may have been renewed while a blocking query waited.
+    if may_block && let Err(why) = check(&daemon, needed, token.as_deref()).await {
+        return forbidden(&why);
+    }
+    // A browser must not run a stored value as a script or show it as a page.
+    response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+fn needed_scope(method: &Method, path: &str, headers: &HeaderMap, is_loopback: bool) -> Option<TokenScope> {
+    if !matches!(*method, Method::GET | Method::HEAD) {
+        return Some(TokenScope::Write);
+    }
+    // A request without `Host`, such as HAProxy's health check, is not from a browser.
+    let has_local_host =
+        headers.get_all(header::HOST).iter().all(|host| host.to_str().is_ok_and(needs_no_dns));
+    let is_open = is_loopback && has_local_host && !path.starts_with(KV_PATH);
+    (!is_open).then_some(TokenScope::Read)
+}
+
+/// Whether the value of `Host` is `localhost` or an IP address, with any port.
+fn needs_no_dns(host: &str) -> bool {
+    let name =
+        host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    match name.strip_prefix('[').and_then(|name| name.strip_suffix(']')) {
+        Some(ip) => ip.parse::<Ipv6Addr>().is_ok(),
+        None => name.eq_ignore_ascii_case("localhost") || name.parse::<Ipv4Addr>().is_ok(),
+    }
+}
+
+fn token_in(headers: &HeaderMap) -> Option<&str> {
+    let text = |name: &str| headers.get(name)?.to_str().ok().filter(|value| !value.is_empty());
+    text("x-consul-token").or_else(|| {
+        let (scheme, token) = text("authorization")?.split_once(' ')?;
+        scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
+    })
+}
+
+/// Checks that `token` allows `needed`, and returns the reason if it doesn't.
+async fn check(state: &State, needed: Option<TokenScope>, token: Option<&str>) -> Result<(), String> {
+    let Some(needed) = needed else { return Ok(()) };
+    let (name, command) = match needed {
+        TokenScope::Read => ("read", "chinwag config token"),
+        TokenScope::Write => ("write", "chinwag config token --write"),
+    };
+    let Some(token) = token else {
+        return Err(format!("this request needs the {name} token; try: {command}"));
+    };
+    let dir = state.data_dir().path().to_owned();
+    // The error has a path, and the client may be a stranger, so only the command shows it.
+    let Ok(Ok(tokens)) = tokio::task::spawn_blocking(move || HttpTokens::read(&dir)).await else {
+        return Err(format!("the daemon's tokens are unusable; try: {command}"));
+    };
+    match tokens.and_then(|tokens| tokens.scope_of(token)) {
+        Some(scope) if scope >= needed => Ok(()),
+        _ => Err(format!("this is not the daemon's {name} token; try: {command}")),
+    }
+}
+
+/// Consul's clients recognise the words "Permission denied".
+fn forbidden(why: &str) -> Response {
+    (StatusCode::FORBIDDEN, format!("Permission denied: {why}")).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_localhost_and_ip_addresses_are_safe_from_dns_rebinding() {
+        for host in ["localhost", "LOCALHOST:8500", "127.0.0.1", "10.0.0.1:1", "[::1]", "[::1]:8500"] {
+            assert!(needs_no_dns(host), "{host}");
+        }
+        for host in
+            ["", "evil.example:8500", "127.0.0.1.evil.example", "localhost.", "localhost:1@evil", "[evil]"]
+        {
+            assert!(!needs_no_dns(host), "{host}");
+        }
+    }
+
+    #[test]
+    fn every_request_to_a_listener_beyond_loopback_needs_a_token() {
+        let needed = |method, is_loopback| needed_scope(&method, "/metrics", &HeaderMap::new(), is_loopback);
+        assert_eq!(needed(Method::GET, true), None);
+        assert_eq!(needed(Method::GET, false), Some(TokenScope::Read));
+        assert_eq!(needed(Method::POST, true), Some(TokenScope::Write));
+    }
+}

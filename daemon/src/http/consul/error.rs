@@ -1,0 +1,102 @@
+//! Error responses: one line of plain text, which Consul's clients print.
+
+use crate::events::{EventSink, LogEvent};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, Kind};
+use chinwag_base::key::printable;
+use chinwag_os::lock;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub(super) const NO_LOCKS: &str =
+    "chinwag has no sessions or locks: members accept writes without a majority";
+pub(super) const NO_TRANSACTIONS: &str =
+    "chinwag has no compare-and-set or transactions: members accept writes without a majority";
+pub(super) const NO_LEADER: &str = "chinwag has no leader: every read is local, and may be stale";
+pub(super) const ONE_DATACENTER: &str =
+    "chinwag has one datacenter, named like the overlay, and no namespaces, partitions or peers";
+pub(super) const NO_FILTERS: &str = "chinwag has no filter language: use `tag`, `node-meta` or `passing`";
+pub(super) const NO_FLAGS: &str = "chinwag stores no flags with a key";
+pub(super) const NO_MESH: &str = "chinwag has no service mesh";
+pub(super) const OTHER_CHECKS: &str =
+    "chinwag runs only HTTP, TCP and TTL checks, and no commands: use TCP, or report a TTL check from cron";
+pub(super) const OWN_SERVICES: &str =
+    "a chinwag member registers only its own services, with their checks: use /v1/agent/service/register";
+pub(super) const NOT_IMPLEMENTED: &str = "chinwag implements only a subset of Consul's API";
+
+/// How long a reason is not logged again. A client that needs a lock retries for as long as it runs.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Characters of the client's text that an error repeats.
+const SUBJECT_CHARS_MAX: usize = 64;
+
+/// Why a request has no answer.
+#[derive(Debug)]
+pub(in crate::http) enum ConsulError {
+    /// chinwag doesn't implement `subject`, which is a path, parameter or field: 501.
+    Refused { reason: &'static str, subject: String },
+    /// The request is invalid, or its operation has failed.
+    Failed(Failure),
+}
+
+impl ConsulError {
+    pub(super) fn refused(reason: &'static str, subject: &str) -> Self {
+        ConsulError::Refused { reason, subject: subject.chars().take(SUBJECT_CHARS_MAX).collect() }
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Failure::new(Kind::BadRequest, message).into()
+    }
+}
+
+impl From<Failure> for ConsulError {
+    fn from(failure: Failure) -> Self {
+        ConsulError::Failed(failure)
+    }
+}
+
+impl fmt::Display for ConsulError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ConsulError::Refused { reason, subject } => write!(f, "{}: {reason}", printable(subject)),
+            ConsulError::Failed(failure) => f.write_str(&printable(&failure.to_string())),
+        }
+    }
+}
+
+impl IntoResponse for ConsulError {
+    fn into_response(self) -> Response {
+        let status = match &self {
+            ConsulError::Refused { .. } => 501,
+            // 403 would tell the client that its token is wrong.
+            ConsulError::Failed(failure) if failure.kind == Kind::NotMember => 503,
+            ConsulError::Failed(failure) => failure.kind.http_status(),
+        };
+        (StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), self.to_string())
+            .into_response()
+    }
+}
+
+/// Logs `consul.refused`, once in [`LOG_INTERVAL`] for each reason. Clones share the times.
+#[derive(Debug, Clone, Default)]
+pub(in crate::http) struct RefusalLog {
+    logged: Arc<Mutex<BTreeMap<&'static str, Instant>>>,
+}
+
+impl RefusalLog {
+    pub(super) fn record(&self, error: &ConsulError, events: &EventSink) {
+        let ConsulError::Refused { reason, subject } = error else { return };
+        let mut logged = lock(&self.logged);
+        if logged.get(reason).is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
+            events.count("consul.refused");
+            return;
+        }
+        logged.insert(*reason, Instant::now());
+        let event = LogEvent::new(Level::Warn, "consul.refused");
+        events.emit(event.with("what", printable(subject).into_owned()).with("why", *reason));
+    }
+}

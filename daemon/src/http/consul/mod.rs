@@ -1,0 +1,83 @@
+//! The subset of Consul's HTTP API (<https://developer.hashicorp.com/consul/api-docs>) that one replica can answer.
+//!
+//! A request that needs agreement, such as a lock or a compare-and-set, is refused with 501 and the reason. Imitating it would
+//! give one lock to several clients. Parameters and fields that aren't implemented are refused too, because ignoring them would
+//! give wrong answers.
+//!
+//! [`request`] parses a request without any state, and [`execute`] calls the operations. A read returns an answer of [`kv`]
+//! or [`catalog`], once [`blocking`] finds that the client doesn't have it yet.
+
+mod blocking;
+mod catalog;
+mod error;
+mod kv;
+mod parameters;
+mod registration;
+mod request;
+
+pub(super) use error::{ConsulError, RefusalLog};
+pub(super) use request::KV_PATH;
+
+use super::{Api, budget};
+use crate::engine::State;
+use crate::ops::{self, services};
+use axum::extract::Request;
+use axum::http::{Method, Uri};
+use axum::response::{IntoResponse, Response};
+use chinwag_api::{Catalog, Kind};
+use request::{Call, ConsulRequest};
+use std::sync::Arc;
+
+/// Answers a request for any path that the server has no other route for.
+pub(super) async fn handle(
+    axum::extract::State(api): axum::extract::State<Api>,
+    request: Request,
+) -> Response {
+    let result = execute(&api, request).await;
+    if let Err(error) = &result {
+        api.refusals.record(error, api.state.events());
+    }
+    result.into_response()
+}
+
+async fn execute(api: &Api, request: Request) -> Result<Response, ConsulError> {
+    let (state, (head, body)) = (&*api.state, request.into_parts());
+    // Only the write token gets this far with another method, so a stranger can't use up the budget.
+    let body = match head.method {
+        Method::GET | Method::HEAD => budget::Body::default(),
+        _ => budget::receive(body, &api.requests).await?,
+    };
+    let ConsulRequest { call, datacenter, block } = ConsulRequest::parse(&head.method, &head.uri, &body)?;
+    let current = current_catalog(state).await?;
+    if let Some(other) = datacenter.filter(|name| !name.eq_ignore_ascii_case(catalog::datacenter(&current))) {
+        return Err(ConsulError::refused(error::ONE_DATACENTER, &format!("dc={other}")));
+    }
+    drop(current);
+    match call {
+        Call::Read(read) => return blocking::read(state, &read, block).await,
+        Call::PutKey(key) => return kv::put(state, key, &body).await,
+        Call::DeleteKey(key) => return kv::delete(state, &[key]).await,
+        Call::DeletePrefix(prefix) => return kv::delete_prefix(state, &prefix).await,
+        Call::Register { id, registration } => services::register(state, id, *registration).await?,
+        Call::Deregister(id) => services::deregister(state, &id).await?,
+        Call::Maintenance { id, reason } => services::set_maintenance(state, &id, reason).await?,
+        Call::ReportTtl { id, status, output } => services::report_ttl(state, &id, status, &output).await?,
+    }
+    Ok(().into_response())
+}
+
+/// The catalog, or 503 while this daemon lacks the overlay's state or is no longer a member. An empty or outdated answer would
+/// make a proxy drop its routes.
+pub(super) async fn current_catalog(state: &State) -> Result<Arc<Catalog>, ConsulError> {
+    ops::catalog::current(state).await.map_err(|mut failure| {
+        failure.kind = Kind::Busy;
+        failure.into()
+    })
+}
+
+/// Parses a request, for the fuzz target. Returns the text of the error response.
+pub(crate) fn parse_request(method: &str, target: &str, body: &[u8]) -> Result<(), String> {
+    let method = method.parse::<Method>().map_err(|error| error.to_string())?;
+    let uri = target.parse::<Uri>().map_err(|error| error.to_string())?;
+    ConsulRequest::parse(&method, &uri, body).map(drop).map_err(|error| error.to_string())
+}

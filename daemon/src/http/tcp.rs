@@ -1,0 +1,95 @@
+//! The server of `--http`, for other programs: metrics, health, Prometheus's service discovery and Consul's API.
+//!
+//! It has its own router, connections and byte budgets. No path of the socket's API exists here, so no token can invite or evict,
+//! and its clients can't lock the CLI out.
+
+use super::consul::{self, ConsulError};
+use super::extract::Daemon;
+use super::{Api, access, connections, metrics, router};
+use crate::config::ServerAddress;
+use crate::engine::{State, Supervisor};
+use crate::events::{EventSink, LogEvent};
+use axum::Router;
+use axum::http::{StatusCode, header};
+use axum::middleware::from_fn_with_state;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use chinwag_api::event::Level;
+use chinwag_api::{Failure, paths};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+/// A bound listener, which answers 503 until [`TcpServer::serve`] is called. Dropping it closes the listener.
+pub(crate) struct TcpServer {
+    listener: Arc<TcpListener>,
+    address: SocketAddr,
+    starting: JoinSet<()>,
+}
+
+impl TcpServer {
+    /// Binds the value of `--http`.
+    pub(crate) async fn bind(setting: ServerAddress, events: &EventSink) -> Result<Self, Failure> {
+        let failed = |error: std::io::Error| setting.bind_failure("http", &error);
+        let listener = Arc::new(TcpListener::bind(setting.socket()).await.map_err(failed)?);
+        let address = listener.local_addr().map_err(failed)?;
+        if !address.ip().is_loopback() {
+            let event = LogEvent::new(Level::Warn, "http.exposed").with("address", address.to_string());
+            events.emit(event.with("why", "there is no TLS, so the network can read tokens and values"));
+        }
+        let unavailable = async || {
+            (StatusCode::SERVICE_UNAVAILABLE, [(header::CONNECTION, "close")], "the daemon is starting")
+        };
+        let mut starting = JoinSet::new();
+        starting.spawn(connections::serve_tcp(
+            listener.clone(),
+            Router::new().fallback(unavailable),
+            events.clone(),
+        ));
+        Ok(TcpServer { listener, address, starting })
+    }
+
+    /// Serves the started daemon in one of its `tasks`.
+    pub(crate) async fn serve(mut self, state: &Arc<State>, tasks: &Supervisor) {
+        self.starting.shutdown().await;
+        let _ = state.http_address().set(self.address);
+        let (listener, router, events) = (self.listener, routes(state), state.events().clone());
+        tasks.spawn_restarting("http", move || {
+            connections::serve_tcp(listener.clone(), router.clone(), events.clone())
+        });
+    }
+}
+
+fn routes(state: &Arc<State>) -> Router {
+    let api = Api::new(state.clone());
+    Router::new()
+        .route(paths::ROOT, get(async || "chinwag\n"))
+        .route(paths::HEALTHZ, get(router::health))
+        .route(paths::READYZ, get(readiness))
+        .route(paths::METRICS, get(metrics::metrics))
+        .route("/sd/prometheus", get(prometheus_targets))
+        .fallback(consul::handle)
+        .layer(from_fn_with_state(state.clone(), access::guard))
+        .layer(from_fn_with_state(api.clone(), router::budget_and_log))
+        .with_state(api)
+}
+
+/// Like `/healthz`, but also fails while a new member waits for the overlay's state.
+async fn readiness(daemon: Daemon) -> Result<Response, ConsulError> {
+    consul::current_catalog(&daemon).await?;
+    Ok(router::health(daemon).await)
+}
+
+/// Lists the instances that have a port, in the format of Prometheus's `http_sd`. Critical ones stay, so that `up == 0` can fire.
+async fn prometheus_targets(daemon: Daemon) -> Result<Response, ConsulError> {
+    let catalog = consul::current_catalog(&daemon).await?;
+    let targets = catalog.instances.iter().filter(|instance| instance.service.port != 0).map(|instance| {
+        json!({
+            "targets": [SocketAddr::new(instance.address, instance.service.port)],
+            "labels": { "service": instance.service.name, "member": instance.member },
+        })
+    });
+    Ok(axum::Json(targets.collect::<Vec<_>>()).into_response())
+}

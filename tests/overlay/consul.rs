@@ -1,0 +1,373 @@
+//! The server of `--http`: access, Consul's API, and blocking queries.
+
+use crate::support::{Daemon, TIMEOUT, TestEnv, add, ensure, eventually, incr, set, wait_converged};
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+const FLAGS: [&str; 4] = ["--listen", "127.0.0.1:0", "--http", "0"];
+
+/// A client that sends the same headers with each request.
+#[derive(Clone)]
+struct HttpClient {
+    address: SocketAddr,
+    headers: String,
+}
+
+#[derive(Debug)]
+struct Response {
+    status: u16,
+    head: String,
+    body: String,
+}
+
+impl HttpClient {
+    async fn without_token(daemon: &Daemon) -> Self {
+        let port = daemon.status().await.http.unwrap().port();
+        HttpClient { address: ([127, 0, 0, 1], port).into(), headers: "Host: localhost\r\n".into() }
+    }
+
+    async fn with_write_token(env: &TestEnv, daemon: &Daemon) -> Self {
+        let token = token(env, daemon, "--write").await;
+        Self::without_token(daemon).await.with_header(&format!("X-Consul-Token: {token}"))
+    }
+
+    fn with_header(&self, header: &str) -> Self {
+        HttpClient { headers: format!("{}{header}\r\n", self.headers), ..*self }
+    }
+
+    /// Sends `METHOD TARGET`, without waiting for the response.
+    async fn start(&self, line: &str, body: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.address).await.unwrap();
+        let (headers, length) = (&self.headers, body.len());
+        let request = format!(
+            "{line} HTTP/1.1\r\n{headers}Connection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+        );
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream
+    }
+
+    async fn send(&self, line: &str, body: &str) -> Response {
+        Response::read(self.start(line, body).await).await
+    }
+
+    async fn get(&self, target: &str) -> Response {
+        self.send(&format!("GET {target}"), "").await
+    }
+
+    async fn put(&self, target: &str, body: &str) {
+        let response = self.send(&format!("PUT {target}"), body).await;
+        assert_eq!(response.status, 200, "{target}: {response:?}");
+    }
+
+    /// Starts a blocking query that only a change can end within the test's timeout.
+    async fn watch(&self, target: &str, index: u64) -> TcpStream {
+        self.start(&format!("GET {target}&index={index}&wait=10m"), "").await
+    }
+
+    async fn wait_ready(&self) {
+        eventually("the daemon has the overlay's state", async || {
+            let response = self.get("/v1/status/leader").await;
+            ensure(response.status == 200, || format!("{response:?}"))
+        })
+        .await;
+    }
+}
+
+impl Response {
+    async fn read(mut stream: TcpStream) -> Self {
+        let mut bytes = Vec::new();
+        // A server that hasn't read the whole request resets the connection after its response.
+        let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await.expect("a response");
+        let text = String::from_utf8(bytes).unwrap();
+        let (head, body) = text.split_once("\r\n\r\n").unwrap_or_else(|| panic!("not a response: {text:?}"));
+        Response { status: head[9..12].parse().unwrap(), head: head.to_owned(), body: body.to_owned() }
+    }
+
+    fn index(&self) -> u64 {
+        let index = self.head.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
+        index.unwrap_or_else(|| panic!("no index: {self:?}")).parse().unwrap()
+    }
+
+    #[track_caller]
+    fn json(&self) -> Value {
+        assert_eq!(self.status, 200, "{self:?}");
+        serde_json::from_str(&self.body).unwrap()
+    }
+
+    /// The value at `pointer` in each element of a list.
+    #[track_caller]
+    fn column(&self, pointer: &str) -> Value {
+        self.json().as_array().unwrap().iter().map(|row| row.pointer(pointer).cloned()).collect()
+    }
+}
+
+async fn token(env: &TestEnv, daemon: &Daemon, flags: &str) -> String {
+    let output = env.run(&format!("config token --data {} {flags}", daemon.data.display())).await;
+    output.exits(0).out.trim().to_owned()
+}
+
+#[tokio::test]
+async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    alpha.write(vec![set("password", "hunter2")]).await.unwrap();
+    let stranger = HttpClient::without_token(&alpha).await;
+    for target in ["/", "/healthz", "/readyz", "/metrics", "/sd/prometheus", "/v1/catalog/nodes"] {
+        let response = stranger.get(target).await;
+        assert!(
+            response.status == 200 && !response.head.contains("access-control"),
+            "{target}: {response:?}"
+        );
+    }
+    let zeros = format!("/v1/kv/password?token={}", "0".repeat(64));
+    for target in
+        ["/v1/kv/password", "/v1/kv/?recurse", "/v1/kv?keys", "/v1/kv/password?token=", zeros.as_str()]
+    {
+        assert_eq!(stranger.get(target).await.status, 403, "{target}");
+    }
+    for target in [
+        "/v1/%6bv/password",
+        "//v1/kv/password",
+        "/v1/agent/../kv/password",
+        "/v1/keys/password",
+        "/v1/cells",
+    ] {
+        assert_eq!(stranger.get(target).await.status, 501, "{target}");
+    }
+    let rebound = HttpClient { headers: "Host: evil.example\r\n".into(), ..stranger };
+    assert_eq!(rebound.get("/v1/catalog/nodes").await.status, 403);
+
+    let read_token = token(&env, &alpha, "").await;
+    let reader = rebound.with_header(&format!("Authorization: Bearer {read_token}"));
+    let raw = reader.get("/v1/kv/password?raw").await;
+    assert!(
+        raw.body == "hunter2" && raw.head.contains("text/plain") && raw.head.contains("nosniff"),
+        "{raw:?}"
+    );
+    assert_eq!(stranger.get(&format!("/v1/kv/password?token={read_token}")).await.status, 200);
+    for line in ["PUT /v1/kv/password", "DELETE /v1/kv/?recurse", "PUT /v1/agent/service/deregister/web"] {
+        for client in [&stranger, &reader] {
+            assert_eq!(client.send(line, "").await.status, 403, "{line}");
+        }
+    }
+
+    let writer = HttpClient::with_write_token(&env, &alpha).await;
+    for line in ["POST /v1/invite", "POST /v1/evict", "POST /v1/stop", "PUT /v1/agent/force-leave/alpha"] {
+        assert_eq!(writer.send(line, "{}").await.status, 501, "{line}");
+    }
+    let script = json!({ "Name": "web", "Check": { "Args": ["touch", "ran"], "Interval": "1s" } });
+    assert_eq!(writer.send("PUT /v1/agent/service/register", &script.to_string()).await.status, 501);
+    assert_eq!(writer.get("/v1/agent/services").await.json(), json!({}));
+
+    let waiting = reader.watch("/v1/kv/password?raw", raw.index()).await;
+    let renewed = token(&env, &alpha, "--renew").await;
+    alpha.write(vec![set("password", "changed")]).await.unwrap();
+    assert_eq!(Response::read(waiting).await.status, 403, "a query that began before the renewal");
+    assert_eq!(writer.get("/v1/kv/password").await.status, 403);
+    assert_eq!(stranger.get(&format!("/v1/kv/password?raw&token={renewed}")).await.body, "changed");
+    assert!(!alpha.log().contains(&read_token) && !alpha.log().contains(&renewed));
+}
+
+#[tokio::test]
+async fn keys_are_read_written_and_listed_and_bad_requests_change_nothing() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let client = HttpClient::with_write_token(&env, &alpha).await;
+    client.put("/v1/agent/service/register", r#"{"Name":"web"}"#).await;
+    assert_eq!(client.get("/v1/kv/?keys").await.json(), json!([]), "services are not listed as keys");
+    assert_eq!(client.get("/v1/kv/_services/?recurse").await.status, 404);
+
+    assert_eq!(client.send("PUT /v1/kv/app/a%20b", "blue").await.body, "true");
+    client.put("/v1/kv/app/", "").await;
+    alpha.write(vec![incr("app/n/1", 3), add("app/n/2", &["x"])]).await.unwrap();
+    let one = client.get("/v1/kv/app/a%20b").await;
+    let pair = json!({
+        "LockIndex": 0, "Key": "app/a b", "Flags": 0, "Value": "Ymx1ZQ==", "CreateIndex": 1, "ModifyIndex": one.index(),
+    });
+    assert_eq!(one.json(), json!([pair]));
+    let before = client.get("/v1/kv/app?recurse").await;
+    assert_eq!(before.column("/Value"), json!([null, "Ymx1ZQ==", "Mw==", "WyJ4Il0="]));
+    assert_eq!(client.get("/v1/kv/app/?keys&separator=/").await.json(), json!(["app/", "app/a b", "app/n/"]));
+
+    for (line, body, status) in [
+        ("PUT /v1/kv/app/n/1", "4", 409),
+        ("PUT /v1/kv/app/large", "x".repeat(65 * 1024).as_str(), 413),
+        ("PUT /v1/kv/app/%0a", "", 400),
+        ("PUT /v1/kv/_services/x", "", 400),
+        ("PUT /v1/kv/app/new?cas=0", "", 501),
+        ("DELETE /v1/kv/app/?cas=1", "", 501),
+        ("PUT /v1/kv/app/new?dc=other", "", 501),
+        ("PUT /v1/agent/service/register", "[".repeat(1_000).as_str(), 400),
+        ("PUT /v1/kv/app/new HTTP/1.1\r\nContent-Length: x\r\nX:", "", 400),
+        ("\0\u{1}", "", 400),
+    ] {
+        let response = client.send(line, body).await;
+        assert_eq!(response.status, status, "{line}: {response:?}");
+    }
+    assert_eq!(client.get("/v1/kv/app?recurse&dc=home").await.body, before.body);
+    let lock = client.send("PUT /v1/session/create", "").await;
+    assert!(lock.status == 501 && lock.body.contains("no sessions or locks"), "{lock:?}");
+    let refused = alpha.wait_for_events("consul.refused", 3).await;
+    assert_eq!(refused[0].field("what"), "?cas");
+    assert_eq!(refused[1].field("what"), "dc=other", "the second `cas` is not logged");
+
+    // More keys than one page and one write have.
+    alpha.write((0..1_010).map(|n| set(format!("many/{n}"), "")).collect()).await.unwrap();
+    for list in ["keys", "recurse"] {
+        assert_eq!(client.get(&format!("/v1/kv/many/?{list}")).await.json().as_array().unwrap().len(), 1_010);
+    }
+    assert_eq!(client.send("DELETE /v1/kv/?recurse", "").await.body, "true");
+    assert_eq!(client.get("/v1/kv/?keys").await.json(), json!([]));
+    assert_eq!(client.get("/v1/catalog/services").await.json(), json!({ "web": [] }));
+    assert!(alpha.status().await.healthy);
+}
+
+#[tokio::test]
+async fn a_watch_ends_only_for_its_own_keys_and_continues_after_a_restart_and_at_another_daemon() {
+    let env = TestEnv::new();
+    let [mut alpha, beta] = env.overlay_with(["alpha", "beta"], &FLAGS).await;
+    let (at_alpha, at_beta) =
+        (HttpClient::with_write_token(&env, &alpha).await, HttpClient::with_write_token(&env, &beta).await);
+    at_beta.wait_ready().await;
+    let (key, prefix) = ("/v1/kv/app/colour?raw", "/v1/kv/app/?recurse");
+    let missing = at_alpha.get(key).await;
+    assert_eq!((missing.status, missing.body.as_str()), (404, ""));
+    let of_key = at_alpha.watch(key, missing.index()).await;
+    let of_prefix = at_alpha.watch(prefix, at_alpha.get(prefix).await.index()).await;
+
+    beta.write_everywhere(vec![set("app", "1"), set("other/colour", "2")]).await;
+    at_alpha.put("/v1/agent/service/register", r#"{"Name":"web"}"#).await;
+    let timed_out = at_alpha.get(&format!("{key}&index={}&wait=20ms", missing.index())).await;
+    assert_eq!((timed_out.status, timed_out.index()), (404, missing.index()));
+    at_beta.put("/v1/kv/app/colour", "blue").await;
+    let blue = Response::read(of_key).await;
+    assert!(blue.body == "blue" && blue.index() > missing.index(), "{blue:?}");
+    assert_eq!(Response::read(of_prefix).await.column("/Key"), json!(["app/colour"]));
+
+    alpha.kill_9();
+    alpha.restart().await;
+    let at_alpha = HttpClient::with_write_token(&env, &alpha).await;
+    at_alpha.wait_ready().await;
+    let watches = [at_alpha.watch(key, blue.index()).await, at_beta.watch(key, blue.index()).await];
+    wait_converged(&[&alpha, &beta]).await;
+    at_alpha.put("/v1/kv/app/colour", "red").await;
+    for watch in watches {
+        let red = Response::read(watch).await;
+        assert!(red.body == "red" && red.index() > blue.index(), "{red:?}");
+    }
+
+    let expiring = env.run("-n alpha set app/owner alpha --ephemeral --wait all").await;
+    expiring.exits(0);
+    let owner = at_beta.get("/v1/kv/app/owner?raw").await;
+    assert_eq!(owner.body, "alpha");
+    let watch = at_beta.watch("/v1/kv/app/owner?raw", owner.index()).await;
+    alpha.terminate();
+    assert_eq!(Response::read(watch).await.status, 404, "an ephemeral value ends without a write");
+}
+
+#[tokio::test]
+async fn a_service_is_found_at_another_member_until_its_member_dies() {
+    let env = TestEnv::new();
+    let [alpha, mut beta] =
+        env.overlay_with(["alpha", "beta"], &[&FLAGS[..], &["--tags", "zone=a"]].concat()).await;
+    let (at_alpha, at_beta) =
+        (HttpClient::without_token(&alpha).await, HttpClient::with_write_token(&env, &beta).await);
+    at_beta.wait_ready().await;
+    let passing = "/v1/health/service/web?passing";
+    let none = at_alpha.get(passing).await;
+    assert_eq!(none.json(), json!([]));
+    let watch = at_alpha.watch(passing, none.index()).await;
+    let web =
+        json!({ "name": "web", "id": "web:1", "port": 8080, "tags": ["a", "b"], "check": { "ttl": "1h" } });
+    at_beta.put("/v1/agent/service/register", &web.to_string()).await;
+    assert_eq!(at_beta.get("/v1/health/state/critical").await.column("/CheckID"), json!(["service:web:1"]));
+    at_beta.put("/v1/agent/check/pass/service:web:1?note=fine", "").await;
+
+    let found = Response::read(watch).await;
+    let entry = &found.json()[0];
+    let found_at = [&entry["Node"]["Node"], &entry["Service"]["Address"], &entry["Service"]["Port"]];
+    assert_eq!(json!(found_at), json!(["beta", "127.0.0.1", 8080]));
+    assert_eq!(
+        json!([entry["Checks"][0]["CheckID"], entry["Checks"][1]["Output"]]),
+        json!(["serfHealth", "fine"])
+    );
+    for (query, expected) in [
+        ("tag=a&tag=b&node-meta=zone:a", json!(["web:1"])),
+        ("tag=a&tag=c", json!([])),
+        ("node-meta=zone:b", json!([])),
+    ] {
+        assert_eq!(
+            at_alpha.get(&format!("/v1/catalog/service/web?{query}")).await.column("/ServiceID"),
+            expected
+        );
+    }
+    assert_eq!(at_alpha.get("/v1/catalog/node/beta").await.json()["Services"]["web:1"]["Service"], "web");
+    assert_eq!(at_alpha.get("/v1/catalog/node/gamma").await.json(), Value::Null);
+    assert_eq!(at_alpha.get("/v1/agent/self").await.json()["Config"]["Datacenter"], "home");
+    assert_eq!(at_alpha.get("/v1/agent/service/web:1").await.status, 404, "it is registered at beta");
+
+    at_beta.put("/v1/agent/service/maintenance/web:1?enable=true&reason=upgrade", "").await;
+    assert_eq!(
+        at_beta.get("/v1/agent/checks").await.json()["_service_maintenance:web:1"]["Notes"],
+        "upgrade"
+    );
+    assert_eq!(Response::read(at_alpha.watch(passing, found.index()).await).await.json(), json!([]));
+    at_beta.put("/v1/agent/service/maintenance/web:1?enable=false", "").await;
+    let again = Response::read(at_alpha.watch(passing, none.index()).await).await;
+    assert_eq!(again.body, found.body);
+
+    let watch = at_alpha.watch(passing, again.index()).await;
+    beta.kill_9();
+    assert_eq!(Response::read(watch).await.json(), json!([]));
+    assert_eq!(at_alpha.get("/v1/agent/members").await.column("/Status"), json!([1, 4]));
+    let target = json!({ "targets": ["127.0.0.1:8080"], "labels": { "service": "web", "member": "beta" } });
+    assert_eq!(at_alpha.get("/sd/prometheus").await.json(), json!([target]));
+}
+
+#[tokio::test]
+async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let invite = env.path().join("invite");
+    // Only the warning about a listener beyond loopback shows its port before the daemon has started.
+    let flags = ["--listen", "127.0.0.1:0", "--http", "0.0.0.0:0"];
+    let mut beta = env.spawn("beta", &flags, &["--join", &format!("@{}", invite.display())]);
+    let exposed: SocketAddr =
+        beta.wait_for_events("http.exposed", 1).await[0].field("address").parse().unwrap();
+    let stranger = HttpClient { address: ([127, 0, 0, 1], exposed.port()).into(), headers: String::new() };
+    let targets = ["/v1/catalog/services", "/v1/health/service/web", "/v1/kv/k", "/sd/prometheus", "/readyz"];
+    for target in targets {
+        assert_eq!(stranger.get(target).await.status, 503, "{target}");
+    }
+
+    chinwag_os::fs::replace(&invite, alpha.invite().await.as_bytes()).unwrap();
+    beta.expect_ready().await;
+    wait_converged(&[&alpha, &beta]).await;
+    assert_eq!(stranger.get("/metrics").await.status, 403);
+    let client = HttpClient::with_write_token(&env, &beta).await;
+    client.wait_ready().await;
+    let watch = client.watch("/v1/kv/k?raw", client.get("/v1/kv/k").await.index()).await;
+    env.run("-n alpha evict beta --yes").await.exits(0);
+    assert_eq!(Response::read(watch).await.status, 503);
+    for target in targets {
+        assert_eq!(client.get(target).await.status, 503, "{target}");
+    }
+    assert_eq!(client.send("PUT /v1/kv/k", "v").await.status, 503);
+    assert!(client.get("/metrics").await.body.contains("chinwag_healthy 0"));
+}
+
+#[tokio::test]
+async fn a_port_that_is_in_use_stops_the_start_before_the_invite_is_used() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    let (taken, invite) = (alpha.status().await.http.unwrap().to_string(), alpha.invite().await);
+    let failed =
+        env.run_daemon("beta", &["--listen", "127.0.0.1:0", "--http", &taken, "--join", &invite]).await;
+    failed
+        .exits(4)
+        .assert_stderr(&format!("cannot listen for HTTP on {taken}"))
+        .assert_stderr("the port is in use");
+    env.start_with("gamma", &FLAGS, &["--join", &invite]).await;
+}
