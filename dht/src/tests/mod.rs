@@ -5,6 +5,7 @@ mod expiry;
 mod handoff;
 mod operations;
 mod permissions;
+mod pins;
 mod random_faults;
 mod regressions;
 mod world;

@@ -1,0 +1,157 @@
+//! The blobs of files: when owners keep, hand off and delete them.
+
+use super::world::*;
+use crate::testing::{NOW, node, replica};
+use crate::{
+    Blob, Config, Input, PinState, PinStates, PutError, Record, RecordKey, RecordOp, Store, StoreLimits,
+};
+use chinwag_base::limits::BLOB_PINS_MAX;
+use chinwag_crdt::{Clock, Dot};
+
+fn pin(counter: u64) -> Dot {
+    Dot::new(replica(1), counter)
+}
+
+fn key_of(text: &str) -> RecordKey {
+    RecordKey::Blob(Blob::from(text.as_bytes()).hash())
+}
+
+/// Returns whether the put has succeeded.
+fn put_chunk(world: &mut World, text: &str, counter: u64) -> bool {
+    let put = RecordOp::PutChunk { bytes: text.as_bytes().into(), pin: pin(counter), quorum: None };
+    let is_stored = world.execute_op(1, put).0.result.is_ok();
+    world.run(ms(200));
+    is_stored
+}
+
+/// Gives all running nodes a replica that covers the pins up to `covered`, and has values for those in `present`.
+fn set_pins(world: &mut World, covered: u64, present: &[(u64, PinState)]) {
+    let present = present.iter().map(|(counter, state)| (pin(*counter), *state)).collect();
+    let states = PinStates::new(Clock::up_to(pin(covered)), present);
+    for n in world.running_nodes() {
+        world.handle(usize::from(n) - 1, Input::Pins(states.clone()));
+    }
+    world.run(ms(3_000));
+}
+
+/// The counters of the pins on the disk of node `n`; `None` if the disk lacks the blob.
+fn stored_pins(world: &mut World, n: u8, text: &str) -> Option<Vec<u64>> {
+    let entry = world.disk(n).index.get(&key_of(text).id())?;
+    Some(entry.pins.iter().map(|pin| pin.counter).collect())
+}
+
+#[test]
+fn a_chunk_is_deleted_once_each_of_its_pins_is_covered_and_absent() {
+    let mut world = World::with_nodes(2);
+    assert!(put_chunk(&mut world, "shared", 2) && put_chunk(&mut world, "shared", 3));
+    set_pins(&mut world, 1, &[]);
+    assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![2, 3]), "the pins haven't arrived");
+    set_pins(&mut world, 3, &[(3, PinState::Held)]);
+    assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![3]));
+    set_pins(&mut world, 3, &[]);
+    assert!(world.disk(1).blobs.is_empty() && world.disk(2).blobs.is_empty());
+    assert!(!world.dht(2).store().has_pins());
+}
+
+#[test]
+fn a_blob_that_was_also_put_without_a_pin_outlives_its_file() {
+    let mut world = World::with_nodes(1);
+    assert!(put_chunk(&mut world, "photo", 1));
+    let put = RecordOp::PutBlob { bytes: (*b"photo").into(), expires: None, quorum: None };
+    assert!(world.execute_op(1, put).0.result.is_ok());
+    set_pins(&mut world, 1, &[]);
+    assert_eq!(stored_pins(&mut world, 1, "photo"), Some(vec![]));
+}
+
+#[test]
+fn a_pinned_blob_outlives_the_expiry_of_a_put_without_a_pin() {
+    let mut world = World::with_nodes(1);
+    let expires = Some(NOW.plus_ms(world.now().as_millis() + 1_000));
+    let put = RecordOp::PutBlob { bytes: (*b"photo").into(), expires, quorum: None };
+    assert!(world.execute_op(1, put).0.result.is_ok() && put_chunk(&mut world, "photo", 1));
+    set_pins(&mut world, 1, &[(1, PinState::Held)]);
+    assert_eq!(world.holders(&key_of("photo")).len(), 1);
+    set_pins(&mut world, 1, &[]);
+    assert_eq!(stored_pins(&mut world, 1, "photo"), None);
+}
+
+#[test]
+fn an_owner_that_was_away_receives_the_pins_that_it_missed() {
+    let mut world = World::with_nodes(2);
+    assert!(put_chunk(&mut world, "shared", 1));
+    world.stop(2);
+    assert!(put_chunk(&mut world, "shared", 2));
+    world.restart(2);
+    world.run(ms(5_000));
+    assert_eq!(stored_pins(&mut world, 2, "shared"), Some(vec![1, 2]));
+}
+
+#[test]
+fn a_removed_files_chunk_is_readable_and_not_handed_off() {
+    let mut world = World::with_nodes(1);
+    assert!(put_chunk(&mut world, "removed", 1) && put_chunk(&mut world, "named", 2));
+    set_pins(&mut world, 2, &[(1, PinState::Removed), (2, PinState::Held)]);
+    world.join();
+    world.run(ms(5_000));
+    assert_eq!(stored_pins(&mut world, 2, "named"), Some(vec![2]));
+    assert_eq!(stored_pins(&mut world, 2, "removed"), None);
+    let (reply, _) = world.execute_op(2, RecordOp::Get { key: key_of("removed"), quorum: None });
+    assert_eq!(values(&reply), ["7 bytes"]);
+}
+
+#[test]
+fn a_full_owner_deletes_chunks_of_removed_files_and_no_others() {
+    let limits = StoreLimits { blob_bytes_max: 12, ..StoreLimits::default() };
+    let mut world = World::new(1, Config { limits, ..Config::default() }, 1);
+    assert!(["aaaa", "bbbb", "cccc"].into_iter().all(|text| put_chunk(&mut world, text, 1)));
+    assert!(!put_chunk(&mut world, "dddd", 2));
+    assert!(put_chunk(&mut world, "cccc", 2), "a pin needs no room");
+    set_pins(&mut world, 2, &[(1, PinState::Removed), (2, PinState::Held)]);
+    assert!(put_chunk(&mut world, "dddd", 2));
+    assert_eq!(world.disk(1).blobs.len(), 3, "only as many as needed");
+    assert!(put_chunk(&mut world, "eeee", 2) && !put_chunk(&mut world, "ffff", 2));
+    assert_eq!(stored_pins(&mut world, 1, "cccc"), Some(vec![1, 2]));
+}
+
+#[test]
+fn a_deletion_that_the_disk_refuses_is_repeated() {
+    let mut world = World::with_nodes(1);
+    assert!(put_chunk(&mut world, "purged", 1));
+    world.disk(1).full = true;
+    set_pins(&mut world, 1, &[]);
+    assert_eq!(world.disk(1).blobs.len(), 1);
+    world.disk(1).full = false;
+    world.run(ms(1_000));
+    assert!(world.disk(1).blobs.is_empty());
+}
+
+#[test]
+fn a_put_of_a_chunk_that_is_being_deleted_stores_it_again() {
+    let mut world = World::with_nodes(1);
+    assert!(put_chunk(&mut world, "again", 1));
+    world.handle(0, Input::Pins(PinStates::new(Clock::up_to(pin(1)), [].into())));
+    world.handle(0, Input::Tick);
+    assert!(world.dht(1).store().staged(&key_of("again").id()).is_some(), "the deletion waits for the disk");
+    assert!(put_chunk(&mut world, "again", 2));
+    assert_eq!((stored_pins(&mut world, 1, "again"), world.disk(1).blobs.len()), (Some(vec![2]), 1));
+}
+
+#[test]
+fn a_repaired_chunk_keeps_its_pins() {
+    let mut world = World::with_nodes(2);
+    assert!(put_chunk(&mut world, "damaged", 1));
+    world.disk(1).blobs.clear();
+    world.execute_op(1, RecordOp::Get { key: key_of("damaged"), quorum: None });
+    world.run(ms(1_000));
+    assert_eq!((stored_pins(&mut world, 1, "damaged"), world.disk(1).blobs.len()), (Some(vec![1]), 1));
+}
+
+#[test]
+fn a_chunk_has_a_limited_number_of_pins() {
+    let chunk = Record::blob(*b"zeros", node(1), NOW).pinned(pin(1));
+    let all = Record { pins: (1..=BLOB_PINS_MAX as u64).map(pin).collect(), ..chunk.clone() };
+    let mut store = Store::default();
+    assert!(store.stage(all.validate(NOW).unwrap(), true, NOW).is_ok());
+    let one_more = chunk.pinned(pin(BLOB_PINS_MAX as u64 + 1)).validate(NOW).unwrap();
+    assert_eq!(store.stage(one_more, false, NOW), Err(PutError::Pins));
+}

@@ -1,0 +1,124 @@
+//! Names of files, and the collection of their chunks.
+
+use super::*;
+use crate::files::{self, FileVersion, Upload};
+use chinwag_base::{Blob, FileName};
+use chinwag_dht::RecordOp;
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+
+fn name() -> FileName {
+    "film.mkv".parse().unwrap()
+}
+
+fn sizes(versions: Vec<FileVersion>) -> Vec<u64> {
+    versions.iter().map(|version| version.size).collect()
+}
+
+impl World {
+    fn replica_of(&self, id: NodeId) -> &chinwag_crdt::Replica {
+        self.node(id).gossip().replica()
+    }
+
+    /// Writes a batch and lets it spread. Returns its first dot; `None` if it is refused.
+    fn write_batch(&mut self, id: NodeId, ops: Vec<Op>) -> Option<Dot> {
+        self.input(id, Gossip::Write { request: RequestId(1), ops, wait: Wait::Local, wait_until: None });
+        self.run(Duration::from_millis(100));
+        match self.replies.remove(&(id, RequestId(1))) {
+            Some(Reply::Gossip(Written(written))) => written.ok().map(|written| written.token[0]),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Puts a file of one chunk with `size` bytes.
+    fn put_file(&mut self, id: NodeId, size: u64, ttl_ms: Option<u64>) -> Upload {
+        let nonce = self.now().as_millis();
+        let upload = Upload::new(name(), nonce, self.write_batch(id, Upload::begin(&name(), nonce)).unwrap());
+        let bytes = Blob::new(vec![0; size as usize]);
+        let put = RecordOp::PutChunk { bytes: bytes.clone(), pin: upload.pin(), quorum: Some(1) };
+        assert!(self.request_record_op(id, put).result.is_ok());
+        self.write_batch(id, upload.finish(self.replica_of(id), bytes.hash(), size, ttl_ms)).unwrap();
+        upload
+    }
+
+    /// Lets the node review its pins with its wall clock ahead by `ahead_ms`. Returns the size of its chunks afterwards.
+    fn collect(&mut self, id: NodeId, ahead_ms: u64) -> usize {
+        self.input(id, Input::Wall(WALL.plus_ms(self.now().as_millis() + ahead_ms)));
+        self.run(Duration::from_secs(1));
+        self.node(id).dht().store().usage().blob_bytes
+    }
+}
+
+#[test]
+fn a_put_replaces_a_file_and_the_old_version_can_be_restored_until_a_purge() {
+    let (mut world, a, b) = pair();
+    world.put_file(a, 10, None);
+    world.put_file(b, 20, None);
+    let listed = files::list(world.replica_of(a));
+    assert!(
+        matches!(&listed[..], [file] if (file.size, file.by, file.expires) == (20, b, None)),
+        "{listed:?}"
+    );
+    assert_eq!(sizes(files::list_removed(world.replica_of(a))), [10]);
+
+    world.write_batch(a, files::remove(world.replica_of(a), &name())).unwrap();
+    assert!(files::remove(world.replica_of(b), &name()).is_empty());
+    assert_eq!(sizes(files::list_removed(world.replica_of(b))), [20, 10]);
+    assert_eq!(world.collect(b, 0), 30);
+
+    world.put_file(a, 20, None);
+    assert_eq!(files::last_removed(world.replica_of(b), &name()).map(|file| file.size), Some(10));
+    world.write_batch(a, files::purge(world.replica_of(a), &name())).unwrap();
+    assert!(files::purge(world.replica_of(b), &name()).is_empty());
+    assert_eq!((world.collect(a, 0), world.collect(b, 0)), (0, 0));
+}
+
+#[test]
+fn concurrent_puts_of_one_name_keep_both_files() {
+    let mut world = World::new();
+    let (a, b) = (world.join(1), world.join(2));
+    world.put_file(a, 10, None);
+    world.put_file(b, 20, None);
+    world.connect(a, b);
+    world.run(Duration::from_secs(3));
+    assert_eq!(sizes(files::versions(world.replica_of(a), &name())), [20, 10]);
+    assert!(files::versions(world.replica_of(a), &"film".parse().unwrap()).is_empty());
+}
+
+#[test]
+fn an_upload_either_finishes_or_aborts() {
+    let mut world = World::new();
+    let a = world.join(1);
+    let finished = world.put_file(a, 10, None);
+    assert_eq!(world.write_batch(a, finished.abort()), None);
+    let aborted = Upload::new(name(), 7, world.write_batch(a, Upload::begin(&name(), 7)).unwrap());
+    assert_eq!(files::purge(world.replica_of(a), &name()).len(), 1, "a purge leaves a running upload alone");
+    world.write_batch(a, aborted.abort()).unwrap();
+    let finish = aborted.finish(world.replica_of(a), Blob::new(Vec::new()).hash(), 0, None);
+    assert_eq!(world.write_batch(a, finish), None);
+    assert_eq!(sizes(files::list(world.replica_of(a))), [10]);
+}
+
+#[test]
+fn a_clock_that_is_ahead_hides_a_file_and_only_a_purge_deletes_it() {
+    let mut world = World::new();
+    let a = world.join(1);
+    world.put_file(a, 10, Some(DAY_MS));
+    assert!(files::list(world.replica_of(a))[0].expires.is_some());
+    assert_eq!(world.collect(a, 2 * DAY_MS), 10);
+    assert!(files::list(world.replica_of(a)).is_empty());
+    world.write_batch(a, files::purge(world.replica_of(a), &name())).unwrap();
+    assert_eq!(world.collect(a, 2 * DAY_MS), 0);
+}
+
+#[test]
+fn nothing_is_collected_while_a_value_is_unreadable() {
+    let mut world = World::new();
+    let a = world.join(1);
+    world.put_file(a, 10, None);
+    let key = world.replica_of(a).keys().next().unwrap();
+    world.write_batch(a, vec![set(key.as_str(), "written by a later release")]).unwrap();
+    assert_eq!(world.collect(a, 0), 10);
+    world.write_batch(a, vec![Op::Delete { key, kind: None }]).unwrap();
+    assert_eq!(world.collect(a, 0), 0);
+}
