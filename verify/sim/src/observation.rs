@@ -8,6 +8,7 @@
 use crate::plan::WaitFor;
 use chinwag_base::{Digest, Generation, Incarnation, Key, Moment, Value};
 use chinwag_crdt::{ChangeKind, KeyContent, Op};
+use chinwag_dht::Id;
 use chinwag_membership::State;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -294,6 +295,49 @@ pub enum Fact {
         key: Key,
         /// The elements; `None` if the read failed.
         elements: Option<Vec<Value>>,
+    },
+    /// A client began to put a file, or to undo its removal.
+    UploadBegan {
+        /// The host that received the request.
+        host: Host,
+        /// The key of the file's new version.
+        version: Key,
+        /// The file's chunks, including its manifest.
+        chunks: Vec<Id>,
+    },
+    /// A client sent a request that gives up a version of a file: a removal, a replacement, a purge or a ttl.
+    FileEnds {
+        /// The version's key.
+        version: Key,
+        /// The time for which the owners must still keep the chunks.
+        after: Duration,
+    },
+    /// A node acknowledged the put of a file, or lists the file at the end of the run.
+    FileNamed {
+        /// The node's host.
+        host: Host,
+        /// The version's key.
+        version: Key,
+        /// The file's chunks that are on no disk.
+        missing: Vec<Id>,
+    },
+    /// The last holder of a chunk deleted it.
+    ChunkDropped {
+        /// The holder.
+        host: Host,
+        /// The chunk.
+        chunk: Id,
+        /// The versions with this chunk whose naming write is on the disk of a member.
+        named: Vec<Key>,
+        /// Whether the holder erased its disk after it had left the overlay.
+        is_leaving: bool,
+    },
+    /// After all faults have ended and the nodes had time to collect, a host's disk was searched for chunks.
+    ChunksListed {
+        /// The host.
+        host: Host,
+        /// The chunks on the disk that no file needs.
+        unneeded: Vec<Id>,
     },
     /// A node's view of a member changed.
     MemberChanged {

@@ -3,6 +3,10 @@
 //! A plan is complete: together with the code it determines every event of its run. It can be stored in a file, read by
 //! people, and reduced step by step while it still fails ([`crate::shrink`]).
 
+mod files;
+
+pub use files::{FileOp, FilePlan};
+
 use crate::observation::{Damage, Host};
 use chinwag_membership::Profile;
 use serde::{Deserialize, Serialize};
@@ -46,6 +50,9 @@ pub struct Plan {
     /// Hosts that join late or with a limited grant, and the startup delay of processes.
     #[serde(default)]
     pub laptops: LaptopPlan,
+    /// The settings for files; `None` for the daemon's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<FilePlan>,
     /// Client operations and faults, in time order.
     #[serde(default)]
     pub steps: Vec<Step>,
@@ -275,6 +282,20 @@ pub enum Action {
         /// The record's number.
         record: u32,
     },
+    /// A client puts, removes or restores a file.
+    File {
+        /// The host that receives the request.
+        host: Host,
+        /// The number of the file's name.
+        name: u32,
+        /// The operation.
+        op: FileOp,
+    },
+    /// A client imports a backup that replaces the existing keys.
+    Import {
+        /// The host that receives the request.
+        host: Host,
+    },
     /// Time passes in one step, while every machine sleeps or is off.
     Skip {
         /// The skipped time in milliseconds.
@@ -470,6 +491,9 @@ impl Plan {
         {
             return Some("a range ends before it begins".to_owned());
         }
+        if self.files.is_some_and(|files| files.owners == 0) {
+            return Some("a chunk needs at least one owner".to_owned());
+        }
         if self.network.bytes_per_second == Some(0) {
             return Some("a link of 0 bytes a second carries nothing; cut it instead".to_owned());
         }
@@ -508,6 +532,8 @@ impl Action {
         match self {
             Action::Write { host, .. }
             | Action::Put { host, .. }
+            | Action::File { host, .. }
+            | Action::Import { host }
             | Action::Kill { host }
             | Action::PowerCut { host }
             | Action::DeleteRecord { host, .. }
@@ -532,6 +558,13 @@ impl Action {
 
     /// Whether this action is a client operation rather than a fault.
     pub fn is_client_op(&self) -> bool {
-        matches!(self, Action::Write { .. } | Action::Put { .. } | Action::DeleteRecord { .. })
+        matches!(
+            self,
+            Action::Write { .. }
+                | Action::Put { .. }
+                | Action::DeleteRecord { .. }
+                | Action::File { .. }
+                | Action::Import { .. }
+        )
     }
 }

@@ -209,6 +209,7 @@ impl Player {
             never_restarted: Vec::new(),
             hostile: Vec::new(),
             laptops: LaptopPlan::default(),
+            files: None,
             steps: Vec::new(),
         };
         for setting in settings {

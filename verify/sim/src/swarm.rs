@@ -4,6 +4,7 @@
 //! host that is always partitioned never fills its queues (Groce and others, "Swarm Testing", ISSTA 2012). So each seed
 //! draws its kinds of fault, the size of the overlay, and the properties of network and clients.
 
+mod files;
 mod laptops;
 
 use crate::observation::{Damage, Host};
@@ -38,6 +39,8 @@ pub struct Overrides {
     pub quiet: bool,
     /// Whether hosts are shut down, sleep, leave and join.
     pub laptops: Option<bool>,
+    /// Whether the clients put and remove files. Such plans are drawn differently, and ignore `partition_ms` and `laptops`.
+    pub files: bool,
 }
 
 /// The kinds of fault that a seed may draw.
@@ -74,6 +77,9 @@ const FAULT_KINDS: [FaultKind; 12] = [
 
 /// Draws the plan of a seed.
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
+    if overrides.files {
+        return files::draw(seed, overrides);
+    }
     // The world's generator has the same seed, so draw the plan from a different stream.
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(1);
@@ -119,6 +125,7 @@ pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
+        files: None,
         steps: Vec::new(),
     };
     let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };

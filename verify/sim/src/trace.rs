@@ -217,6 +217,13 @@ pub(crate) fn describe_fact(fact: &Fact) -> Option<String> {
         Fact::RecordDeleteRequested { request, key } => {
             format!("request {} deletes the record {key}", request.0)
         }
+        Fact::UploadBegan { host, version, chunks } => {
+            let chunks: Vec<String> = chunks.iter().map(ToString::to_string).collect();
+            format!("{host} is requested to upload {version}: {}", chunks.join(", "))
+        }
+        Fact::FileEnds { version, after } => format!("-- {version} is given up in {} s", after.as_secs()),
+        Fact::FileNamed { host, version, .. } => format!("{host} names {version}"),
+        Fact::ChunkDropped { host, chunk, .. } => format!("-- {host} drops the last copy of {chunk}"),
         Fact::Paused { host } => format!("-- {host} is paused"),
         Fact::Resumed { host } => format!("-- {host} resumes"),
         Fact::Damaged { host, how, lost } => {

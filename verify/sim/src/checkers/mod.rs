@@ -13,6 +13,7 @@ mod registers;
 pub mod acknowledged;
 pub mod authorship;
 pub mod bounds;
+pub mod chunks;
 pub mod convergence;
 pub mod counters;
 pub mod counts;
@@ -35,6 +36,7 @@ mod history;
 pub use acknowledged::AcknowledgedWrites;
 pub use authorship::Authorship;
 pub use bounds::Bounds;
+pub use chunks::Chunks;
 pub use convergence::Convergence;
 pub use counters::Counters;
 pub use counts::HolderCounts;
@@ -110,6 +112,7 @@ pub fn all(time_limits: TimeLimits) -> Checkers {
         Box::new(CrashDetection::new(time_limits)),
         Box::new(Bounds::default()),
         Box::new(Records::default()),
+        Box::new(Chunks::default()),
         Box::new(Reach::default()),
         Box::new(HolderCounts::default()),
         Box::new(Ttl::default()),

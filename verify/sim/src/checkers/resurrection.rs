@@ -15,7 +15,7 @@ use super::ledger::{Certainty, Ledger};
 use super::reads::{LastReads, format_hosts};
 use super::registers::Registers;
 use crate::observation::{Fact, Host, Observation};
-use chinwag_base::{Key, Value};
+use chinwag_base::{Key, ReservedPrefix, Value};
 use chinwag_crdt::{ChangeKind, KeyContent, Op};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
@@ -64,6 +64,8 @@ impl Checker for Resurrection {
         self.register_reads.observe(observation);
         self.set_reads.observe(observation);
         match &observation.fact {
+            // Concurrent removals of a file write equal values.
+            Fact::Applied { key, .. } if ReservedPrefix::of(key.as_str()) == Some(ReservedPrefix::Files) => {}
             Fact::Applied { host, key, what, .. } => self.apply(*host, key, what, violations),
             Fact::KeyRead { host, key, read: Some(read) } => match read {
                 KeyContent::Set(elements) => self.check_not_removed(*host, key, elements.iter(), violations),

@@ -7,8 +7,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-const HOUR_MS: u64 = 3_600_000;
-const DAY_MS: u64 = 24 * HOUR_MS;
+pub(super) const HOUR_MS: u64 = 3_600_000;
+pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 /// Maximum number of hosts in a plan with laptop behaviour. Larger overlays take too long and find no more bugs.
 const HOSTS_MAX: u32 = 12;
 /// The lowest number of the DHT records that are put once and then deleted.
@@ -50,7 +50,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
 
 impl PlanBuilder<'_> {
     /// Adds steps in which most hosts shut down, sometimes for weeks, and return one by one.
-    fn add_mass_shutdown(&mut self) {
+    pub(super) fn add_mass_shutdown(&mut self) {
         let mut hosts = self.shuffled_laptops();
         let left_running = self.rng.random_range(0..=hosts.len() / 3);
         hosts.truncate(hosts.len() - left_running);
@@ -66,7 +66,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    fn add_sleep(&mut self) {
+    pub(super) fn add_sleep(&mut self) {
         let at = self.any_time();
         self.add_time_skip(at);
     }
@@ -83,6 +83,10 @@ impl PlanBuilder<'_> {
             let (at, host) = (self.any_time(), self.any_laptop());
             self.push(at, Action::Write { host, ops: vec![PlannedOp::Ttl(ttl_ms)], wait: WaitFor::Local });
         }
+        self.add_wrong_clocks();
+    }
+
+    pub(super) fn add_wrong_clocks(&mut self) {
         for _ in 0..self.rng.random_range(0..4) {
             let by_ms = *[10_000, 2 * HOUR_MS, 40 * DAY_MS, 400 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
             let by_ms = if self.rng.random_bool(0.5) { by_ms as i64 } else { -(by_ms as i64) };
@@ -94,7 +98,7 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds steps that restore a host's data directory from an earlier backup.
-    fn add_backup_restore(&mut self) {
+    pub(super) fn add_backup_restore(&mut self) {
         let (host, at) = (self.any_laptop(), self.any_time());
         let (earlier, off) = (self.rng.random_range(self.begin_ms..=at), self.rng.random_range(1_000..8_000));
         self.push(earlier, Action::Snapshot { host });
@@ -113,7 +117,7 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds steps in which a read-only member gets write access, permanently or for a while.
-    fn add_reader_promotion(&mut self) {
+    pub(super) fn add_reader_promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
         self.plan.laptops.readers.push(host);
@@ -135,7 +139,7 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds steps in which a member leaves or is evicted, and its machine joins again with a new key.
-    fn add_rejoin(&mut self) {
+    pub(super) fn add_rejoin(&mut self) {
         let Some(host) = self.ordinary_member() else { return };
         let at = self.any_time();
         let removal = match self.rng.random_range(0..4) {
@@ -147,7 +151,7 @@ impl PlanBuilder<'_> {
     }
 
     /// Adds a host that joins at a random time, or after the removal of the member whose name it takes.
-    fn add_newcomer(&mut self, after: Option<(Host, u64)>) {
+    pub(super) fn add_newcomer(&mut self, after: Option<(Host, u64)>) {
         let host = Host(self.plan.hosts);
         self.plan.hosts += 1;
         self.plan.laptops.newcomers.push(Newcomer { host, name_of: after.map(|(former, _)| former) });
@@ -160,7 +164,7 @@ impl PlanBuilder<'_> {
         }
     }
 
-    fn add_slow_starts(&mut self) {
+    pub(super) fn add_slow_starts(&mut self) {
         self.plan.laptops.read_ms = *[20, 500, 4_000].choose(self.rng).expect(NOT_EMPTY);
     }
 

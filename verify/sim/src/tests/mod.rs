@@ -2,6 +2,7 @@
 //! detected.
 
 mod determinism;
+mod files;
 mod laptops;
 mod mutants;
 mod seeds;

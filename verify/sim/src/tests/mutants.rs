@@ -58,6 +58,7 @@ fn busy_plan(seed: u64) -> Plan {
         never_restarted: Vec::new(),
         hostile: Vec::new(),
         laptops: LaptopPlan::default(),
+        files: None,
         steps,
     }
 }

@@ -48,8 +48,11 @@ pub(crate) struct Args {
     /// Whether hosts are shut down, sleep for weeks, leave and join, instead of the seed's choice
     #[arg(long, value_name = "BOOL")]
     pub(crate) laptops: Option<bool>,
+    /// Let the clients put, remove and restore files, on a few hosts; --writes counts these operations
+    #[arg(long, conflicts_with_all = ["partition", "laptops"])]
+    pub(crate) files: bool,
     /// Run the plan in this TOML file instead of drawing one
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "nodes", "loss", "partition", "writes", "duration", "profile", "transport", "quiet", "laptops", "files"])]
     pub(crate) scenario: Option<PathBuf>,
     /// Write the plan of the first seed to this TOML file, without running it
     #[arg(long, value_name = "FILE")]
@@ -93,6 +96,7 @@ impl Args {
             transport: self.transport,
             quiet: self.quiet,
             laptops: self.laptops,
+            files: self.files,
         }
     }
 
@@ -108,6 +112,7 @@ impl Args {
         words.extend(self.transport.map(|transport| format!("--transport {transport:?}").to_lowercase()));
         words.extend(self.quiet.then(|| "--quiet".to_owned()));
         words.extend(self.laptops.map(|laptops| format!("--laptops {laptops}")));
+        words.extend(self.files.then(|| "--files".to_owned()));
         format!("cargo run --release -p chinwag-sim -- {} --trace", words.join(" "))
     }
 }

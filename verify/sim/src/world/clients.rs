@@ -95,6 +95,7 @@ impl World {
                 self.count("writes_refused");
                 self.observe(Fact::WriteAnswered { request, answer: Answer::Refused });
             }
+            (OpenRequest::File(transfer), reply) => self.on_transfer_reply(host, request.0, transfer, reply),
             (OpenRequest::Leave(leaving), Reply::Left(result)) => {
                 self.on_leave_answered(host, leaving, result)
             }
@@ -224,7 +225,7 @@ impl World {
         );
     }
 
-    fn submit_dht_op(&mut self, host: Host, number: u64, op: RecordOp, timeout: Duration) {
+    pub(super) fn submit_dht_op(&mut self, host: Host, number: u64, op: RecordOp, timeout: Duration) {
         let until = self.moment_of(host) + timeout;
         self.feed(host, chinwag_dht::Input::Request { request: RequestId(number), op, until });
     }

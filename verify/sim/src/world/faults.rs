@@ -5,7 +5,7 @@ use super::machine::{ProcessState, overlay};
 use super::sim_event::SimEvent;
 use super::{World, clients};
 use crate::observation::{Damage, Fact, Host, LostWrite, Stop};
-use crate::plan::{Action, StatePlan, Transport};
+use crate::plan::{Action, FilePlan, StatePlan, Transport};
 use chinwag_base::{Generation, Key, Moment, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Value};
 use chinwag_crdt::{Effect, Entry};
 use chinwag_dht::{IndexEntry, RecordKey};
@@ -21,6 +21,8 @@ impl World {
         match action {
             Action::Write { host, ops, wait } => self.write(host, &ops, wait),
             Action::Put { host, record } => self.put(host, record),
+            Action::File { host, name, op } => self.run_file_op(host, name, op),
+            Action::Import { host } => self.import(host),
             Action::Kill { host } => self.stop(host, Stop::Killed),
             Action::PowerCut { host } => self.stop(host, Stop::PowerCut),
             Action::Stop { host } => self.feed(host, chinwag_membership::Input::Stop),
@@ -146,7 +148,14 @@ impl World {
             push_peers_max: push_peers,
             ..chinwag_gossip::Config::default()
         };
-        Config { membership, gossip, dht: chinwag_dht::Config::default(), verifier: self.verifier.clone() }
+        let mut dht = chinwag_dht::Config::default();
+        if let Some(FilePlan { owners, chunks_max }) = self.plan.files {
+            dht.owners = owners;
+            if let Some(chunks) = chunks_max {
+                dht.limits.blob_bytes_max = chunks * super::files::CHUNK_BYTES;
+            }
+        }
+        Config { membership, gossip, dht, verifier: self.verifier.clone() }
     }
 
     /// Ends a process. A commit in progress may or may not be written.
@@ -162,8 +171,7 @@ impl World {
                 machine.disk.commit(first, &rows);
                 self.archive_durable(host, &rows);
             }
-            let machine = &mut self.machines[host.index()];
-            machine.disk.commit_records(&changes);
+            self.commit_records(host, &changes);
         } else if batch.is_some() || !changes.is_empty() {
             self.count("unsynced_writes_lost");
         }
@@ -317,6 +325,7 @@ impl World {
         let records = &before.records;
         let mut lost: Vec<LostWrite> =
             self.archive.values().filter(is_gone).map(|entry| self.lost(entry)).collect();
+        lost.extend(self.files_only_on_disk(before));
         for (id, entry) in records {
             let here = elements_of(entry);
             let elsewhere: BTreeSet<Value> = self

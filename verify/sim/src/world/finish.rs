@@ -87,13 +87,15 @@ impl World {
                 let is_settled = self.progress.agreed_since.is_some_and(|since| elapsed >= since + settle)
                     && elapsed >= self.plan.heal() + settle
                     && self.is_handed_over()
-                    && !self.may_expect_return();
+                    && !self.may_expect_return()
+                    && self.are_files_settled(self.progress.is_a_year_later);
                 if is_settled {
                     self.check_reach();
                 }
                 let converge_timeout = CONVERGE_TIMEOUT.max(crate::run::time_limits(&self.plan).converged);
                 if is_settled || in_stage > converge_timeout + settle {
                     self.read_records();
+                    self.report_files(self.progress.is_a_year_later);
                     self.enter(Stage::Read);
                 }
             }
@@ -121,11 +123,11 @@ impl World {
         self.queue.put(self.now + CHECK_EVERY, SimEvent::CheckProgress);
     }
 
-    /// Whether the plan creates values with a ttl, or tombstones. If so, the final stages are repeated a year later.
+    /// Whether the plan creates values with a ttl, tombstones or files. If so, the final stages are repeated a year later.
     fn has_expiries(&self) -> bool {
         self.plan.has(|action| match action {
             Action::Write { ops, .. } => ops.iter().any(|planned| matches!(planned, PlannedOp::Ttl(_))),
-            action => matches!(action, Action::DeleteRecord { .. }),
+            action => matches!(action, Action::DeleteRecord { .. } | Action::File { .. }),
         })
     }
 

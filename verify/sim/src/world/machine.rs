@@ -1,6 +1,7 @@
 //! One host: its process, disk, clocks, and connections.
 
 use super::disk::Disk;
+use super::files::FileTransfer;
 use super::members::Leaving;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Request, Stop};
@@ -45,6 +46,7 @@ pub(crate) enum OpenRequest {
         token: Vec<Dot>,
     },
     Put(Request),
+    File(Box<FileTransfer>),
     Leave(Leaving),
     Read(chinwag_base::Key),
     /// A `reach` request, with the number of hosts that ran when it was sent.

@@ -151,7 +151,9 @@ impl World {
         if leaving.is_forced || leaving.disks_lost != self.disks_lost || !self.plan.hostile.is_empty() {
             return self.abandon_host(host);
         }
+        let chunks: Vec<_> = self.machines[host.index()].disk.blobs.keys().copied().collect();
         self.machines[host.index()].disk.damage(Damage::Wiped, &mut self.rng);
+        chunks.into_iter().for_each(|chunk| self.report_if_gone(host, chunk, true));
         self.observe(Fact::Damaged { host, how: Some(Damage::Wiped), lost: Vec::new() });
     }
 

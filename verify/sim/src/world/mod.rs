@@ -9,6 +9,7 @@ mod clients;
 mod disk;
 mod events;
 mod faults;
+pub(crate) mod files;
 mod finish;
 mod hostile;
 mod links;
@@ -77,6 +78,8 @@ pub struct World {
     pub(crate) written: BTreeMap<Dot, Request>,
     /// Every key ever written; all are read at the end.
     pub(crate) keys: BTreeSet<Key>,
+    /// Every version of a file that a client has begun to put, by its key.
+    files: BTreeMap<Key, files::KnownVersion>,
     pub(crate) requests: u64,
     pub(crate) dials: u64,
     processes: ProcessId,
@@ -127,6 +130,7 @@ impl World {
             saved: BTreeMap::new(),
             written: BTreeMap::new(),
             keys: BTreeSet::new(),
+            files: BTreeMap::new(),
             requests: 0,
             dials: 0,
             processes: 0,
@@ -320,6 +324,7 @@ impl World {
             SimEvent::Recover(host, process) => self.recover(host, process),
             SimEvent::Tick(host, process) => self.tick(host, process),
             SimEvent::Wall(host, process) => self.on_wall_timer(host, process),
+            SimEvent::FileStep(host, process, number) => self.continue_transfer(host, process, number),
             SimEvent::Frame { connection, to, lane, bytes } => self.frame(connection, to, lane, bytes),
             SimEvent::Retry { connection, from, stream } => self.on_retry(connection, from, stream),
             SimEvent::LinkFree { connection, from } => self.on_link_free(connection, from),
@@ -481,7 +486,7 @@ impl World {
             let why = "no space left on device".to_owned();
             return self.feed(host, Dht::PersistFailed { batch, why });
         }
-        machine.disk.commit_records(changes);
+        self.commit_records(host, changes);
         self.feed(host, Dht::Persisted { batch });
     }
 

@@ -31,6 +31,8 @@ pub(crate) enum SimEvent {
     Tick(Host, ProcessId),
     /// Passes the wall-clock time to a node.
     Wall(Host, ProcessId),
+    /// The client with this request number takes the next step of its put or undo of a file.
+    FileStep(Host, ProcessId, u64),
     /// A frame arrives at the end `to` of a connection.
     Frame { connection: ConnectionId, to: u8, lane: Lane, bytes: Vec<u8> },
     /// Retransmits a lost packet of a stream.
@@ -93,6 +95,7 @@ impl SimEvent {
             SimEvent::Outdated(..) => 41,
             SimEvent::Evict(_) => 19,
             SimEvent::Recover(..) => 20,
+            SimEvent::FileStep(..) => 21,
         }
     }
 }

@@ -1,0 +1,132 @@
+//! Draws plans with files: a few hosts, a few names and overlapping contents, so that operations meet.
+
+use super::laptops::{DAY_MS, HOUR_MS};
+use super::{BEGIN_MS, FaultKind, NOT_EMPTY, Overrides, PlanBuilder, draw_network, draw_state};
+use crate::observation::{Damage, Host};
+use crate::plan::{Action, DiskPlan, FileOp, FilePlan, LaptopPlan, Plan, PlannedOp, WaitFor};
+use chinwag_membership::Profile;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+const FAULT_KINDS: [FaultKind; 9] = [
+    FaultKind::Kills,
+    FaultKind::PowerCuts,
+    FaultKind::Damage,
+    FaultKind::Pauses,
+    FaultKind::OneWayCuts,
+    FaultKind::Partitions,
+    FaultKind::Resets,
+    FaultKind::SlowDisks,
+    FaultKind::FullDisks,
+];
+
+/// Draws the plan of a seed with files.
+pub(super) fn draw(seed: u64, overrides: &Overrides) -> Plan {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    rng.set_stream(5);
+    let hosts = overrides.hosts.unwrap_or_else(|| rng.random_range(2..=4));
+    let mut plan = Plan {
+        seed,
+        hosts,
+        profile: overrides.profile.unwrap_or(Profile::Lan),
+        heal_ms: BEGIN_MS + overrides.duration_ms.unwrap_or_else(|| rng.random_range(20_000..45_000)),
+        settle_ms: 4_000,
+        network: draw_network(&mut rng, overrides),
+        disk: DiskPlan::default(),
+        state: draw_state(seed),
+        newer_protocol: Vec::new(),
+        never_restarted: Vec::new(),
+        hostile: Vec::new(),
+        laptops: LaptopPlan::default(),
+        files: Some(FilePlan {
+            owners: rng.random_range(2..=3),
+            chunks_max: rng.random_bool(0.2).then(|| rng.random_range(8..16)),
+        }),
+        steps: Vec::new(),
+    };
+    let mut builder = PlanBuilder { rng: &mut rng, plan: &mut plan, begin_ms: BEGIN_MS };
+    if !overrides.quiet {
+        builder.add_faults_for_files();
+    }
+    builder.add_file_ops(overrides.writes.unwrap_or(30));
+    plan.steps.sort_by_key(|step| step.at_ms);
+    plan
+}
+
+impl PlanBuilder<'_> {
+    fn add_faults_for_files(&mut self) {
+        // Newcomers are drawn first, so that they take part in the steps drawn afterwards.
+        type AddSteps = fn(&mut PlanBuilder<'_>);
+        let kinds: [(f64, AddSteps); 9] = [
+            (0.15, |builder| builder.add_newcomer(None)),
+            (0.35, |builder| builder.add_rejoin()),
+            (0.3, |builder| builder.add_mass_shutdown()),
+            (0.3, |builder| builder.add_sleep()),
+            (0.5, |builder| builder.add_wrong_clocks()),
+            (0.25, |builder| builder.add_backup_restore()),
+            (0.25, |builder| builder.add_backup_during_put()),
+            (0.3, |builder| builder.add_reader_promotion()),
+            (0.3, |builder| builder.add_slow_starts()),
+        ];
+        for (probability, draw) in kinds {
+            if self.rng.random_bool(probability) {
+                draw(self);
+            }
+        }
+        for kind in FAULT_KINDS {
+            if self.rng.random_bool(if kind == FaultKind::Partitions { 0.5 } else { 0.2 }) {
+                self.draw(kind);
+            }
+        }
+    }
+
+    /// Adds a put of which a backup lacks only the last write, and the restore of that backup.
+    fn add_backup_during_put(&mut self) {
+        let (host, at) = (self.any_host(), self.rng.random_range(self.begin_ms..self.begin_ms + 8_000));
+        // No other put has this name or shares these chunks.
+        self.push(
+            at,
+            Action::File { host, name: 100, op: FileOp::Put { content: 100, ttl_ms: None, pause_ms: 1_000 } },
+        );
+        self.push(at + 4_900, Action::Snapshot { host });
+        self.push(at + 7_000, Action::Kill { host });
+        self.push(at + 8_000, Action::Start { host, damage: Some(Damage::RolledBack) });
+        if self.rng.random_bool(0.5) {
+            self.push(at + 7_500, Action::Partition { side: vec![host] });
+        }
+    }
+
+    fn add_file_ops(&mut self, count: u32) {
+        let (names, contents) = (self.rng.random_range(1..=4), self.rng.random_range(2..=12));
+        for _ in 0..count {
+            let (mut at, mut host) = (self.any_time(), self.any_host());
+            let name = self.rng.random_range(0..names);
+            // Some operations are followed at once by another one on the same name.
+            for _ in 0..*[1, 1, 2].choose(self.rng).expect(NOT_EMPTY) {
+                let op = self.draw_file_op(contents);
+                self.push(at, Action::File { host, name, op });
+                (at, host) = (at + self.rng.random_range(0..100), self.any_host());
+            }
+        }
+        for n in 0..count / 3 {
+            let (at, host): (u64, Host) = (self.any_time(), self.any_host());
+            let write = Action::Write { host, ops: vec![PlannedOp::Set(0)], wait: WaitFor::Local };
+            self.push(at, if n % 5 == 4 { Action::Import { host } } else { write });
+        }
+    }
+
+    fn draw_file_op(&mut self, contents: u32) -> FileOp {
+        let pause_ms = *[0, 0, 100, 1_000].choose(self.rng).expect(NOT_EMPTY);
+        match self.rng.random_range(0..10) {
+            0..4 => {
+                let ttl_ms = *[3_000, HOUR_MS, 20 * DAY_MS].choose(self.rng).expect(NOT_EMPTY);
+                let ttl_ms = self.rng.random_bool(0.25).then_some(ttl_ms);
+                FileOp::Put { content: self.rng.random_range(0..contents), ttl_ms, pause_ms }
+            }
+            4..6 => FileOp::Remove,
+            6..8 => FileOp::Purge,
+            _ => FileOp::Undo { pause_ms },
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Files: seeds that must pass, and a mutant for each way in which collection can go wrong.
+
+use super::mutants::{assert_mutant_detected, fault_free_plan};
+use crate::interceptor::Interceptor;
+use crate::observation::{Damage, Host};
+use crate::plan::{Action, FileOp, FilePlan, NetworkPlan, Plan, Step};
+use crate::run::run;
+use crate::swarm::{Overrides, draw};
+use crate::world::files::IMPORTED_KEY;
+use chinwag_base::{Generation, Key, RequestId, ReservedPrefix};
+use chinwag_crdt::{Clock, Dot, Op};
+use chinwag_dht::{Change, Input as Dht, PinState, PinStates, RecordOp};
+use chinwag_gossip::{Event as GossipEvent, Input as Gossip, Wait};
+use chinwag_node::{Config, Event, Input, Output, Recovered};
+use std::collections::{BTreeMap, BTreeSet};
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+const ADA: Host = Host(0);
+const BOB: Host = Host(1);
+
+/// A plan for two hosts on a good network. All faults end three seconds after the last step.
+fn two_host_plan(steps: impl IntoIterator<Item = (u64, Action)>) -> Plan {
+    let steps: Vec<Step> = steps.into_iter().map(|(at_ms, action)| Step { at_ms, action }).collect();
+    let heal_ms = steps.last().map_or(0, |step| step.at_ms) + 3_000;
+    let (network, files) = (NetworkPlan::default(), Some(FilePlan { owners: 2, chunks_max: None }));
+    Plan { hosts: 2, heal_ms, network, files, steps, ..fault_free_plan(1, 0.0) }
+}
+
+fn by_ada(name: u32, op: FileOp) -> Action {
+    Action::File { host: ADA, name, op }
+}
+
+fn put(name: u32, pause_ms: u64) -> Action {
+    by_ada(name, FileOp::Put { content: 0, ttl_ms: None, pause_ms })
+}
+
+/// The versions of files, as a mutant learns them from the writes that the nodes apply.
+#[derive(Default)]
+struct SeenVersions {
+    pins: BTreeMap<Key, Dot>,
+    /// The pins of the versions that each host has seen named.
+    named: BTreeSet<(Host, Dot)>,
+}
+
+impl SeenVersions {
+    fn observe(&mut self, host: Host, output: &Output) {
+        if let Output::Event(Event::Gossip(GossipEvent::Applied { change, .. })) = output
+            && let (Some(ReservedPrefix::Files), Some(dot)) =
+                (ReservedPrefix::of(change.key.as_str()), change.dot)
+        {
+            let pin = *self.pins.entry(change.key.clone()).or_insert(dot);
+            if dot != pin {
+                self.named.insert((host, pin));
+            }
+        }
+    }
+
+    /// The input that releases all pins but the `held` ones.
+    fn release_except(&self, held: impl Iterator<Item = Dot>) -> Input {
+        let mut clock = Clock::new();
+        self.pins.values().for_each(|pin| _ = clock.insert(*pin));
+        Dht::Pins(PinStates::new(clock, held.map(|pin| (pin, PinState::Held)).collect())).into()
+    }
+
+    fn deletions(&self) -> impl Iterator<Item = Op> + '_ {
+        self.pins.keys().map(|key| Op::Delete { key: key.clone(), kind: None })
+    }
+}
+
+/// A mutant that collects the chunks of every file whose name it lacks.
+#[derive(Default)]
+struct CollectsAbsentNames(SeenVersions);
+
+impl Interceptor for CollectsAbsentNames {
+    fn input(&mut self, host: Host, input: Input) -> Option<Input> {
+        let named = self.0.named.iter().filter(|(at, _)| *at == host).map(|(_, pin)| *pin);
+        let is_review = matches!(input, Input::Wall(_)) && !self.0.pins.is_empty();
+        Some(if is_review { self.0.release_except(named) } else { input })
+    }
+
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        self.0.observe(host, &output);
+        vec![output]
+    }
+}
+
+#[test]
+fn collecting_because_a_name_is_absent_is_detected() {
+    let plan = two_host_plan([(3_000, put(0, 1_000))]);
+    assert_mutant_detected("chunks", &[plan], CollectsAbsentNames::default);
+}
+
+/// A mutant that doesn't attach a new pin to chunks that exist.
+#[derive(Default)]
+struct ReusesFirstPin(Option<Dot>);
+
+impl Interceptor for ReusesFirstPin {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Dht(Dht::Request { op: RecordOp::PutChunk { pin, .. }, .. }) = &mut input {
+            *pin = *self.0.get_or_insert(*pin);
+        }
+        Some(input)
+    }
+}
+
+#[test]
+fn a_put_of_shared_chunks_without_its_own_pin_is_detected() {
+    let plan = two_host_plan([(3_000, put(0, 0)), (4_000, put(1, 0)), (5_000, by_ada(0, FileOp::Purge))]);
+    assert_mutant_detected("chunks", &[plan], ReusesFirstPin::default);
+}
+
+#[test]
+fn an_undo_without_its_own_pin_is_detected() {
+    let undo = by_ada(0, FileOp::Undo { pause_ms: 0 });
+    let plan = two_host_plan([(3_000, put(0, 0)), (4_000, by_ada(0, FileOp::Remove)), (5_000, undo)]);
+    assert_mutant_detected("chunks", &[plan], ReusesFirstPin::default);
+}
+
+/// A mutant that collects a file as soon as its wall clock hides the name.
+#[derive(Default)]
+struct TrustsWallClock {
+    versions: SeenVersions,
+    has_hidden: BTreeSet<Host>,
+}
+
+impl Interceptor for TrustsWallClock {
+    fn input(&mut self, host: Host, input: Input) -> Option<Input> {
+        let releases = matches!(input, Input::Wall(_)) && self.has_hidden.contains(&host);
+        Some(if releases { self.versions.release_except(std::iter::empty()) } else { input })
+    }
+
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        self.versions.observe(host, &output);
+        if let Output::Event(Event::Gossip(GossipEvent::VisibilityChanged { .. })) = output {
+            self.has_hidden.insert(host);
+        }
+        vec![output]
+    }
+}
+
+#[test]
+fn collecting_by_a_wrong_clock_is_detected() {
+    let put = by_ada(0, FileOp::Put { content: 0, ttl_ms: Some(DAY_MS), pause_ms: 0 });
+    let jumps = [(5_000, 2 * DAY_MS as i64), (9_000, -2 * DAY_MS as i64)];
+    let jumps =
+        jumps.into_iter().flat_map(|(at, by_ms)| [ADA, BOB].map(|host| (at, Action::Clock { host, by_ms })));
+    let plan = two_host_plan([(3_000, put)].into_iter().chain(jumps));
+    assert_mutant_detected("chunks", &[plan], TrustsWallClock::default);
+}
+
+/// A mutant whose import replaces the files' keys too.
+#[derive(Default)]
+struct ImportsOverFiles(SeenVersions);
+
+impl Interceptor for ImportsOverFiles {
+    fn input(&mut self, _: Host, mut input: Input) -> Option<Input> {
+        if let Input::Gossip(Gossip::Write { ops, .. }) = &mut input
+            && ops.iter().any(|op| op.key().as_str() == IMPORTED_KEY)
+        {
+            ops.extend(self.0.deletions());
+        }
+        Some(input)
+    }
+
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        self.0.observe(host, &output);
+        vec![output]
+    }
+}
+
+#[test]
+fn an_import_that_deletes_files_is_detected() {
+    let plan = two_host_plan([(3_000, put(0, 0)), (5_000, Action::Import { host: BOB })]);
+    assert_mutant_detected("chunks", &[plan], ImportsOverFiles::default);
+}
+
+/// A mutant that ends the uploads of its earlier process without asking the other members.
+#[derive(Default)]
+struct EndsUploadsAtStart {
+    versions: SeenVersions,
+    restarted: Option<Host>,
+}
+
+impl Interceptor for EndsUploadsAtStart {
+    fn start(&mut self, host: Host, _: &mut Config, _: &mut Generation, _: &mut Recovered) {
+        self.restarted = (!self.versions.pins.is_empty()).then_some(host);
+    }
+
+    fn input(&mut self, host: Host, input: Input) -> Option<Input> {
+        if input == Input::Tick && self.restarted.take_if(|restarted| *restarted == host).is_some() {
+            let (request, ops) = (RequestId(0), self.versions.deletions().collect());
+            return Some(Gossip::Write { request, ops, wait: Wait::Local, wait_until: None }.into());
+        }
+        Some(input)
+    }
+
+    fn output(&mut self, host: Host, output: Output) -> Vec<Output> {
+        self.versions.observe(host, &output);
+        vec![output]
+    }
+}
+
+/// Ada's backup has all chunks and lacks the name. Bob, a reader, has the name and no chunks, and is away for longer than Ada
+/// waits for a connected member.
+#[test]
+fn a_restored_writer_that_ends_its_finished_upload_is_detected() {
+    let mut plan = two_host_plan([
+        (3_000, put(0, 1_000)),
+        (7_500, Action::Snapshot { host: ADA }),
+        (10_000, Action::Stop { host: BOB }),
+        (11_000, Action::Kill { host: ADA }),
+        (12_000, Action::Start { host: ADA, damage: Some(Damage::RolledBack) }),
+        (30_000, Action::Start { host: BOB, damage: None }),
+    ]);
+    plan.laptops.readers.push(BOB);
+    assert_mutant_detected("chunks", &[plan], EndsUploadsAtStart::default);
+}
+
+/// A mutant that leaves deleted chunks on Bob's disk.
+struct KeepsChunks;
+
+impl Interceptor for KeepsChunks {
+    fn output(&mut self, host: Host, mut output: Output) -> Vec<Output> {
+        if let (BOB, Output::PersistRecords { changes, .. }) = (host, &mut output) {
+            changes.retain(|(_, change)| *change != Change::Delete);
+        }
+        vec![output]
+    }
+}
+
+#[test]
+fn chunks_that_an_absent_member_keeps_after_a_purge_are_detected() {
+    let purge = by_ada(0, FileOp::Purge);
+    let plan = two_host_plan([(3_000, put(0, 0)), (5_000, Action::Stop { host: BOB }), (7_000, purge)]);
+    assert_mutant_detected("chunks", &[plan], || KeepsChunks);
+}
+
+#[test]
+fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
+    let put =
+        Action::File { host: BOB, name: 0, op: FileOp::Put { content: 0, ttl_ms: None, pause_ms: 1_000 } };
+    for then in [Action::Start { host: BOB, damage: None }, Action::Evict { host: BOB }] {
+        let outcome =
+            run(&two_host_plan([(3_000, put.clone()), (6_000, Action::Kill { host: BOB }), (7_000, then)]));
+        assert!(outcome.failed.is_empty(), "{:#?}", outcome.failed);
+        assert!(outcome.exercised["chunk_copies_deleted"] >= 2);
+    }
+}
+
+/// Seeds of `--files` that have failed in the past, each with the cause.
+const REGRESSIONS: [(u64, &str); 0] = [];
+
+#[test]
+#[ignore = "slow"]
+fn the_first_seeds_with_files_and_their_regression_seeds_pass() {
+    for seed in (0..3).chain(REGRESSIONS.map(|(seed, _)| seed)) {
+        let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
+        assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
+    }
+}

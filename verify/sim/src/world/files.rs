@@ -1,0 +1,255 @@
+//! Simulated clients of files. They take the daemon's steps, and their writes come from the daemon's own [`chinwag_node::files`].
+
+mod oracle;
+
+use super::World;
+use super::machine::OpenRequest;
+use super::sim_event::{ProcessId, SimEvent};
+use crate::observation::{Fact, Host};
+use crate::plan::FileOp;
+use chinwag_base::limits::REMOVED_FILE_TTL_MS;
+use chinwag_base::{Blob, FileName, Key, RequestId, ReservedPrefix, Value};
+use chinwag_crdt::{Dot, Op};
+use chinwag_dht::{Content, Id, Outcome, Record, RecordKey, RecordOp};
+use chinwag_gossip::Reply::Written;
+use chinwag_gossip::{Wait, WriteError};
+use chinwag_node::Reply;
+use chinwag_node::files::{self, Upload};
+use std::time::Duration;
+
+/// Size of every chunk and manifest.
+pub(super) const CHUNK_BYTES: usize = 32;
+/// The key that each import writes.
+pub(crate) const IMPORTED_KEY: &str = "imported";
+/// A client's timeout for one chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay before a step is repeated, while the process is paused or the disk refuses an abort.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// The true content of one version of a file, which no node can lose.
+#[derive(Debug, Clone)]
+pub(crate) struct KnownVersion {
+    name: FileName,
+    chunks: Vec<Id>,
+    /// Set once the client has learned the pin.
+    pin: Option<Dot>,
+}
+
+/// A running put or undo.
+#[derive(Debug, Clone)]
+pub(crate) struct FileTransfer {
+    key: Key,
+    name: FileName,
+    content: u32,
+    ttl_ms: Option<u64>,
+    pause: Duration,
+    /// Whether the chunks are read from the DHT.
+    is_undo: bool,
+    /// The request that is open, or is sent next.
+    step: TransferStep,
+}
+
+/// The steps of a [`FileTransfer`]. A number is the position of a chunk in the file.
+#[derive(Debug, Clone)]
+enum TransferStep {
+    Begin,
+    Read(Upload, usize),
+    Store(Upload, usize, Blob),
+    Finish(Upload),
+    Abort(Upload),
+}
+
+/// Three chunks, of which the next contents share two and one, and last a manifest that no other content has.
+fn chunks_of(content: u32) -> [Blob; 4] {
+    let blob = |kind: &str, number: u64| Blob::new(format!("{kind:<12}{number:>20}").into_bytes());
+    let first = u64::from(content);
+    [blob("chunk", first), blob("chunk", first + 1), blob("chunk", first + 2), blob("manifest", first)]
+}
+
+impl FileTransfer {
+    /// The first step for the chunk at `position`, or the last write if there is no such chunk.
+    fn step_for(&self, upload: Upload, position: usize) -> TransferStep {
+        match chunks_of(self.content).get(position) {
+            None => TransferStep::Finish(upload),
+            Some(_) if self.is_undo => TransferStep::Read(upload, position),
+            Some(chunk) => TransferStep::Store(upload, position, chunk.clone()),
+        }
+    }
+}
+
+impl World {
+    /// Performs a client's operation on a file, if it is possible at this time.
+    pub(crate) fn run_file_op(&mut self, host: Host, name: u32, op: FileOp) {
+        let Some(node) = self.serving_node(host) else { return self.count("clients_without_a_daemon") };
+        let replica = node.gossip().replica();
+        let name: FileName =
+            format!("file-{name}").parse().expect("a name, because it is letters and digits");
+        match op {
+            FileOp::Put { content, ttl_ms, pause_ms } => {
+                self.begin_transfer(host, name, content, ttl_ms, pause_ms, false);
+            }
+            FileOp::Undo { pause_ms } => {
+                // A file's size is the number of its content.
+                if let Some(removed) = files::last_removed(replica, &name) {
+                    self.begin_transfer(host, name, removed.size as u32, None, pause_ms, true);
+                }
+            }
+            FileOp::Remove | FileOp::Purge => {
+                let is_purge = op == FileOp::Purge;
+                let ops = if is_purge { files::purge(replica, &name) } else { files::remove(replica, &name) };
+                if !ops.is_empty() {
+                    self.count(if is_purge { "file_purges" } else { "file_removals" });
+                    self.report_removals(&name, &ops, is_purge);
+                    let number = self.next_request();
+                    self.write_locally(host, number, ops);
+                }
+            }
+        }
+    }
+
+    /// Replaces all keys that `chinwag import` and `restore` may change by a single new one, as an old backup does. Keys of the
+    /// other clients are left alone, because their checkers don't expect this write.
+    pub(crate) fn import(&mut self, host: Host) {
+        let number = self.next_request();
+        let Some(node) = self.serving_node(host) else { return self.count("clients_without_a_daemon") };
+        let is_replaced =
+            |key: &Key| ReservedPrefix::of(key.as_str()).is_none() && !self.keys.contains(&key.root());
+        let keys = node.gossip().replica().keys().filter(is_replaced);
+        let mut ops: Vec<Op> = keys.map(|key| Op::Delete { key, kind: None }).collect();
+        ops.push(Op::Set {
+            key: IMPORTED_KEY.parse().expect("a key, because it is letters"),
+            value: Value::new(number.to_string().as_bytes()).expect("a value, because it is a few digits"),
+        });
+        self.count("imports");
+        self.write_locally(host, number, ops);
+    }
+
+    fn begin_transfer(
+        &mut self,
+        host: Host,
+        name: FileName,
+        content: u32,
+        ttl_ms: Option<u64>,
+        pause_ms: u64,
+        is_undo: bool,
+    ) {
+        let number = self.next_request();
+        let ops = Upload::begin(&name, number);
+        let key = ops[0].key().clone();
+        let chunks: Vec<Id> =
+            chunks_of(content).iter().map(|chunk| RecordKey::Blob(chunk.hash()).id()).collect();
+        self.observe(Fact::UploadBegan { host, version: key.clone(), chunks: chunks.clone() });
+        self.files.insert(key.clone(), KnownVersion { name: name.clone(), chunks, pin: None });
+        self.count("uploads");
+        let (pause, step) = (Duration::from_millis(pause_ms), TransferStep::Begin);
+        let transfer = FileTransfer { key, name, content, ttl_ms, pause, is_undo, step };
+        self.machines[host.index()].open.insert(number, OpenRequest::File(Box::new(transfer)));
+        self.write_locally(host, number, ops);
+    }
+
+    /// Sends the next request of a transfer. All its requests have the same number, one after the other.
+    pub(super) fn continue_transfer(&mut self, host: Host, process: ProcessId, number: u64) {
+        let Some(OpenRequest::File(transfer)) = self.machines[host.index()].open.get(&number).cloned() else {
+            return;
+        };
+        let Some(node) = self.serving_node(host) else {
+            return self.queue.put(self.now + RETRY_DELAY, SimEvent::FileStep(host, process, number));
+        };
+        let chunks = chunks_of(transfer.content);
+        match transfer.step {
+            TransferStep::Begin => {}
+            TransferStep::Read(_, position) => {
+                let get = RecordOp::Get { key: RecordKey::Blob(chunks[position].hash()), quorum: None };
+                self.submit_dht_op(host, number, get, CHUNK_TIMEOUT);
+            }
+            TransferStep::Store(upload, _, bytes) => {
+                let put = RecordOp::PutChunk { bytes, pin: upload.pin(), quorum: None };
+                self.submit_dht_op(host, number, put, CHUNK_TIMEOUT);
+            }
+            TransferStep::Finish(upload) => {
+                let [.., manifest] = &chunks;
+                let ops = upload.finish(
+                    node.gossip().replica(),
+                    manifest.hash(),
+                    transfer.content.into(),
+                    transfer.ttl_ms,
+                );
+                self.report_removals(&transfer.name, &ops, false);
+                if let Some(ms) = transfer.ttl_ms {
+                    self.observe(Fact::FileEnds { version: transfer.key, after: Duration::from_millis(ms) });
+                }
+                self.write_locally(host, number, ops);
+            }
+            TransferStep::Abort(upload) => self.write_locally(host, number, upload.abort()),
+        }
+    }
+
+    /// Handles the answer to a transfer's request, and schedules the next step.
+    pub(super) fn on_transfer_reply(
+        &mut self,
+        host: Host,
+        number: u64,
+        mut transfer: Box<FileTransfer>,
+        reply: Reply,
+    ) {
+        let mut pause = transfer.pause;
+        transfer.step = match (transfer.step.clone(), reply) {
+            (TransferStep::Begin, Reply::Gossip(Written(Ok(written)))) => {
+                let pin = written.token[0];
+                self.files.entry(transfer.key.clone()).and_modify(|version| version.pin = Some(pin));
+                transfer.step_for(Upload::new(transfer.name.clone(), number, pin), 0)
+            }
+            (TransferStep::Begin, _) => return self.count("uploads_refused"),
+            (
+                TransferStep::Read(upload, position),
+                Reply::Dht(chinwag_dht::Reply {
+                    result: Ok(Outcome::Found(Some(Record { content: Content::Blob(bytes), .. }))),
+                    ..
+                }),
+            ) => TransferStep::Store(upload, position, bytes),
+            (
+                TransferStep::Store(upload, position, _),
+                Reply::Dht(chinwag_dht::Reply { result: Ok(_), .. }),
+            ) => transfer.step_for(upload, position + 1),
+            (TransferStep::Finish(_), Reply::Gossip(Written(Ok(_)))) => {
+                self.count(if transfer.is_undo { "file_undos" } else { "file_puts" });
+                return self.report_named(host, transfer.key);
+            }
+            (
+                TransferStep::Read(upload, _)
+                | TransferStep::Store(upload, ..)
+                | TransferStep::Finish(upload),
+                _,
+            ) => TransferStep::Abort(upload),
+            (TransferStep::Abort(_), Reply::Gossip(Written(Ok(_) | Err(WriteError::Op(_))))) => {
+                return self.count("uploads_aborted");
+            }
+            (TransferStep::Abort(upload), _) => {
+                pause = RETRY_DELAY;
+                TransferStep::Abort(upload)
+            }
+        };
+        let machine = &mut self.machines[host.index()];
+        machine.open.insert(number, OpenRequest::File(transfer));
+        self.queue.put(self.now + pause, SimEvent::FileStep(host, machine.process, number));
+    }
+
+    /// Reports the versions that a client gives up with `ops`. A client of one name never gives up another name, nor a running
+    /// upload, whatever the operations say.
+    fn report_removals(&mut self, name: &FileName, ops: &[Op], is_purge: bool) {
+        let may_lack_room = self.plan.files.is_some_and(|files| files.chunks_max.is_some());
+        let after = Duration::from_millis(if is_purge || may_lack_room { 0 } else { REMOVED_FILE_TTL_MS });
+        for key in ops.iter().map(Op::key) {
+            if self.files.get(key).is_some_and(|version| version.name == *name)
+                && self.naming_write(key).is_some()
+            {
+                self.observe(Fact::FileEnds { version: key.clone(), after });
+            }
+        }
+    }
+
+    fn write_locally(&mut self, host: Host, number: u64, ops: Vec<Op>) {
+        let request = RequestId(number);
+        self.feed(host, chinwag_gossip::Input::Write { request, ops, wait: Wait::Local, wait_until: None });
+    }
+}

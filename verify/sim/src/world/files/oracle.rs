@@ -1,0 +1,145 @@
+//! Compares the files that nodes list with the chunks that are really on the disks.
+
+use crate::observation::{Fact, Host, LostWrite};
+use crate::world::World;
+use crate::world::disk::Disk;
+use crate::world::machine::OpenRequest;
+use chinwag_base::{Key, ReservedPrefix};
+use chinwag_crdt::Dot;
+use chinwag_dht::{Change, Id};
+use chinwag_node::{Node, files};
+use std::collections::BTreeSet;
+
+impl World {
+    /// Writes a batch of DHT records to the host's disk, and reports the chunks that it deletes from their last holder.
+    pub(in crate::world) fn commit_records(&mut self, host: Host, changes: &[(Id, Change)]) {
+        let disk = &mut self.machines[host.index()].disk;
+        let deleted =
+            changes.iter().filter(|(id, change)| *change == Change::Delete && disk.blobs.contains_key(id));
+        let deleted: Vec<Id> = deleted.map(|(id, _)| *id).collect();
+        disk.commit_records(changes);
+        for chunk in deleted {
+            self.count("chunk_copies_deleted");
+            self.report_if_gone(host, chunk, false);
+        }
+    }
+
+    /// Reports that `host` has deleted a chunk, if no disk has that chunk any more.
+    pub(in crate::world) fn report_if_gone(&mut self, host: Host, chunk: Id, is_leaving: bool) {
+        if self.is_on_any_disk(&chunk) {
+            return;
+        }
+        // A name that only former members have is no name in the overlay.
+        let is_named = |key: &&Key| {
+            let mut members = self.hosts().filter(|host| !self.removed.contains(host));
+            self.naming_write(key)
+                .is_some_and(|dot| members.any(|it| self.machines[it.index()].disk.holds(dot, key)))
+        };
+        let versions = self.files.iter().filter(|(_, version)| version.chunks.contains(&chunk));
+        let named = versions.map(|(key, _)| key).filter(is_named).cloned().collect();
+        self.count("chunks_collected");
+        self.observe(Fact::ChunkDropped { host, chunk, named, is_leaving });
+    }
+
+    /// Reports that a node names this version, with the chunks of it that no disk has.
+    pub(super) fn report_named(&mut self, host: Host, version: Key) {
+        let chunks = self.files.get(&version).into_iter().flat_map(|version| &version.chunks);
+        let missing = chunks.filter(|chunk| !self.is_on_any_disk(chunk)).copied().collect();
+        self.observe(Fact::FileNamed { host, version, missing });
+    }
+
+    /// The write that has named the version, if it was ever durable: the next value that the pin's writer gave the key.
+    pub(super) fn naming_write(&self, version: &Key) -> Option<Dot> {
+        let pin = self.files.get(version)?.pin?;
+        let mut later = self.archive.range(pin..).skip(1).take_while(|(dot, _)| dot.replica == pin.replica);
+        later.find(|(_, entry)| entry.key == *version && !entry.only_removes()).map(|(dot, _)| *dot)
+    }
+
+    /// The versions of which the damaged disk `before` had the only pinned copy of a chunk.
+    pub(in crate::world) fn files_only_on_disk(&self, before: &Disk) -> Vec<LostWrite> {
+        let mut lost = Vec::new();
+        for (key, version) in &self.files {
+            let has_pin = |disk: &Disk, chunk: &Id| {
+                disk.records
+                    .get(chunk)
+                    .is_some_and(|entry| entry.pins.iter().any(|pin| Some(pin) == version.pin))
+            };
+            let is_lost = |chunk: &Id| {
+                has_pin(before, chunk) && !self.machines.iter().any(|machine| has_pin(&machine.disk, chunk))
+            };
+            if version.chunks.iter().any(is_lost) {
+                lost.push(LostWrite { key: key.clone(), value: None, request: None });
+            }
+        }
+        lost
+    }
+
+    /// Whether no transfer runs, and no running host has chunks to collect.
+    pub(in crate::world) fn are_files_settled(&self, is_a_year_later: bool) -> bool {
+        let mut open = self.machines.iter().flat_map(|machine| machine.open.values());
+        !open.any(|request| matches!(request, OpenRequest::File(_)))
+            && self
+                .running_hosts()
+                .into_iter()
+                .all(|host| self.unneeded_chunks(host, is_a_year_later).is_empty())
+    }
+
+    /// Reports the files that each running host lists, and the chunks that it should have collected.
+    pub(in crate::world) fn report_files(&mut self, is_a_year_later: bool) {
+        if self.files.is_empty() {
+            return;
+        }
+        for host in self.running_hosts() {
+            for version in self.node(host).map(|node| self.listed_versions(node)).unwrap_or_default() {
+                self.report_named(host, version);
+            }
+            let unneeded = self.unneeded_chunks(host, is_a_year_later);
+            self.observe(Fact::ChunksListed { host, unneeded });
+        }
+    }
+
+    /// The chunks on the host's disk that no file needs. A year after the last client, only named files need theirs; before that,
+    /// removed files and unfinished uploads do too.
+    fn unneeded_chunks(&self, host: Host, is_a_year_later: bool) -> Vec<Id> {
+        let disk = &self.machines[host.index()].disk;
+        let Some(node) = self.node(host).filter(|_| !disk.blobs.is_empty()) else { return Vec::new() };
+        let replica = node.gossip().replica();
+        // An absent member may have the write that finishes an upload.
+        let is_running = |host: Host| self.machines[host.index()].is_running();
+        let all_run =
+            node.membership().records().all(|record| self.host_of(&record.id()).is_some_and(is_running));
+        let versions: Vec<Key> = if is_a_year_later && all_run {
+            self.listed_versions(node)
+        } else {
+            replica.stored_registers(ReservedPrefix::Files.as_str()).map(|(key, _)| key.clone()).collect()
+        };
+        let needed: BTreeSet<&Id> = versions
+            .iter()
+            .filter_map(|key| self.files.get(key))
+            .flat_map(|version| &version.chunks)
+            .collect();
+        // If a damaged disk had the only copy of an upload's first write, nothing can ever release that pin.
+        let lost_pins: BTreeSet<&Id> = self
+            .files
+            .values()
+            .filter(|version| version.pin.is_some_and(|pin| !replica.clock().covers(pin)))
+            .flat_map(|version| &version.chunks)
+            .collect();
+        disk.blobs
+            .keys()
+            .filter(|chunk| !needed.contains(chunk) && !lost_pins.contains(chunk))
+            .copied()
+            .collect()
+    }
+
+    fn listed_versions(&self, node: &Node) -> Vec<Key> {
+        let pins: BTreeSet<Dot> = files::list(node.gossip().replica()).iter().map(|file| file.pin).collect();
+        let listed =
+            self.files.iter().filter(|(_, version)| version.pin.is_some_and(|pin| pins.contains(&pin)));
+        listed.map(|(key, _)| key.clone()).collect()
+    }
+
+    fn is_on_any_disk(&self, chunk: &Id) -> bool {
+        self.machines.iter().any(|machine| machine.disk.blobs.contains_key(chunk))
+    }
+}
