@@ -37,10 +37,15 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     /// Initial capacity: most frames and rows fit without reallocation.
     const INITIAL_CAPACITY: usize = 256;
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
-    bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::standard())
-        .expect("a value encodes, because none of our types refuses to");
+    encode_into(value, &mut bytes);
     bytes.shrink_to(INITIAL_CAPACITY);
     bytes
+}
+
+/// Like [`encode`], but appends to `bytes`: for a large value whose size the caller knows.
+pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
+    bincode::serde::encode_into_std_write(value, bytes, bincode::config::standard())
+        .expect("a value encodes, because none of our types refuses to");
 }
 
 /// Decodes a value that fills `bytes` exactly, which must not exceed `LIMIT`. Memory use is proportional to the input

@@ -60,6 +60,15 @@ pub enum Input {
         /// The frame's bytes, without the length prefix.
         bytes: Vec<u8>,
     },
+    /// Like [`Input::Frame`], for a frame that [`wire::verify_ahead`](crate::wire::verify_ahead) has returned.
+    DecodedFrame {
+        /// The sender.
+        from: NodeId,
+        /// The lane.
+        lane: Lane,
+        /// The frame.
+        frame: Box<crate::wire::Frame>,
+    },
     /// The first connection to a peer opened.
     Connected {
         /// The peer.

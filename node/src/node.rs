@@ -135,7 +135,10 @@ impl Core for Node {
                     self.pass_members(now);
                 }
             }
-            Input::Frame { from, lane, bytes } => self.on_frame(now, from, lane, &bytes),
+            Input::Frame { from, lane, bytes } => {
+                self.on_frame(now, from, lane, wire::decode(lane, &bytes).map_err(FrameError::from))
+            }
+            Input::DecodedFrame { from, lane, frame } => self.on_frame(now, from, lane, Ok(*frame)),
             Input::Connected { peer, grant } => {
                 self.bad_frames.remove(&peer);
                 let role = self.membership.role(&grant);
@@ -322,8 +325,7 @@ impl Node {
         }
     }
 
-    fn on_frame(&mut self, now: Moment, from: NodeId, lane: Lane, bytes: &[u8]) {
-        let frame = wire::decode(lane, bytes).map_err(FrameError::from);
+    fn on_frame(&mut self, now: Moment, from: NodeId, lane: Lane, frame: Result<Frame, FrameError>) {
         let checked = frame.and_then(|frame| match &frame {
             frame if !frame.is_allowed_on(lane) => Err(FrameError::Lane),
             frame if !frame.verify(&self.verifier, self.overlay) => Err(FrameError::Signature),

@@ -4,7 +4,7 @@
 //! bytes and typed frames ([`chinwag_base::codec`]). It is pure, so the simulator's frames pass through the same code.
 
 use chinwag_base::codec::{self, DecodeError};
-use chinwag_base::{Lane, OverlayId, PROTOCOL_VERSION};
+use chinwag_base::{Blob, Lane, OverlayId, PROTOCOL_VERSION};
 use chinwag_crdt::Verifier;
 use serde::{Deserialize, Serialize};
 
@@ -43,18 +43,26 @@ const VERSION: u8 = PROTOCOL_VERSION as u8;
 
 /// Encodes a frame. The cores keep frames within the size limit of their lane.
 pub fn encode(frame: &Frame) -> Vec<u8> {
-    codec::encode(&(VERSION, frame))
+    /// Room for the fields around a blob, so that its bytes are copied once.
+    const BLOB_MARGIN_BYTES: usize = 512;
+    let Some(blob) = frame.blob() else { return codec::encode(&(VERSION, frame)) };
+    let mut bytes = Vec::with_capacity(blob.len() + BLOB_MARGIN_BYTES);
+    codec::encode_into(&(VERSION, frame), &mut bytes);
+    bytes
 }
 
-/// Verifies the signatures in a received frame in advance, off the node's thread. The node then finds the results in the
-/// verifier's cache when it accepts or refuses the frame.
-pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) {
-    if lane != Lane::Probe
-        && may_be_signed(bytes)
-        && let Ok(frame) = decode(lane, bytes)
-    {
-        frame.verify(verifier, overlay);
+/// Does the costly checks of a received frame in advance, off the node's thread.
+///
+/// The node finds the results for signatures in the verifier's cache. Decoding a blob hashes it, so a frame with a blob is
+/// returned, to be passed as [`Input::DecodedFrame`](crate::Input::DecodedFrame). Other frames stay encoded, because they may take
+/// many times their size when decoded.
+pub fn verify_ahead(lane: Lane, bytes: &[u8], verifier: &Verifier, overlay: OverlayId) -> Option<Frame> {
+    if lane == Lane::Probe || !may_be_signed(bytes) {
+        return None;
     }
+    let frame = decode(lane, bytes).ok()?;
+    frame.verify(verifier, overlay);
+    frame.blob().is_some().then_some(frame)
 }
 
 /// Whether an encoded frame is of a kind that carries authors' signatures. Reads only the enum tags, without decoding the frame.
@@ -93,6 +101,12 @@ impl Frame {
             Frame::Gossip(_) => GOSSIP_SLOT,
             Frame::Dht(_) => DHT_SLOT,
         }
+    }
+
+    fn blob(&self) -> Option<&Blob> {
+        let Frame::Dht(message) = self else { return None };
+        let chinwag_dht::Content::Blob(blob) = &message.record()?.content else { return None };
+        Some(blob)
     }
 
     /// Whether the authors of all entries and records in the frame have signed them for this overlay.

@@ -82,6 +82,9 @@ impl Connections {
     pub(super) fn on_event(&mut self, now: Moment, event: NetEvent, reporter: &Reporter) -> Vec<Input> {
         match event {
             NetEvent::Frame { peer, lane, bytes } => return vec![Input::Frame { from: peer, lane, bytes }],
+            NetEvent::DecodedFrame { peer, lane, frame, .. } => {
+                return vec![Input::DecodedFrame { from: peer, lane, frame }];
+            }
             NetEvent::Connected { peer, path, grant } => {
                 reporter.emit(path_event("connection.opened", peer, path, reporter));
                 return vec![Input::Connected { peer, grant }, self.on_path(peer, path)];

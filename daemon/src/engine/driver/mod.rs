@@ -309,7 +309,7 @@ impl Driver {
         let until = began + slice.clamp(FRAME_TIME_SLICE, STALL_MIN / 2);
         for _ in 0..BATCH_MAX {
             let Some(event) = self.connections.try_next() else { return false };
-            let is_data = matches!(event, NetEvent::Frame { lane: Lane::Gossip | Lane::Bulk, .. });
+            let is_data = event.frame_header().is_some_and(|(_, lane, _)| lane != Lane::Probe);
             self.on_network_event(event);
             if is_data && clock::now() >= until {
                 break;
@@ -330,10 +330,12 @@ impl Driver {
 
     fn on_network_event(&mut self, event: NetEvent) {
         let now = clock::now();
-        if let NetEvent::Frame { peer, lane, bytes } = event {
-            lock(&self.gauges).in_bytes += bytes.len() as u64;
+        if let Some((peer, lane, len)) = event.frame_header() {
+            lock(&self.gauges).in_bytes += len as u64;
             let before = self.node.gossip().unproductive_messages();
-            self.handle(now, Input::Frame { from: peer, lane, bytes });
+            for input in self.connections.on_event(now, event, &self.reporter) {
+                self.handle(now, input);
+            }
             return self.connections.charge(
                 peer,
                 lane,

@@ -137,6 +137,17 @@ pub enum NetEvent {
         /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
         bytes: Vec<u8>,
     },
+    /// A frame with a blob arrived. The connection's task has decoded it, and so hashed the blob.
+    DecodedFrame {
+        /// The sender.
+        peer: NodeId,
+        /// The lane.
+        lane: Lane,
+        /// The frame.
+        frame: Box<chinwag_node::wire::Frame>,
+        /// The length of the encoded frame in bytes.
+        len: usize,
+    },
     /// This node refused an incoming connection. The event is dropped if the inbox is half full.
     Refused {
         /// The source of the connection.
@@ -146,4 +157,15 @@ pub enum NetEvent {
         /// The cause.
         why: RefusalReason,
     },
+}
+
+impl NetEvent {
+    /// The sender, the lane and the encoded length of a frame; `None` for other events.
+    pub(crate) fn frame_header(&self) -> Option<(NodeId, Lane, usize)> {
+        match self {
+            NetEvent::Frame { peer, lane, bytes } => Some((*peer, *lane, bytes.len())),
+            NetEvent::DecodedFrame { peer, lane, len, .. } => Some((*peer, *lane, *len)),
+            _ => None,
+        }
+    }
 }

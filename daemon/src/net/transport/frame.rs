@@ -92,6 +92,8 @@ pub(super) fn is_timeout(error: &io::Error) -> bool {
 #[derive(Default)]
 pub(super) struct Writer {
     batch: Vec<u8>,
+    /// A large frame whose length ends the batch. It becomes the next batch without a copy.
+    large_frame: Option<Vec<u8>>,
     written: usize,
     unflushed: bool,
     /// The number of queued goodbyes (empty frames) that are not written yet.
@@ -139,6 +141,10 @@ impl Writer {
     }
 
     fn fill_batch(&mut self, next: &mut impl FnMut() -> Option<Vec<u8>>) {
+        if let Some(frame) = self.large_frame.take() {
+            self.batch = frame;
+            return;
+        }
         while self.batch.len() < BATCH_BYTES {
             let frame = if self.has_ended { None } else { next() };
             let Some(frame) = frame else {
@@ -150,6 +156,10 @@ impl Writer {
             };
             // `Network::send` has checked the frame's length.
             self.batch.extend_from_slice(&(frame.len() as u32).to_be_bytes());
+            if frame.len() > 4 * BATCH_BYTES {
+                self.large_frame = Some(frame);
+                return;
+            }
             self.batch.extend_from_slice(&frame);
         }
     }

@@ -33,7 +33,8 @@ pub(super) type EventSender = tokio::sync::mpsc::Sender<QueuedEvent>;
 /// The frames of one peer.
 struct Queue {
     peer: Arc<Peer>,
-    lanes: [VecDeque<Vec<u8>>; 3],
+    /// The frames of each lane, with their encoded length.
+    lanes: [VecDeque<(NetEvent, usize)>; 3],
     /// The total size of the peer's queued frames, not counting probes.
     bytes: usize,
     /// Whether the peer's connection has stopped reading a lane because a queue is full.
@@ -96,16 +97,20 @@ impl FrameSender {
         Poll::Ready(Ok(()))
     }
 
-    /// Queues a frame, after checking its signatures. [`Self::poll_ready`] must have returned `Ready` before.
+    /// Queues a frame, after checking its signatures and hashing its blob. [`Self::poll_ready`] must have returned `Ready` before.
     pub(super) fn put(&self, peer: &Peer, lane: Lane, bytes: Vec<u8>) {
-        wire::verify_ahead(lane, &bytes, &self.0.verifier, self.0.overlay);
+        let len = bytes.len();
+        let event = match wire::verify_ahead(lane, &bytes, &self.0.verifier, self.0.overlay) {
+            Some(frame) => NetEvent::DecodedFrame { peer: peer.id(), lane, frame: Box::new(frame), len },
+            None => NetEvent::Frame { peer: peer.id(), lane, bytes },
+        };
         let queues = &mut *lock(&self.0.queues);
         let Some(queue) = queues.peers.get_mut(&peer.id()) else { return };
         if lane != Lane::Probe {
-            queue.bytes += bytes.len();
-            queues.bytes += bytes.len();
+            queue.bytes += len;
+            queues.bytes += len;
         }
-        queue.lanes[lane as usize].push_back(bytes);
+        queue.lanes[lane as usize].push_back((event, len));
         if queue.is_ready() {
             queues.ready.insert(peer.id());
             self.0.driver.wake();
@@ -116,7 +121,7 @@ impl FrameSender {
 impl Queues {
     /// Removes the next frame to deliver. Frames of the peer `first` come first, then probes (or other frames, if `probes`
     /// is false); ties go to the peer whose frames have taken the driver least time.
-    fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(NodeId, Lane, Vec<u8>)> {
+    fn pop(&mut self, first: Option<NodeId>, probes: bool) -> Option<(Lane, NetEvent)> {
         let urgency = |id: &NodeId| {
             let queue = &self.peers[id];
             let is_urgent =
@@ -131,8 +136,8 @@ impl Queues {
             [Lane::Gossip, Lane::Bulk, Lane::Probe]
         };
         let lane = order.into_iter().find(|lane| queue.can_deliver(*lane))?;
-        let bytes = queue.lanes[lane as usize].pop_front()?;
-        let counted = if lane == Lane::Probe { 0 } else { bytes.len() };
+        let (event, len) = queue.lanes[lane as usize].pop_front()?;
+        let counted = if lane == Lane::Probe { 0 } else { len };
         queue.bytes -= counted;
         if !queue.is_ready() {
             self.ready.remove(&id);
@@ -141,7 +146,7 @@ impl Queues {
             queue.peer.wake();
         }
         self.free(counted);
-        Some((id, lane, bytes))
+        Some((lane, event))
     }
 
     /// Subtracts `bytes` from the size of the queued frames, and wakes the waiting connections if the inbox is no longer full.
@@ -249,9 +254,9 @@ impl Inbox {
         }
         let ending = self.pending_disconnect.as_ref().map(|(peer, _)| *peer);
         match queues.pop(ending, self.probes_in_a_row < PROBES_IN_A_ROW_MAX) {
-            Some((peer, lane, bytes)) => {
+            Some((lane, event)) => {
                 self.probes_in_a_row = if lane == Lane::Probe { self.probes_in_a_row + 1 } else { 0 };
-                Poll::Ready(Some(NetEvent::Frame { peer, lane, bytes }))
+                Poll::Ready(Some(event))
             }
             None if has_ended => Poll::Ready(None),
             None => Poll::Pending,
@@ -330,6 +335,19 @@ mod tests {
         inbox.charge(&quiet.id(), now + Duration::from_secs(30), Duration::from_millis(1));
         frames.put(&quiet, Lane::Gossip, vec![1]);
         assert_eq!(next(&mut inbox), Some((flood.id(), Lane::Gossip)));
+    }
+
+    #[test]
+    fn a_frame_with_a_blob_is_delivered_decoded() {
+        let (frames, mut inbox, [peer], _events) = inbox_with_peers();
+        let record = chinwag_dht::Record::blob(*b"hello", peer.id(), chinwag_os::clock::wall());
+        let put = wire::Frame::Dht(chinwag_dht::Message::Put {
+            rpc: chinwag_dht::RpcId(1),
+            record,
+            forwarded: false,
+        });
+        frames.put(&peer, Lane::Bulk, wire::encode(&put));
+        assert!(matches!(inbox.try_next(), Some(NetEvent::DecodedFrame { frame, .. }) if *frame == put));
     }
 
     #[test]
