@@ -348,16 +348,19 @@ pub const FILE_NAME_BYTES_MAX: usize = 255;
 pub const REMOVED_FILE_TTL_MS: u64 = 7 * 24 * 3_600 * 1_000;
 /// Files that share one blob. Each adds a pin of about 50 bytes, which travels in one frame with the blob.
 pub const BLOB_PINS_MAX: usize = 1_024;
-/// Records on one owner, whose index is in memory.
+/// Records on one owner, whose index is in memory. Blobs may take seven eighths of this and of the next limit, which
+/// is enough for more than 300 GiB of files.
 pub const RECORDS_MAX: usize = 1_000_000;
 /// Memory for cells and index on one owner; a quarter of the limit for the replicated state.
 pub const RECORD_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Disk space for blobs on one owner.
-pub const BLOB_STORE_BYTES_MAX: usize = 64 * 1024 * 1024 * 1024;
-/// Records of one publisher on one owner: a quarter of the total, so that no single publisher fills an owner.
+/// Disk space for blobs on one owner that has no `storage_max` and can't measure its disk.
+pub const BLOB_STORE_BYTES_DEFAULT: usize = 64 * 1024 * 1024 * 1024;
+/// Free disk space that blobs never take, so that the replicated state and the rest of the machine have room. On a small disk
+/// the reserve is a quarter of its size.
+pub const DISK_RESERVE_BYTES_MAX: u64 = STATE_BYTES_MAX as u64;
+/// Cells of one publisher on one owner: a quarter of all records. Blobs have no such quota: they are unsigned, so their publisher
+/// is only a claim, and one member's file may take all the room that an owner offers.
 pub const PUBLISHER_RECORDS_MAX: usize = RECORDS_MAX / 4;
-/// Bytes of one publisher's records on one owner: a quarter of the total, so that no single publisher fills an owner's disk.
-pub const PUBLISHER_BYTES_MAX: usize = BLOB_STORE_BYTES_MAX / 4;
 /// Live values of one cell: elements of a set, or concurrent values of a register. Each costs a dot on every owner.
 pub const CELL_ITEMS_MAX: usize = 4_096;
 /// Concurrent removals in one DHT cell: one for each of a thousand members that write at the same time.

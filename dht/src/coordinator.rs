@@ -202,10 +202,15 @@ impl Coordinator {
 
     fn on_answer(&mut self, cx: &Context, attempt: AttemptId, answer: Answer) {
         let Some(operation) = self.open.get_mut(&attempt.operation) else { return };
+        let is_full = matches!(answer, Answer::Put(PutResult::Refused(Refusal::Full)));
         self.bytes -= operation.bytes();
         operation.on_answer(cx, attempt.index, answer);
         self.bytes += operation.bytes();
         if operation.attempts().is_current(attempt.index) {
+            if is_full {
+                operation.skip_full_member(attempt.index);
+                self.steps.push(Step::AskNext(attempt.operation));
+            }
             self.steps.push(Step::Advance(attempt.operation));
         }
     }
@@ -250,10 +255,10 @@ impl Coordinator {
 
     /// Lowers the default quorums of open operations to a majority of the owners that are still online. These
     /// operations would otherwise time out, although the same request would succeed now.
-    pub(crate) fn lower_quorums(&mut self, cx: &Context, members: &Members) {
-        let majority = cx.config().owners.min(members.placement().len()) / 2 + 1;
+    pub(crate) fn lower_quorums(&mut self, members: &Members) {
         for (number, operation) in &mut self.open {
-            if operation.lower_quorum(majority) {
+            let owners = members.online_owner_count(operation.round_kind().key().kind());
+            if operation.lower_quorum(owners / 2 + 1) {
                 self.steps.push(Step::Advance(*number));
             }
         }
@@ -300,7 +305,13 @@ impl Coordinator {
         let Some(operation) = self.open.get_mut(&number) else { return };
         let Some(node) = operation.next_member() else { return };
         let (rpc, is_local, is_find) = (cx.next_rpc(), node == cx.me(), operation.round_kind().is_find());
-        let timeout = self.latencies.timeout(&node, operation.round_kind().is_put());
+        if !is_local && operation.round_kind().put_blob_len().is_some_and(|len| !members.has_room(&node, len))
+        {
+            let index = operation.add_attempt(cx, members, node, cx.now(), true);
+            let full = Answer::Put(PutResult::Refused(Refusal::Full));
+            return self.on_answer(cx, AttemptId { operation: number, index }, full);
+        }
+        let timeout = self.latencies.request_timeout(&node, operation.round_kind());
         let (is_reachable, late_at) =
             (is_local || timeout.is_some(), cx.now() + timeout.unwrap_or(LATE_ANSWER_TIMEOUT));
         let index = operation.add_attempt(cx, members, node, late_at, is_reachable);
@@ -348,7 +359,7 @@ impl Coordinator {
     fn retry(&mut self, cx: &mut Context, attempt: AttemptId) {
         let Some(operation) = self.open.get(&attempt.operation) else { return };
         let node = operation.attempts().node(attempt.index);
-        if let Some(timeout) = self.latencies.timeout(&node, operation.round_kind().is_put()) {
+        if let Some(timeout) = self.latencies.request_timeout(&node, operation.round_kind()) {
             let (rpc, late_at) = (cx.next_rpc(), cx.now() + timeout);
             let request = operation.round_kind().request(rpc);
             self.send(cx, attempt, rpc, late_at, request);

@@ -9,6 +9,7 @@ use crate::members::Members;
 use crate::message::{Message, PutResult, RpcId};
 use crate::owner::{Ages, Completion, Owner, Store};
 use crate::record::RecordKey;
+use crate::space::{Space, SpaceAnnouncer};
 use chinwag_base::{Blob, Core, Moment, NodeId, ReplicaId};
 use chinwag_crdt::Signer;
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ pub struct Dht {
     coordinator: Coordinator,
     owner: Owner,
     handoff: Handoff,
+    announcer: SpaceAnnouncer,
 }
 
 impl Dht {
@@ -46,6 +48,7 @@ impl Dht {
             coordinator: Coordinator::default(),
             owner: Owner::new(&cx, records, scrub_at),
             handoff: Handoff::new(compare_at),
+            announcer: SpaceAnnouncer::default(),
             cx,
         }
     }
@@ -67,14 +70,25 @@ impl Dht {
         self.owner.store()
     }
 
-    /// The owners of a record, nearest first, in this node's view.
+    /// The online owners of a record, nearest first, in this node's view.
     pub fn owners_of(&self, key: &RecordKey) -> Vec<NodeId> {
-        self.members.owners(&key.id())
+        self.members.online_owners(&key.id(), key.kind())
     }
 
     /// Number of owners that a record has while every member is online. [`Self::owners_of`] lists fewer if too few are.
-    pub fn full_owner_count(&self) -> usize {
-        self.members.full_owner_count()
+    pub fn full_owner_count(&self, key: &RecordKey) -> usize {
+        self.members.full_owner_count(key.kind())
+    }
+
+    /// The bytes of further blobs that a member accepts, as it last announced them; `None` if it hasn't done so since this node
+    /// started. Includes the blobs of removed files. Exact for this node, and to one blob for others.
+    pub fn free_bytes(&self, member: &NodeId) -> Option<u64> {
+        self.members.space(member).map(|space| space.free_bytes)
+    }
+
+    /// The members, online or not, that had no room for a blob of the largest size when they last announced their space.
+    pub fn full_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.members.ids().filter(|member| self.members.is_full(member) && !self.members.is_reader(member))
     }
 
     /// Number of members that can own records.
@@ -118,7 +132,7 @@ impl Core for Dht {
     const TICK: Input = Input::Tick;
 
     fn handle(&mut self, now: Moment, input: Input) {
-        let Dht { cx, members, coordinator, owner, handoff } = self;
+        let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         cx.set_now(now);
         owner.set_uptime(cx.uptime());
         match input {
@@ -126,6 +140,7 @@ impl Core for Dht {
             Input::Message { from, message } => self.on_message(from, message),
             Input::PeerUp { peer, role } => {
                 members.add_peer(peer, role);
+                send_space(cx, owner.store(), [peer]);
                 handoff.on_peer_up(cx, members, peer);
                 coordinator.on_peer_up(cx, members, peer);
             }
@@ -161,6 +176,7 @@ impl Core for Dht {
                 }
             }
             Input::Pins(states) => owner.set_pin_states(states),
+            Input::DiskSpace { usable_bytes } => owner.set_disk_space(usable_bytes),
             Input::Wall(wall) => cx.set_wall(wall),
             Input::Request { request, op, until } => {
                 coordinator.on_request(cx, members, owner.store(), request, op, until);
@@ -179,6 +195,7 @@ impl Core for Dht {
         }
         self.run_coordinator();
         self.owner.commit(&mut self.cx);
+        self.announce_space();
     }
 
     fn poll_output(&mut self) -> Option<Output> {
@@ -228,9 +245,14 @@ impl Dht {
     fn on_tick(&mut self) {
         self.coordinator.on_tick();
         self.run_coordinator();
+        if self.members.expire_absences(self.cx.now()) {
+            self.on_blob_owners_changed();
+        }
         let Dht { cx, members, owner, handoff, .. } = self;
         if handoff.compare_if_due(cx, members, owner.store()) {
             owner.update_sync_of_all_members(cx, members);
+            // A full lane may have dropped the last announcement.
+            send_space(cx, owner.store(), members.peers());
         }
         handoff.on_tick(cx, members, owner.store());
         let strays = handoff.deletable_strays(cx, members);
@@ -243,7 +265,7 @@ impl Dht {
         if let Message::Compare { leaving, .. } | Message::Offer { leaving, .. } = message {
             self.on_peer_leaving(from, leaving);
         }
-        let Dht { cx, members, coordinator, owner, handoff } = self;
+        let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         match message {
             Message::Put { rpc, record, forwarded } => {
                 owner.on_put(cx, members, from, rpc, record, forwarded)
@@ -264,6 +286,7 @@ impl Dht {
             Message::Offer { rpc, records, .. } => {
                 handoff.on_offer(cx, members, owner.store(), from, rpc, &records.0);
             }
+            Message::Space(space) => self.on_space(from, space),
             Message::Missing { rpc, positions } => {
                 handoff.on_missing(cx, members, owner.store(), from, rpc, &positions);
             }
@@ -271,7 +294,7 @@ impl Dht {
     }
 
     fn on_put_reply(&mut self, from: NodeId, rpc: RpcId, result: PutResult) {
-        let Dht { cx, members, coordinator, owner, handoff } = self;
+        let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         if !handoff.on_put_reply(cx, members, owner.store(), from, rpc, &result) {
             coordinator.on_put_reply(cx, members, from, rpc, result);
         }
@@ -284,9 +307,36 @@ impl Dht {
                 coordinator.hint_rtt(member.node, rtt);
             }
         }
+        let have_absences_changed =
+            members.update_absences(&changed, removed, cx.now() + cx.config().absence_grace);
         if members.update(changed, removed) {
             handoff.on_placement_changed(cx, members);
-            coordinator.lower_quorums(cx, members);
+            coordinator.lower_quorums(members);
+        } else if have_absences_changed {
+            self.on_blob_owners_changed();
+        }
+    }
+
+    fn on_blob_owners_changed(&mut self) {
+        if self.owner.store().usage().blobs > 0 {
+            self.handoff.on_placement_changed(&self.cx, &self.members);
+        }
+    }
+
+    fn on_space(&mut self, node: NodeId, space: Space) {
+        if self.members.is_full(&node) && !space.is_full() {
+            self.handoff.on_peer_has_room(&self.members, node);
+        }
+        if self.members.set_space(node, space) {
+            self.on_blob_owners_changed();
+        }
+    }
+
+    fn announce_space(&mut self) {
+        let Some(space) = self.owner.store().space() else { return };
+        self.on_space(self.cx.me(), space);
+        if self.announcer.announce_if_due(space, self.cx.now()) {
+            send_space(&mut self.cx, self.owner.store(), self.members.peers());
         }
     }
 
@@ -300,17 +350,23 @@ impl Dht {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
         let (result, damage) = self.owner.on_loaded(&mut self.cx, id, blob);
         if let Some(damage) = damage {
-            let Dht { cx, members, coordinator, owner, handoff } = self;
+            let Dht { cx, members, coordinator, owner, handoff, .. } = self;
             handoff.on_digest_changed(members, damage.change);
             coordinator.repair_blob(cx, members, owner.store(), &damage.entry);
             self.run_coordinator();
         }
-        let Dht { cx, members, coordinator, owner, handoff } = self;
+        let Dht { cx, members, coordinator, owner, handoff, .. } = self;
         match purpose {
             LoadPurpose::PeerGet { from, rpc } => cx.send(from, Message::GetReply { rpc, result }),
             LoadPurpose::LocalGet(attempt) => coordinator.on_local_get(cx, attempt, result),
             LoadPurpose::Handoff { to } => handoff.on_loaded(cx, members, owner.store(), to, id, result),
             LoadPurpose::Scrub => {}
         }
+    }
+}
+
+fn send_space(cx: &mut Context, store: &Store, peers: impl IntoIterator<Item = NodeId>) {
+    if let Some(space) = store.space() {
+        peers.into_iter().for_each(|peer| cx.send(peer, Message::Space(space)));
     }
 }

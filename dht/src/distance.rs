@@ -1,5 +1,5 @@
 //! Kademlia's id space: 256-bit ids (section 2 of Maymounkov and Mazières, 2002). Their distance is the XOR of two ids, read as
-//! a number (section 2.1). It is never computed: [`Placement`](crate::placement::Placement) compares ids bit by bit.
+//! a number (section 2.1). [`Placement`](crate::placement::Placement) doesn't compute it, but compares ids bit by bit.
 
 use chinwag_base::{NodeId, hex};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,11 @@ impl Id {
     /// The id's bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
+    }
+
+    /// The XOR distance, as a big-endian number.
+    pub(crate) fn distance(&self, other: &Id) -> [u8; 32] {
+        std::array::from_fn(|at| self.0[at] ^ other.0[at])
     }
 
     /// The bit at `depth`, counted from the highest; zero beyond the last bit.

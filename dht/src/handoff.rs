@@ -29,7 +29,7 @@ use crate::distance::Id;
 use crate::members::Members;
 use crate::message::{GetResult, Message, PutResult, RpcId};
 use crate::owner::{DigestChange, Store};
-use chinwag_base::limits::SCAN_RECORDS_MAX;
+use chinwag_base::limits::OFFER_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
 use session::{PutOutcome, Session};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ use sums::{DigestSum, DigestSums};
 
 /// Maximum number of owners that this node hands records off to at the same time. Further owners are queued.
 const SESSIONS_MAX: usize = 4;
-/// Pause of the handoff to an owner that refused records because of a full disk or quota.
+/// Pause of the handoff to an owner that refused records because of a failed write or a quota.
 const OWNER_FULL_BACKOFF: Duration = Duration::from_secs(30);
 /// Delay before a difference of digest sums in a regular comparison is checked again, because its cause may be a put in
 /// progress.
@@ -65,6 +65,8 @@ pub(crate) struct Handoff {
     /// Members that wait for a handoff session, including those in back-off.
     queued: BTreeSet<NodeId>,
     sessions: BTreeMap<NodeId, Session>,
+    /// For each full peer, the blobs that it has offered in another version than ours. It has room for those.
+    differing_blobs: BTreeMap<NodeId, BTreeSet<Id>>,
 }
 
 impl Handoff {
@@ -142,6 +144,14 @@ impl Handoff {
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.sessions.remove(&peer);
         self.recheck_at.remove(&peer);
+        self.differing_blobs.remove(&peer);
+    }
+
+    /// Resumes the handoff of blobs to a peer that was full.
+    pub(crate) fn on_peer_has_room(&mut self, members: &Members, peer: NodeId) {
+        if peer != members.me() && members.can_own(&peer) {
+            self.queued.insert(peer);
+        }
     }
 
     /// The latest unanswered request of the session with `peer`.
@@ -165,14 +175,14 @@ impl Handoff {
     }
 
     fn apply_to_sums_and_strays(&mut self, members: &Members, change: DigestChange) {
-        let (me, owners) = (members.me(), members.owners(&change.id));
+        let (me, owners) = (members.me(), members.owners(&change.id, change.kind));
         if owners.contains(&me) {
             owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
         } else if change.after.is_none() {
             self.strays.remove(&change.id);
         } else {
             // A changed stray must be offered to all owners again.
-            self.strays.reset(change.id);
+            self.strays.reset(change.id, change.kind);
             if change.after != change.before {
                 self.queued.extend(owners);
             }
@@ -200,7 +210,7 @@ impl Handoff {
         self.compare_at = cx.now() + cx.config().compare_every;
         if self.sums.is_ready() {
             self.send_all_sums(cx, members, false);
-            self.queued.extend(self.strays.ids().take(SCAN_RECORDS_MAX).flat_map(|id| members.owners(id)));
+            self.queued.extend(self.strays.owners_to_retry(members));
         }
         self.sums.is_ready()
     }
@@ -290,7 +300,8 @@ impl Handoff {
             self.queued.remove(&peer);
             members.request_connection(cx, peer);
             if peer != cx.me() && members.is_connected(&peer) {
-                self.sessions.insert(peer, Session::new(peer, cx.now()));
+                let differing_blobs = self.differing_blobs.remove(&peer).unwrap_or_default();
+                self.sessions.insert(peer, Session::new(peer, differing_blobs, cx.now()));
             }
         }
         self.sessions.retain(|_, session| session.advance(cx, members, store));
@@ -298,7 +309,7 @@ impl Handoff {
 
     /// Answers an offer with the records that are missing here.
     pub(crate) fn on_offer(
-        &self,
+        &mut self,
         cx: &mut Context,
         members: &Members,
         store: &Store,
@@ -314,6 +325,12 @@ impl Handoff {
         let is_missing = |(id, digest): &(Id, Digest)| {
             store.newest(id, wall).is_none() || store.digest(id) != Some(*digest)
         };
+        if members.is_full(&from) {
+            let differs = |(id, digest): &&(Id, Digest)| store.digest(id).is_some_and(|ours| ours != *digest);
+            let ids = self.differing_blobs.entry(from).or_default();
+            let room = OFFER_RECORDS_MAX - ids.len();
+            ids.extend(offered.iter().filter(differs).map(|(id, _)| *id).take(room));
+        }
         let missing = offered.iter().enumerate().filter(|(_, record)| is_missing(record));
         cx.send(
             from,
@@ -371,7 +388,7 @@ impl Handoff {
             }
             Some(PutOutcome::RecordRefused) => {}
             // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a later comparison.
-            Some(PutOutcome::OwnerFull) => {
+            Some(PutOutcome::OwnerUnavailable) => {
                 self.sessions.remove(&from);
                 self.queued.insert(from);
                 self.backoff_until.insert(from, cx.now() + OWNER_FULL_BACKOFF);

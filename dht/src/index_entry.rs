@@ -30,9 +30,6 @@ pub struct IndexEntry {
     pub body: IndexedContent,
     /// See [`Record::publisher`].
     pub publisher: NodeId,
-    /// Whether the entry counts towards the publisher's quota. A handed-off blob doesn't, because it has no signature
-    /// and the sending owner could name any publisher.
-    pub is_charged: bool,
     /// The wall-clock time at which the entry expires and is hidden from readers; `None` for never.
     pub expires: Option<WallTime>,
     /// How long the entry is kept at least, even if it has expired or is a tombstone.
@@ -75,7 +72,6 @@ impl IndexEntry {
                 key,
                 body,
                 publisher,
-                is_charged: true,
                 expires,
                 retention: Retention { since: Uptime::ZERO, ttl_ms },
                 pins,
@@ -149,8 +145,7 @@ impl IndexEntry {
                     self.retention = longer;
                 }
                 self.expires = self.expires.zip(other.expires).map(|(mine, theirs)| mine.max(theirs));
-                (self.is_charged, self.publisher) =
-                    (self.is_charged, self.publisher).max((other.is_charged, other.publisher));
+                self.publisher = self.publisher.max(other.publisher);
             }
         }
         Ok(())
@@ -197,7 +192,6 @@ impl IndexEntry {
         Some(IndexEntry {
             key: self.key.clone(),
             publisher,
-            is_charged: true,
             body: IndexedContent::Cell(cell),
             expires: None,
             retention,
@@ -240,7 +234,6 @@ mod tests {
         let row = IndexEntry {
             key,
             publisher: cell.publisher(),
-            is_charged: true,
             body: IndexedContent::Cell(cell),
             expires: None,
             retention,

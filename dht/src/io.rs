@@ -34,6 +34,8 @@ pub struct Config {
     pub compare_every: Duration,
     /// Interval at which one blob is read and checked against its hash.
     pub scrub_every: Duration,
+    /// Time for which an offline member still owns its blobs, so that they aren't copied to other members.
+    pub absence_grace: Duration,
 }
 
 impl Default for Config {
@@ -43,6 +45,7 @@ impl Default for Config {
             limits: StoreLimits::default(),
             compare_every: Duration::from_secs(60),
             scrub_every: Duration::from_secs(10),
+            absence_grace: Duration::from_secs(24 * 3_600),
         }
     }
 }
@@ -123,6 +126,12 @@ pub enum Input {
     RoundTrips(Vec<(NodeId, Duration)>),
     /// The states of the pins, from a replica whose cells agree with its clock. Until the first such input, all pins are held.
     Pins(PinStates),
+    /// A measurement of the disk, taken after all batches that were reported before. From the first one on, the node
+    /// announces its [`Space`](crate::Space).
+    DiskSpace {
+        /// Bytes that further blobs may take; negative if the blobs should shrink.
+        usable_bytes: i64,
+    },
     /// A wall-clock reading. The monotonic clock extrapolates in between.
     Wall(WallTime),
     /// A client's request. Answered by [`Output::Reply`].

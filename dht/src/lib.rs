@@ -37,6 +37,8 @@
 //!   only if the sums differ do they list their records (`handoff.rs`).
 //! - **Offline members** stay members, but own nothing and count in no quorum, so one of two laptops can work alone. They may
 //!   hold any record, so a "not found" names them ([`Reply::unasked`]).
+//! - **Full members** keep their blobs, and the next members store new ones in their place (`space.rs`). The blobs of an offline
+//!   member are copied only after a day (`members/owners.rs`).
 //! - **Leaving**. A node hands off all its records before it leaves permanently (`handoff.rs`).
 //!
 //! # Components
@@ -69,6 +71,7 @@ mod owner;
 mod pins;
 mod placement;
 mod record;
+mod space;
 
 pub use cell::{CausalContext, Cell, CellError, Edit};
 pub use chinwag_base::{Blob, BlobHash};
@@ -85,6 +88,7 @@ pub use owner::{Ages, Change, PutError, Store, StoreLimits, Usage};
 pub use pins::{PinState, PinStates, Pins};
 pub use placement::OWNERS_DEFAULT;
 pub use record::{Content, Record, RecordError, RecordKey, ValidRecord};
+pub use space::Space;
 
 #[cfg(test)]
 mod testing;

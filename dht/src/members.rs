@@ -1,12 +1,16 @@
 //! The members and connected peers, their roles, and the resulting placement of records on owners. The other components of the
 //! DHT only read this state.
 
+mod absences;
+mod owners;
+
 use crate::context::Context;
-use crate::distance::Id;
 use crate::io::{Member, Output};
 use crate::placement::Placement;
 use crate::record::{Content, Record};
-use chinwag_base::{NodeId, Role};
+use crate::space::Space;
+use absences::Absences;
+use chinwag_base::{Moment, NodeId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -30,6 +34,9 @@ pub(crate) struct Members {
     writers: BTreeSet<NodeId>,
     /// The members that can own records.
     placement: Placement,
+    absences: Absences,
+    /// The last announced space of members and connected peers, including this node.
+    spaces: BTreeMap<NodeId, Space>,
 }
 
 /// Changes of members and peers.
@@ -45,6 +52,8 @@ impl Members {
             peers: BTreeMap::new(),
             writers: BTreeSet::new(),
             placement: [me].into_iter().collect(),
+            absences: Absences::default(),
+            spaces: BTreeMap::new(),
         }
     }
 
@@ -59,9 +68,37 @@ impl Members {
         for node in removed {
             let could_own = self.can_own(node);
             self.members.remove(node);
+            self.spaces.remove(node);
             has_changed |= self.update_placement(*node, could_own);
         }
         has_changed
+    }
+
+    /// Starts the grace periods of the `members` that are offline, and ends those of the other and of the `removed` ones.
+    /// Returns whether the owners of blobs have changed.
+    pub(crate) fn update_absences(
+        &mut self,
+        members: &[Member],
+        removed: &[NodeId],
+        grace_ends: Moment,
+    ) -> bool {
+        let mut has_changed = false;
+        for member in members {
+            has_changed |= if member.alive || member.role == Role::Reader || member.node == self.me {
+                self.absences.remove(&member.node)
+            } else {
+                self.absences.insert(member.node, grace_ends)
+            };
+        }
+        for node in removed {
+            has_changed |= self.absences.remove(node);
+        }
+        has_changed
+    }
+
+    /// Ends the grace periods that are over. Returns whether the owners of blobs have changed.
+    pub(crate) fn expire_absences(&mut self, now: Moment) -> bool {
+        self.absences.expire(now)
     }
 
     pub(crate) fn set_rtt(&mut self, node: NodeId, rtt: Duration) {
@@ -80,6 +117,9 @@ impl Members {
 
     pub(crate) fn remove_peer(&mut self, peer: NodeId) {
         self.peers.remove(&peer);
+        if !self.members.contains_key(&peer) {
+            self.spaces.remove(&peer);
+        }
     }
 
     pub(crate) fn set_peer_role(&mut self, peer: NodeId, role: Role) {
@@ -146,16 +186,6 @@ impl Members {
 
     pub(crate) fn placement(&self) -> &Placement {
         &self.placement
-    }
-
-    /// The owners of a record, nearest first.
-    pub(crate) fn owners(&self, id: &Id) -> Vec<NodeId> {
-        self.placement.nearest(id, self.owners_per_record)
-    }
-
-    /// Number of owners that a record has while every member is online.
-    pub(crate) fn full_owner_count(&self) -> usize {
-        self.owners_per_record.min(self.placement.len() + self.unavailable_members().count())
     }
 
     /// Whether a member can own records: it is online, may write, and isn't leaving. This node is always online.

@@ -2,6 +2,7 @@
 
 use crate::distance::Id;
 use crate::record::{Record, RecordKey};
+use crate::space::Space;
 use chinwag_base::Digest;
 use chinwag_base::limits::OFFER_RECORDS_MAX;
 use serde::{Deserialize, Deserializer, Serialize, de};
@@ -78,6 +79,8 @@ pub enum Message {
         /// Indices of the requested records in the offer, ascending.
         positions: Vec<u16>,
     },
+    /// The sender's room for blobs: after connecting, when it changes, and with each regular comparison.
+    Space(Space),
 }
 
 impl Message {
@@ -125,6 +128,9 @@ pub enum Refusal {
     /// The owner is leaving the overlay, and the record would be lost when it is gone.
     #[error("it is leaving the overlay")]
     Leaving,
+    /// The owner has no room for the blob. Also reported for an owner that wasn't asked, because it has announced that.
+    #[error("its storage for files is full")]
+    Full,
 }
 
 /// A short text from a peer: at most [`Text::BYTES_MAX`] bytes are kept.

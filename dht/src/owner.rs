@@ -64,6 +64,10 @@ impl Owner {
         self.store.set_uptime(uptime);
     }
 
+    pub(crate) fn set_disk_space(&mut self, usable_bytes: i64) {
+        self.store.set_disk_space(usable_bytes);
+    }
+
     pub(crate) fn set_pin_states(&mut self, states: PinStates) {
         self.store.set_pin_states(states);
     }
@@ -140,6 +144,7 @@ impl Owner {
                     return None;
                 }
                 Ok(None) => Ok(id),
+                Err(PutError::Full) => Err(Refusal::Full),
                 Err(why) => Err(Refusal::Record(Text::new(why.to_string()))),
             }
         };

@@ -51,11 +51,21 @@ impl Placement {
         self.members.len()
     }
 
-    /// The `k` members nearest to `target` (at most [`OWNERS_MAX`]), nearest first.
+    #[cfg(test)]
     pub(crate) fn nearest(&self, target: &Id, k: usize) -> Vec<NodeId> {
+        self.nearest_where(target, k, &|_| true)
+    }
+
+    /// The `k` members nearest to `target` (at most [`OWNERS_MAX`]) for which `is_eligible` holds, nearest first.
+    pub(crate) fn nearest_where(
+        &self,
+        target: &Id,
+        k: usize,
+        is_eligible: &dyn Fn(&NodeId) -> bool,
+    ) -> Vec<NodeId> {
         let k = k.min(OWNERS_MAX);
         let mut found = Vec::with_capacity(k.min(self.members.len()));
-        collect_nearest(&self.members, 0, target, k, &mut found);
+        collect_nearest(&self.members, 0, target, k, is_eligible, &mut found);
         found
     }
 
@@ -99,17 +109,24 @@ fn split<'a>(run: &'a [PlacedMember], depth: u32, target: &Id) -> (&'a [PlacedMe
 
 /// Appends the members of `run`, which share `depth` bits, in order of distance, until there are `k`. Two members that
 /// share all bits would be a collision of SHA-256; `depth` ends the descent in any case.
-fn collect_nearest(run: &[PlacedMember], depth: u32, target: &Id, k: usize, found: &mut Vec<NodeId>) {
+fn collect_nearest(
+    run: &[PlacedMember],
+    depth: u32,
+    target: &Id,
+    k: usize,
+    is_eligible: &dyn Fn(&NodeId) -> bool,
+    found: &mut Vec<NodeId>,
+) {
     if found.len() >= k || run.is_empty() {
         return;
     }
     if run.len() == 1 || depth == ID_BITS {
-        found.extend(run.iter().map(|(_, node)| *node).take(k - found.len()));
+        found.extend(run.iter().map(|(_, node)| *node).filter(is_eligible).take(k - found.len()));
         return;
     }
     let (near, far) = split(run, depth, target);
-    collect_nearest(near, depth + 1, target, k, found);
-    collect_nearest(far, depth + 1, target, k, found);
+    collect_nearest(near, depth + 1, target, k, is_eligible, found);
+    collect_nearest(far, depth + 1, target, k, is_eligible, found);
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@
 //! [`Record::validate`] checks a blob's hash, sizes, and the expiry. The signatures in a cell are checked before a record
 //! reaches the DHT ([`Record::verify`]), and the cell's publisher is one of their authors. The publisher of a blob is only a
 //! claim: a receiver knows the sender by its connection, and refuses a put that names another publisher; a handoff between
-//! owners contains blobs of many publishers, and these use no publisher's quota.
+//! owners contains blobs of many publishers, and blobs use no publisher's quota.
 
 mod encoding;
 
@@ -42,6 +42,13 @@ pub enum RecordKey {
     Blob(BlobHash),
     /// A cell, by a chosen name. Keys with fields are refused here.
     Cell(#[serde(deserialize_with = "without_fields")] Key),
+}
+
+/// Whether a record is a blob or a cell. The two kinds can have different owners.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RecordKind {
+    Blob,
+    Cell,
 }
 
 fn without_fields<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Key, D::Error> {
@@ -72,6 +79,13 @@ impl RecordKey {
         let digits = std::str::from_utf8(bytes.strip_prefix(BLOB_PREFIX)?).ok()?;
         let key = RecordKey::Blob(digits.parse().ok()?);
         (key.to_bytes() == bytes).then_some(key)
+    }
+
+    pub(crate) fn kind(&self) -> RecordKind {
+        match self {
+            RecordKey::Blob(_) => RecordKind::Blob,
+            RecordKey::Cell(_) => RecordKind::Cell,
+        }
     }
 
     /// The record's position in the id space.
@@ -114,7 +128,7 @@ pub struct Record {
     pub key: RecordKey,
     /// The content.
     pub content: Content,
-    /// The member whose quota the record uses: for a blob, the member that put it; for a cell, see [`Cell::publisher`].
+    /// For a blob, the member that put it. For a cell, the member whose quota it uses: see [`Cell::publisher`].
     pub publisher: NodeId,
     /// When each holder treats the record as expired, by its own wall clock; `None` for never, and for a tombstone.
     pub expires: Option<WallTime>,

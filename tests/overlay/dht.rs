@@ -9,11 +9,9 @@ use chinwag_api::{
     DhtRow, DhtWrite, Kind, MemberState,
 };
 use chinwag_base::limits::BLOB_BYTES_MAX;
-use redb::{Database, ReadableTable, TableDefinition};
 use std::path::Path;
 use std::time::Instant;
 
-const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
 /// Maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
 
@@ -237,23 +235,16 @@ async fn file_is_readable_after_an_owner_is_killed() {
 }
 
 /// Flips one bit in each blob of this length. Returns the number of such blobs.
-fn flip_bit(records: &Path, len: usize) -> usize {
-    let db = Database::open(records).unwrap();
-    let txn = db.begin_write().unwrap();
-    let found = {
-        let mut blobs = txn.open_table(BLOBS).unwrap();
-        let rows = blobs.iter().unwrap().map(|row| row.unwrap());
-        let rows: Vec<(Vec<u8>, Vec<u8>)> =
-            rows.map(|(place, bytes)| (place.value().to_vec(), bytes.value().to_vec())).collect();
-        let mut found = 0;
-        for (place, mut bytes) in rows.into_iter().filter(|(_, bytes)| bytes.len() == len) {
+fn flip_bit(blobs: &Path, len: usize) -> usize {
+    let mut found = 0;
+    for path in blobs.read_dir().unwrap().map(|file| file.unwrap().path()) {
+        let mut bytes = std::fs::read(&path).unwrap();
+        if bytes.len() == len {
             bytes[len / 2] ^= 1;
-            blobs.insert(place.as_slice(), bytes.as_slice()).unwrap();
+            std::fs::write(&path, bytes).unwrap();
             found += 1;
         }
-        found
-    };
-    txn.commit().unwrap();
+    }
     found
 }
 
@@ -270,7 +261,7 @@ async fn corrupt_blob_is_detected_logged_and_repaired() {
     .await;
     gamma.terminate();
     gamma.wait_exit().await;
-    assert_eq!(flip_bit(&gamma.data.join("records.redb"), bytes.len()), 1);
+    assert_eq!(flip_bit(&gamma.data.join("blobs"), bytes.len()), 1);
     gamma.restart().await;
     wait_converged(&[&alpha, &beta, &gamma]).await;
     assert_eq!(gamma.client.dht_blob(hash, None).await.unwrap(), bytes, "a read never returns corrupt bytes");

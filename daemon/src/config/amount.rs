@@ -15,11 +15,13 @@ const CHECKPOINT_EVERY_MIN: u64 = 64;
 /// The largest `checkpoint_every`. With more writes, replaying the log at a start takes minutes.
 const CHECKPOINT_EVERY_MAX: u64 = 1_000_000;
 
+pub(super) fn bytes(text: &str) -> Result<usize, String> {
+    let size = text.trim().parse::<ByteSize>().ok().and_then(|size| usize::try_from(size.as_u64()).ok());
+    size.ok_or_else(|| "expected a number of bytes, such as 32MiB or 65536".into())
+}
+
 pub(super) fn history_max(text: &str) -> Result<usize, String> {
-    let size: ByteSize =
-        text.trim().parse().map_err(|_| "expected a number of bytes, such as 32MiB or 65536")?;
-    usize::try_from(size.as_u64())
-        .ok()
+    Some(bytes(text)?)
         .filter(|bytes| (HISTORY_BYTES_MIN..=HISTORY_BYTES_MAX).contains(bytes))
         .ok_or_else(|| "expected 64KiB to 1GiB".into())
 }
@@ -35,6 +37,10 @@ pub(super) fn deserialize_history_max<'de, D: Deserializer<'de>>(d: D) -> Result
     history_max(&number_or_string(d)?).map_err(D::Error::custom)
 }
 
+pub(super) fn deserialize_optional_bytes<'de, D: Deserializer<'de>>(d: D) -> Result<Option<usize>, D::Error> {
+    bytes(&number_or_string(d)?).map(Some).map_err(D::Error::custom)
+}
+
 pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(d: D) -> Result<u64, D::Error> {
     checkpoint_every(&number_or_string(d)?).map_err(D::Error::custom)
 }
@@ -42,8 +48,19 @@ pub(super) fn deserialize_checkpoint_every<'de, D: Deserializer<'de>>(d: D) -> R
 /// Writes a size exactly, in the largest binary unit that divides it.
 pub(super) fn serialize_bytes<S: Serializer>(bytes: &usize, s: S) -> Result<S::Ok, S::Error> {
     let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
-    let (size, unit) = units.into_iter().find(|(size, _)| bytes.is_multiple_of(*size)).unwrap_or((1, ""));
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| *bytes > 0 && bytes.is_multiple_of(*size)).unwrap_or((1, ""));
     s.collect_str(&format_args!("{}{unit}", bytes / size))
+}
+
+pub(super) fn serialize_optional_bytes<S: Serializer>(
+    bytes: &Option<usize>,
+    s: S,
+) -> Result<S::Ok, S::Error> {
+    match bytes {
+        Some(bytes) => serialize_bytes(bytes, s),
+        None => s.serialize_none(),
+    }
 }
 
 pub(super) fn number_or_string<'de, D: Deserializer<'de>>(d: D) -> Result<String, D::Error> {

@@ -79,6 +79,13 @@ pub struct Config {
     /// [default: none]
     #[arg(long, value_name = "DHT")]
     pub rendezvous: Option<RendezvousDht>,
+    /// Store at most this many bytes of files here, such as 20GiB; 0 stores none [default: a tenth of the disk]
+    #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
+    #[serde(
+        serialize_with = "amount::serialize_optional_bytes",
+        deserialize_with = "amount::deserialize_optional_bytes"
+    )]
+    pub storage_max: Option<usize>,
     /// The timing of failure detection
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t, help_heading = TUNING)]
     pub profile: ProfileName,

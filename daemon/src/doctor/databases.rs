@@ -1,7 +1,7 @@
 //! Checks the permissions and sizes of the database files.
 
 use chinwag_api::{Finding, human};
-use chinwag_base::limits::{BLOB_STORE_BYTES_MAX, STATE_BYTES_MAX};
+use chinwag_base::limits::{RECORD_MEMORY_BYTES_MAX, STATE_BYTES_MAX};
 use chinwag_os::fs::Access;
 use std::fs;
 use std::io::ErrorKind;
@@ -40,9 +40,10 @@ const DATABASES: [Database; 3] = [
         file: "records.redb",
         contents: "the DHT records that this member owns",
         limit: Some(SizeLimit {
-            bytes: BLOB_STORE_BYTES_MAX,
-            consequence: "blobs are refused",
-            hint: "add members, so that each owns less; blobs are deleted when they expire",
+            // The rows take about twice their size in the database.
+            bytes: 2 * RECORD_MEMORY_BYTES_MAX,
+            consequence: "DHT records are refused",
+            hint: "add members, so that each owns less",
         }),
     },
 ];

@@ -115,6 +115,14 @@ impl Engine {
             let event = LogEvent::new(Level::Warn, "store.missing").with("path", path.display().to_string());
             reporter.emit(event.with("why", why));
         }
+        if record_store.lost_blobs > 0 {
+            let why = format!(
+                "the files of {} blobs are gone; their other owners send them again",
+                record_store.lost_blobs
+            );
+            let path = data_dir.path().join("blobs").display().to_string();
+            reporter.emit(LogEvent::new(Level::Warn, "store.missing").with("path", path).with("why", why));
+        }
         for event in quarantine_events(&record_store.bad_rows) {
             reporter.emit(event);
         }

@@ -3,6 +3,7 @@
 use crate::config::{Config, ProfileName};
 use crate::events::{LogEvent, Reporter};
 use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::dht::default_storage_max;
 use crate::store::members;
 use crate::store::state::QuarantinedRow;
 use chinwag_api::event::Level;
@@ -74,6 +75,10 @@ pub(super) fn build_node(
         ProfileName::Lan => chinwag_membership::Profile::Lan,
         ProfileName::Wan => chinwag_membership::Profile::Wan,
     };
+    let mut dht = chinwag_dht::Config::default();
+    dht.limits.blob_bytes_max = config
+        .storage_max
+        .unwrap_or_else(|| default_storage_max(&DataDir::read_only(&config.data).records_path()));
     let me = chinwag_node::Identity {
         keypair: keypair.clone(),
         grant,
@@ -91,7 +96,7 @@ pub(super) fn build_node(
                 checkpoint_rows: config.checkpoint_every,
                 ..chinwag_gossip::Config::default()
             },
-            dht: chinwag_dht::Config::default(),
+            dht,
             verifier,
         },
         me,

@@ -8,7 +8,7 @@ use crate::store::state::journal_path;
 use std::path::{Path, PathBuf};
 
 /// Whether a file is missing or has no bytes. Other errors are left to the code that opens the file.
-fn is_missing_or_empty(path: &Path) -> bool {
+pub(super) fn is_missing_or_empty(path: &Path) -> bool {
     match std::fs::metadata(path) {
         Ok(meta) => meta.len() == 0,
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -33,7 +33,7 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
         lost.push((journal, "unless the daemon was stopped cleanly, its latest writes are gone; other members send those that they have"));
     }
     if had_store && is_missing_or_empty(&records) {
-        lost.push((records, "the DHT records on this member are gone; their other owners send them again"));
+        lost.push((records, "the DHT records on this member are gone; their other owners send them again; any blobs have moved to blobs.damaged"));
     }
     if !is_member && data_dir.members_path().exists() {
         let why =

@@ -3,6 +3,7 @@
 //! An owner that hasn't answered within its RTO is *late*: the next member by distance from the key is asked as well, and the
 //! late one may still answer. So a hung owner costs an RTO instead of a time-out, and a wrong guess costs one message.
 
+use super::work::RoundKind;
 use chinwag_base::{NodeId, RttEstimator};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,6 +15,10 @@ const RTO_MIN: Duration = Duration::from_millis(10);
 const RTO_MAX: Duration = Duration::from_secs(2);
 /// RFC 6298's G: minimum allowance for variance, so that the jitter of a steady peer doesn't count as late.
 const GRANULARITY: Duration = Duration::from_millis(5);
+
+/// The bytes of a put's blob that add a millisecond to its timeout: two seconds for the largest. A wrong guess would send the blob
+/// to one more member, over the same slow link.
+const BLOB_BYTES_PER_MS: usize = 256;
 
 /// Round-trip estimates of one peer. Puts are measured separately from gets, because they include a write to the peer's disk.
 #[derive(Debug, Default)]
@@ -64,7 +69,12 @@ impl Latencies {
     }
 
     /// The time without an answer after which the peer is late; `None` if it isn't connected.
-    pub(super) fn timeout(&self, peer: &NodeId, is_put: bool) -> Option<Duration> {
+    pub(super) fn request_timeout(&self, peer: &NodeId, request: &RoundKind) -> Option<Duration> {
+        let transfer_ms = request.put_blob_len().unwrap_or(0) / BLOB_BYTES_PER_MS;
+        Some(self.timeout(peer, request.is_put())? + Duration::from_millis(transfer_ms as u64))
+    }
+
+    fn timeout(&self, peer: &NodeId, is_put: bool) -> Option<Duration> {
         let latency = self.peers.get(peer)?;
         let estimator = if is_put { latency.puts } else { latency.gets };
         Some(estimator.rto(GRANULARITY).unwrap_or(RTO_INITIAL).clamp(RTO_MIN, RTO_MAX))

@@ -8,8 +8,9 @@ use crate::context::Context;
 use crate::distance::Id;
 use crate::io::{AttemptStatus, DhtError, Outcome, Reply, RequestId};
 use crate::members::Members;
+use crate::message::Refusal;
 use crate::pins::Pins;
-use crate::record::{Content, Record, RecordKey};
+use crate::record::{Content, Record, RecordKey, RecordKind};
 use chinwag_base::limits::{OWNERS_MAX, RECORD_OVERHEAD_BYTES};
 use chinwag_base::{Moment, NodeId, WallTime};
 use std::collections::BTreeSet;
@@ -53,6 +54,8 @@ pub(super) struct Operation {
     deadline: Moment,
     /// All members that may be asked, nearest first.
     ranking: Vec<NodeId>,
+    /// The members of the ranking that have no room for blobs. The members after them may hold the blob in their place.
+    full: BTreeSet<NodeId>,
     owners: usize,
     quorum: usize,
     /// Whether the quorum is the default, a majority of the owners that are online.
@@ -73,8 +76,17 @@ impl Operation {
         quorum: Option<usize>,
         until: Moment,
     ) -> Result<Self, DhtError> {
-        let id = work.key().id();
-        let ranking = members.placement().nearest(&id, OWNERS_MAX);
+        let (id, kind) = (work.key().id(), work.key().kind());
+        let ranking = members.ranking(&id, kind, OWNERS_MAX);
+        // Members are online, but none of them stores blobs.
+        if work.is_put() && ranking.is_empty() && members.placement().len() > 0 {
+            return Err(DhtError::Refused { why: Refusal::Full });
+        }
+        let full = ranking
+            .iter()
+            .copied()
+            .filter(|node| kind == RecordKind::Blob && members.is_full(node))
+            .collect();
         let owners = cx.config().owners.clamp(1, ranking.len().max(1));
         if let Some(asked) = quorum.filter(|quorum| *quorum > owners || *quorum == 0) {
             return Err(DhtError::Quorum { asked, owners });
@@ -84,6 +96,7 @@ impl Operation {
             id,
             deadline: if work.is_find() { until.min(cx.now() + FIND_TIMEOUT) } else { until },
             ranking,
+            full,
             owners,
             quorum: quorum.unwrap_or(owners / 2 + 1),
             is_majority: quorum.is_none(),
@@ -146,7 +159,7 @@ impl Operation {
     /// Number of members that a round asks at most.
     fn members_max(&self) -> usize {
         let extra = if self.work.is_find() { FIND_EXTRA_MEMBERS } else { STAND_INS_MAX };
-        self.ranking.len().min(self.owners + extra)
+        self.ranking.len().min(self.owners + extra + self.full.len())
     }
 
     /// Sets the order in which a get of a blob asks the owners.
@@ -176,7 +189,11 @@ impl Operation {
         is_reachable: bool,
     ) -> usize {
         // The rank isn't the node's index in `ranking`, because a get of a blob reorders the owners.
-        let rank = members.placement().rank(&self.id, &node).unwrap_or(self.ranking.len());
+        let rank = match self.work.key().kind() {
+            RecordKind::Cell => members.placement().rank(&self.id, &node),
+            kind => members.ranking(&self.id, kind, OWNERS_MAX).iter().position(|other| *other == node),
+        };
+        let rank = rank.unwrap_or(self.ranking.len());
         let status = if is_reachable { AttemptStatus::Waiting } else { AttemptStatus::Unreachable };
         self.attempts.add(cx.now(), node, rank, late_at, status)
     }
@@ -200,6 +217,13 @@ impl Operation {
             self.quorum = majority;
         }
         is_higher
+    }
+
+    /// Handles a member without room for the put: it doesn't count as a stand-in, nor towards a default quorum.
+    pub(super) fn skip_full_member(&mut self, index: usize) {
+        self.full.insert(self.attempts.node(index));
+        let refusals = self.attempts.count(&AttemptStatus::Refused(Refusal::Full));
+        self.lower_quorum(self.ranking.len().saturating_sub(refusals) / 2 + 1);
     }
 
     /// Decides the next action from the answers so far.
@@ -357,7 +381,8 @@ impl Operation {
         self.mark_stale_owners();
         let RoundKind::Get { found: Some(record), .. } = self.work else { return None };
         let stale = self.attempts.trace().filter(|attempt| attempt.status == AttemptStatus::Stale);
-        let stale: Vec<NodeId> = stale.map(|attempt| attempt.node).collect();
+        let stale: Vec<NodeId> =
+            stale.map(|attempt| attempt.node).filter(|node| !self.full.contains(node)).collect();
         (!stale.is_empty()).then_some((record, stale))
     }
 }

@@ -71,6 +71,14 @@ impl RoundKind {
         matches!(self, RoundKind::Put { .. })
     }
 
+    /// The length of the blob, if this round puts one.
+    pub(super) fn put_blob_len(&self) -> Option<usize> {
+        match self {
+            RoundKind::Put { record: Record { content: Content::Blob(blob), .. }, .. } => Some(blob.len()),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_blob_get(&self) -> bool {
         matches!(self, RoundKind::Get { key: RecordKey::Blob(_), .. })
     }

@@ -3,6 +3,7 @@
 use crate::context::{Context, LoadPurpose};
 use crate::distance::Id;
 use crate::event::Event;
+use crate::index_entry::IndexEntry;
 use crate::members::Members;
 use crate::message::{GetResult, Message, OfferedRecords, PutResult, Refusal, RpcId};
 use crate::owner::Store;
@@ -25,7 +26,7 @@ pub(super) enum PutOutcome {
     /// The owner refused this record, and may accept others.
     RecordRefused,
     /// The owner accepts no records for now.
-    OwnerFull,
+    OwnerUnavailable,
 }
 
 #[derive(Debug)]
@@ -45,10 +46,14 @@ pub(super) struct Session {
     /// Consecutive records refused for a reason other than space.
     refusals: usize,
     last_progress: Moment,
+    /// Blobs that the peer holds in another version, and so accepts even if it is full.
+    differing_blobs: BTreeSet<Id>,
+    /// Whether the peer has refused a blob for lack of room.
+    is_peer_full: bool,
 }
 
 impl Session {
-    pub(super) fn new(peer: NodeId, now: Moment) -> Self {
+    pub(super) fn new(peer: NodeId, differing_blobs: BTreeSet<Id>, now: Moment) -> Self {
         Session {
             peer,
             cursor: None,
@@ -60,6 +65,8 @@ impl Session {
             stored: 0,
             refusals: 0,
             last_progress: now,
+            differing_blobs,
+            is_peer_full: false,
         }
     }
 
@@ -83,7 +90,7 @@ impl Session {
     /// Sends the next offer or the next missing records. Returns false once the session is finished.
     pub(super) fn advance(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
         if !self.is_between_offers() {
-            self.send_missing(cx, store);
+            self.send_missing(cx, members, store);
         } else if !self.offered_all {
             self.send_offer(cx, members, store);
         } else {
@@ -99,10 +106,12 @@ impl Session {
     fn send_offer(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         let page = SCAN_RECORDS_MAX.min(OFFER_RECORDS_MAX);
         let (mut scanned, mut offered) = (0, Vec::new());
-        for (id, _, digest) in store.after(self.cursor).take(page) {
+        for (id, entry, digest) in store.after(self.cursor).take(page) {
             scanned += 1;
             self.cursor = Some(*id);
-            if members.owners(id).contains(&self.peer) {
+            let owners = members.owners(id, entry.key.kind());
+            // A stray is offered to a full peer too, which may confirm that it holds it.
+            if owners.contains(&self.peer) && (self.fits(members, id, entry) || !owners.contains(&cx.me())) {
                 offered.push((*id, digest));
             }
         }
@@ -116,6 +125,13 @@ impl Session {
                 Message::Offer { rpc, records: OfferedRecords(offered), leaving: members.is_leaving() },
             );
         }
+    }
+
+    /// Whether the peer has room for a record, as far as this node knows.
+    fn fits(&self, members: &Members, id: &Id, entry: &IndexEntry) -> bool {
+        entry.cell().is_some()
+            || self.differing_blobs.contains(id)
+            || !self.is_peer_full && members.has_room(&self.peer, entry.blob_bytes())
     }
 
     /// Handles the answer to an offer. Returns the offered records that the peer already holds; `None` for an unknown `rpc`.
@@ -137,13 +153,16 @@ impl Session {
     }
 
     /// Sends missing records, a few at a time.
-    fn send_missing(&mut self, cx: &mut Context, store: &Store) {
+    fn send_missing(&mut self, cx: &mut Context, members: &Members, store: &Store) {
         while self.in_flight() < HANDOFF_RECORDS_MAX
             && cx.can_load()
             && let Some(id) = self.missing.pop_front()
         {
             // The record may have expired since the offer.
             let Some(entry) = store.get(&id, cx.wall()) else { continue };
+            if !self.fits(members, &id, entry) {
+                continue;
+            }
             match entry.to_record(None) {
                 Some(record) => self.send_record(cx, store, id, record),
                 None => {
@@ -179,7 +198,11 @@ impl Session {
                 self.refusals += 1;
                 PutOutcome::RecordRefused
             }
-            PutResult::Refused(_) => PutOutcome::OwnerFull,
+            PutResult::Refused(Refusal::Full) => {
+                self.is_peer_full = true;
+                PutOutcome::RecordRefused
+            }
+            PutResult::Refused(_) => PutOutcome::OwnerUnavailable,
             PutResult::Durable | PutResult::Merged(_) => {
                 self.stored += 1;
                 self.refusals = 0;

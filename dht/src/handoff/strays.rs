@@ -3,6 +3,7 @@
 use crate::distance::Id;
 use crate::members::Members;
 use crate::owner::Store;
+use crate::record::RecordKind;
 use chinwag_base::limits::SCAN_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,12 +14,27 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Minimum interval of the search for strays to delete.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Stray {
+    kind: RecordKind,
     /// The owners that have confirmed storing the stray's current version.
     confirmed_by: BTreeSet<NodeId>,
     /// When the last owner confirmed the stray.
     completed_at: Option<Moment>,
+    /// Whether all owners that could take the stray had confirmed it at the last confirmation.
+    is_handed_off: bool,
+}
+
+impl Stray {
+    /// The owners that haven't confirmed the stray, except for those that are offline, or full if it is a blob.
+    fn awaited_owners(&self, id: &Id, members: &Members) -> Vec<NodeId> {
+        let can_take = |owner: &NodeId| {
+            members.can_own(owner) && (self.kind == RecordKind::Cell || !members.is_full(owner))
+        };
+        let mut owners = members.owners(id, self.kind);
+        owners.retain(|owner| !self.confirmed_by.contains(owner) && can_take(owner));
+        owners
+    }
 }
 
 #[derive(Debug, Default)]
@@ -32,13 +48,18 @@ impl Strays {
         self.strays.is_empty()
     }
 
-    pub(super) fn ids(&self) -> impl Iterator<Item = &Id> {
-        self.strays.keys()
+    /// The owners to which the first strays are offered again at a regular comparison. A blob may wait for days for a full or
+    /// offline owner, so its other owners are left alone.
+    pub(super) fn owners_to_retry(&self, members: &Members) -> impl Iterator<Item = NodeId> {
+        self.strays.iter().take(SCAN_RECORDS_MAX).flat_map(move |(id, stray)| match stray.kind {
+            RecordKind::Cell => members.owners(id, stray.kind),
+            RecordKind::Blob => stray.awaited_owners(id, members),
+        })
     }
 
-    /// Number of strays that some owner hasn't confirmed.
+    /// Number of strays that some owner could take and hasn't confirmed.
     pub(super) fn count_not_confirmed_by_all_owners(&self) -> usize {
-        self.strays.values().filter(|stray| stray.completed_at.is_none()).count()
+        self.strays.values().filter(|stray| !stray.is_handed_off).count()
     }
 
     /// Number of strays that no owner has confirmed.
@@ -47,8 +68,11 @@ impl Strays {
     }
 
     /// Adds a stray, or forgets the confirmations of a known stray.
-    pub(super) fn reset(&mut self, id: Id) {
-        self.strays.insert(id, Stray::default());
+    pub(super) fn reset(&mut self, id: Id, kind: RecordKind) {
+        self.strays.insert(
+            id,
+            Stray { kind, confirmed_by: BTreeSet::new(), completed_at: None, is_handed_off: false },
+        );
     }
 
     pub(super) fn remove(&mut self, id: &Id) {
@@ -73,9 +97,10 @@ impl Strays {
         let Some(stray) = self.strays.get_mut(&id).filter(|_| store.digest(&id) == Some(digest)) else {
             return;
         };
-        let owners = members.owners(&id);
+        let owners = members.owners(&id, stray.kind);
         if owners.contains(&holder) {
             stray.confirmed_by.insert(holder);
+            stray.is_handed_off = stray.awaited_owners(&id, members).is_empty();
             if owners.iter().all(|owner| stray.confirmed_by.contains(owner)) {
                 stray.completed_at = Some(now);
             }

@@ -98,7 +98,12 @@ impl DigestSums {
         let RecountState::Recounting { cursor } = self.state else { return None };
         let records = store.after(cursor).take(SCAN_RECORDS_MAX);
         let slice: Vec<DigestChange> = records
-            .map(|(id, _, digest)| DigestChange { id: *id, before: None, after: Some(digest) })
+            .map(|(id, entry, digest)| DigestChange {
+                id: *id,
+                kind: entry.key.kind(),
+                before: None,
+                after: Some(digest),
+            })
             .collect();
         self.state = match slice.last() {
             Some(last) if slice.len() == SCAN_RECORDS_MAX => {

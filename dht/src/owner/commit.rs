@@ -126,8 +126,8 @@ impl Commits {
             let Some(id) = self.order.pop_front() else { break };
             self.queued.remove(&id);
             let Some(change) = store.staged(&id) else { continue };
-            if let Change::Write { entry, .. } = change {
-                bytes += entry.memory_bytes() + entry.blob_bytes();
+            if let Change::Write { entry, blob } = change {
+                bytes += entry.memory_bytes() + blob.as_ref().map_or(0, |blob| blob.len());
             }
             changes.insert(id, change.clone());
         }

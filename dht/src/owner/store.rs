@@ -9,6 +9,7 @@
 //! An expired row is *hidden* until it is deleted (`owner/expiry.rs`). Readers and other owners then see only its tombstone, if it
 //! has replaced values, and otherwise nothing. A blob of removed files is hidden from other owners only: an undo reads it.
 
+mod capacity;
 mod collect;
 mod deadlines;
 mod pin_index;
@@ -16,10 +17,10 @@ mod pin_index;
 use crate::cell::{Cell, CellError};
 use crate::distance::Id;
 use crate::index_entry::{IndexEntry, Retention};
-use crate::record::ValidRecord;
+use crate::record::{RecordKind, ValidRecord};
 use chinwag_base::limits::{
-    BLOB_PINS_MAX, BLOB_STORE_BYTES_MAX, PUBLISHER_BYTES_MAX, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX,
-    RECORDS_MAX, TOMBSTONE_TTL_MS,
+    BLOB_PINS_MAX, BLOB_STORE_BYTES_DEFAULT, PUBLISHER_RECORDS_MAX, RECORD_MEMORY_BYTES_MAX, RECORDS_MAX,
+    TOMBSTONE_TTL_MS,
 };
 use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime};
 use deadlines::Deadlines;
@@ -37,10 +38,8 @@ pub struct StoreLimits {
     pub memory_bytes_max: usize,
     /// Size of blobs on disk.
     pub blob_bytes_max: usize,
-    /// Number of records per publisher.
+    /// Number of cells per publisher.
     pub publisher_records_max: usize,
-    /// Size of one publisher's records, in memory and on disk.
-    pub publisher_bytes_max: usize,
 }
 
 impl Default for StoreLimits {
@@ -48,9 +47,8 @@ impl Default for StoreLimits {
         StoreLimits {
             records_max: RECORDS_MAX,
             memory_bytes_max: RECORD_MEMORY_BYTES_MAX,
-            blob_bytes_max: BLOB_STORE_BYTES_MAX,
+            blob_bytes_max: BLOB_STORE_BYTES_DEFAULT,
             publisher_records_max: PUBLISHER_RECORDS_MAX,
-            publisher_bytes_max: PUBLISHER_BYTES_MAX,
         }
     }
 }
@@ -72,27 +70,14 @@ pub enum PutError {
         /// The current size.
         bytes: usize,
     },
-    /// The disk limit for blobs is reached.
-    #[error("this owner holds at most {bytes_max} bytes of blobs, and has {bytes}")]
-    Blobs {
-        /// The limit that was reached.
-        bytes_max: usize,
-        /// The current size.
-        bytes: usize,
-    },
+    /// There is no room for another blob.
+    #[error("this owner has no room for the blob")]
+    Full,
     /// The publisher's limit for the number of records is reached.
     #[error("an owner holds at most {records_max} records of one publisher")]
     PublisherRecords {
         /// The limit that was reached.
         records_max: usize,
-    },
-    /// The publisher's size limit is reached.
-    #[error("an owner holds at most {bytes_max} bytes of one publisher's records, and has {bytes}")]
-    PublisherBytes {
-        /// The limit that was reached.
-        bytes_max: usize,
-        /// The current size of the publisher's records.
-        bytes: usize,
     },
     /// Too many files share the blob.
     #[error("at most {BLOB_PINS_MAX} files can share a chunk")]
@@ -102,11 +87,13 @@ pub enum PutError {
     Cell(#[from] CellError),
 }
 
-/// The space used by one publisher, or by all.
+/// The space used by records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Number of records.
     pub records: usize,
+    /// Number of the records that are blobs.
+    pub blobs: usize,
     /// Size of cells and index.
     pub memory_bytes: usize,
     /// Size of blobs.
@@ -116,12 +103,14 @@ pub struct Usage {
 impl Usage {
     fn add(&mut self, entry: &IndexEntry) {
         self.records += 1;
+        self.blobs += usize::from(entry.cell().is_none());
         self.memory_bytes += entry.memory_bytes();
         self.blob_bytes += entry.blob_bytes();
     }
 
     fn subtract(&mut self, entry: &IndexEntry) {
         self.records -= 1;
+        self.blobs -= usize::from(entry.cell().is_none());
         self.memory_bytes -= entry.memory_bytes();
         self.blob_bytes -= entry.blob_bytes();
     }
@@ -145,6 +134,7 @@ pub enum Change {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DigestChange {
     pub(crate) id: Id,
+    pub(crate) kind: RecordKind,
     pub(crate) before: Option<Digest>,
     pub(crate) after: Option<Digest>,
 }
@@ -162,6 +152,8 @@ struct Row {
 #[derive(Debug, Clone, Default)]
 pub struct Store {
     limits: StoreLimits,
+    /// The size of blobs that the disk's free space allows; `None` until it is measured.
+    disk_bytes_max: Option<usize>,
     /// Indexed by id and not by key, because handoff iterates in this order.
     rows: BTreeMap<Id, Row>,
     /// Changes waiting for the disk or being written.
@@ -172,7 +164,8 @@ pub struct Store {
     reclaimed: BTreeMap<Id, usize>,
     /// The node's uptime, from which the retention of a staged record counts.
     uptime: Uptime,
-    publishers: BTreeMap<NodeId, Usage>,
+    /// Number of cells of each publisher.
+    publishers: BTreeMap<NodeId, usize>,
     all: Usage,
     /// The space used by the staged writes.
     all_staged: Usage,
@@ -230,7 +223,6 @@ impl Store {
     ) -> Result<Option<Id>, PutError> {
         let id = record.key.id();
         let (mut entry, mut blob) = IndexEntry::of(record);
-        entry.is_charged = !forwarded || entry.cell().is_some();
         // A change that only removes is accepted even if the cell stays too large.
         let adds = entry.cell().is_some_and(|cell| !cell.is_deleted());
         entry.retention.since = self.uptime;
@@ -369,9 +361,12 @@ impl Store {
 
     /// Runs `change`, and returns its effect on the digest of the row `id`.
     pub(super) fn track_digest(&mut self, id: Id, change: impl FnOnce(&mut Store)) -> DigestChange {
-        let before = self.digest(&id);
+        let kind = |store: &Store| store.rows.get(&id).map(|row| row.entry.key.kind());
+        let (before, kind_before) = (self.digest(&id), kind(self));
         change(self);
-        DigestChange { id, before, after: self.digest(&id) }
+        // Without a row before or after, nothing has changed, and the kind doesn't matter.
+        let kind = kind_before.or(kind(self)).unwrap_or(RecordKind::Cell);
+        DigestChange { id, kind, before, after: self.digest(&id) }
     }
 
     /// The durable rows after `cursor`, in id order, as other owners see them.
@@ -391,50 +386,15 @@ impl Store {
         self.all_staged.records
     }
 
-    /// The space used by `publisher`.
-    pub fn usage_of(&self, publisher: &NodeId) -> Usage {
+    /// Number of the cells whose publisher is `publisher`.
+    fn cells_of(&self, publisher: &NodeId) -> usize {
         self.publishers.get(publisher).copied().unwrap_or_default()
-    }
-
-    /// Whether `entry` fits if it replaces the current row. Staged changes count too.
-    fn check_capacity(&self, id: &Id, entry: &IndexEntry) -> Result<(), PutError> {
-        let before = self.rows.get(id).map(|row| &row.entry);
-        let limits = self.limits;
-        if before.is_none() && self.all.records + self.staged.len() >= limits.records_max {
-            return Err(PutError::Records { records_max: limits.records_max });
-        }
-        let freed = |of: fn(&IndexEntry) -> usize| before.map_or(0, |before| of(before));
-        let memory_bytes =
-            self.all.memory_bytes + self.all_staged.memory_bytes - freed(IndexEntry::memory_bytes);
-        if memory_bytes + entry.memory_bytes() > limits.memory_bytes_max {
-            return Err(PutError::Memory { bytes_max: limits.memory_bytes_max, bytes: memory_bytes });
-        }
-        let blob_bytes = self.all.blob_bytes + self.new_blob_bytes - freed(IndexEntry::blob_bytes);
-        let blob_bytes = blob_bytes - (self.reclaimed_bytes() - self.reclaimed.get(id).unwrap_or(&0));
-        if blob_bytes + entry.blob_bytes() > limits.blob_bytes_max {
-            return Err(PutError::Blobs { bytes_max: limits.blob_bytes_max, bytes: blob_bytes });
-        }
-        if !entry.is_charged {
-            return Ok(());
-        }
-        let mut usage = self.usage_of(&entry.publisher);
-        if let Some(own) = before.filter(|before| before.is_charged && before.publisher == entry.publisher) {
-            usage.subtract(own);
-        }
-        if usage.records >= limits.publisher_records_max {
-            return Err(PutError::PublisherRecords { records_max: limits.publisher_records_max });
-        }
-        let bytes = usage.memory_bytes + usage.blob_bytes;
-        if bytes + entry.memory_bytes() + entry.blob_bytes() > limits.publisher_bytes_max {
-            return Err(PutError::PublisherBytes { bytes_max: limits.publisher_bytes_max, bytes });
-        }
-        Ok(())
     }
 
     fn insert(&mut self, id: Id, entry: Arc<IndexEntry>, is_hidden: bool) {
         self.all.add(&entry);
-        if entry.is_charged {
-            self.publishers.entry(entry.publisher).or_default().add(&entry);
+        if entry.cell().is_some() {
+            *self.publishers.entry(entry.publisher).or_default() += 1;
         }
         self.deadlines.insert(id, &entry, is_hidden);
         self.pin_index.insert(id, &entry);
@@ -452,9 +412,9 @@ impl Store {
         self.all.subtract(&entry);
         self.deadlines.remove(*id, &entry, is_hidden);
         self.pin_index.remove(*id, &entry);
-        if let Some(usage) = self.publishers.get_mut(&entry.publisher).filter(|_| entry.is_charged) {
-            usage.subtract(&entry);
-            if usage.records == 0 {
+        if let Some(cells) = self.publishers.get_mut(&entry.publisher).filter(|_| entry.cell().is_some()) {
+            *cells -= 1;
+            if *cells == 0 {
                 self.publishers.remove(&entry.publisher);
             }
         }
@@ -549,30 +509,28 @@ mod tests {
     #[test]
     fn each_exceeded_store_limit_gives_its_own_error() {
         let limits = StoreLimits {
-            records_max: 4,
-            memory_bytes_max: 5 * RECORD_OVERHEAD_BYTES,
+            records_max: 8,
+            memory_bytes_max: 40 * RECORD_OVERHEAD_BYTES,
             blob_bytes_max: 1_000,
-            publisher_records_max: 3,
-            publisher_bytes_max: 3 * RECORD_OVERHEAD_BYTES + 600,
+            publisher_records_max: 1,
         };
         let mut store = Store::new(limits);
+        let cell = |key: &str, writer: u8| record(key, put(writer, 1, "x"));
         store_durably(&mut store, blob(&[1; 500], 1)).unwrap();
-        let refused = store_durably(&mut store, blob(&[2; 500], 1));
-        assert!(matches!(refused, Err(PutError::PublisherBytes { .. })), "{refused:?}");
-        let refused = store_durably(&mut store, blob(&[2; 501], 2));
-        assert_eq!(refused, Err(PutError::Blobs { bytes_max: 1_000, bytes: 500 }));
-        store_durably(&mut store, blob(b"a", 1)).unwrap();
-        store_durably(&mut store, blob(b"b", 1)).unwrap();
+        assert_eq!(store_durably(&mut store, blob(&[2; 501], 1)), Err(PutError::Full));
+        store_durably(&mut store, cell("a", 1)).unwrap();
         assert_eq!(
-            store_durably(&mut store, blob(b"c", 1)),
-            Err(PutError::PublisherRecords { records_max: 3 })
+            store_durably(&mut store, cell("b", 1)),
+            Err(PutError::PublisherRecords { records_max: 1 })
         );
-        let big = "x".repeat(3 * RECORD_OVERHEAD_BYTES);
+        let big = "x".repeat(limits.memory_bytes_max);
         let refused = store_durably(&mut store, record("k", put(2, 1, &big)));
         assert!(matches!(refused, Err(PutError::Memory { .. })), "{refused:?}");
-        store_durably(&mut store, blob(b"d", 2)).unwrap();
-        assert_eq!(store_durably(&mut store, blob(b"e", 2)), Err(PutError::Records { records_max: 4 }));
-        store_durably(&mut store, blob(b"d", 2)).unwrap();
+        (0..5).for_each(|n| store_durably(&mut store, blob(&[n], 1)).unwrap());
+        assert_eq!(store_durably(&mut store, blob(b"e", 1)), Err(PutError::Full), "the rest is for cells");
+        store_durably(&mut store, cell("b", 2)).unwrap();
+        assert_eq!(store_durably(&mut store, cell("c", 3)), Err(PutError::Records { records_max: 8 }));
+        store_durably(&mut store, blob(&[0], 2)).unwrap();
     }
 
     proptest! {
@@ -585,7 +543,6 @@ mod tests {
                 memory_bytes_max: 3_000,
                 blob_bytes_max: 150,
                 publisher_records_max: 4,
-                publisher_bytes_max: 1_400,
             };
             let mut store = Store::new(limits);
             for (record, choice) in puts {
@@ -607,8 +564,8 @@ mod tests {
                 let mut deadlines = Deadlines::default();
                 store.rows.iter().for_each(|(id, row)| deadlines.insert(*id, &row.entry, row.is_hidden));
                 prop_assert_eq!(&store.deadlines, &deadlines);
-                let of_publishers: usize = store.publishers.values().map(|usage| usage.records).sum();
-                prop_assert_eq!(of_publishers, all.records);
+                let of_publishers: usize = store.publishers.values().sum();
+                prop_assert_eq!(of_publishers, all.records - all.blobs);
             }
         }
 

@@ -8,4 +8,5 @@ mod permissions;
 mod pins;
 mod random_faults;
 mod regressions;
+mod space;
 mod world;

@@ -46,7 +46,8 @@ pub(super) struct World {
     requests: u64,
     /// Members without a process.
     stopped: BTreeSet<u8>,
-    config: Config,
+    /// The settings of the processes that start from now on.
+    pub(super) config: Config,
     verifier: Verifier,
     pub(super) events: Vec<(u8, Event)>,
     /// Messages sent, by kind.
@@ -125,6 +126,17 @@ impl World {
 
     pub(super) fn set_leaving(&mut self, n: u8, is_leaving: bool) {
         self.handle(host(n), Input::Leaving(is_leaving));
+    }
+
+    pub(super) fn measure_disk(&mut self, n: u8, usable_bytes: i64) {
+        self.handle(host(n), Input::DiskSpace { usable_bytes });
+    }
+
+    /// The running nodes, by distance from the key.
+    pub(super) fn ranking(&self, key: &RecordKey) -> Vec<u8> {
+        let mut nodes = self.running_nodes();
+        nodes.sort_by_key(|n| key.id().distance(&Id::of_node(&node(*n))));
+        nodes
     }
 
     /// Suspends the process: it receives messages but sends none.
@@ -358,5 +370,6 @@ fn kind(message: &Message) -> &'static str {
         Message::Compare { .. } => "compare",
         Message::Offer { .. } => "offer",
         Message::Missing { .. } => "missing",
+        Message::Space(_) => "space",
     }
 }

@@ -148,7 +148,21 @@ pub fn is_deleted(file: &File) -> bool {
 
 /// The bytes available to this user on the file system of `dir`.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
-    imp::free_bytes(dir)
+    disk_space(dir).map(|disk| disk.free_bytes)
+}
+
+/// The size of a file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// The bytes available to this user.
+    pub free_bytes: u64,
+    /// The used and the free bytes.
+    pub total_bytes: u64,
+}
+
+/// The size of the file system of `dir`.
+pub fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
+    imp::disk_space(dir)
 }
 
 /// Identifies a file within its file system. A file that replaces an open file has a different id.

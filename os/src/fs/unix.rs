@@ -48,9 +48,10 @@ pub(super) fn is_deleted(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
 }
 
-pub(super) fn free_bytes(dir: &Path) -> io::Result<u64> {
+pub(super) fn disk_space(dir: &Path) -> io::Result<super::DiskSpace> {
     let stat = rustix::fs::statvfs(dir)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+    Ok(super::DiskSpace { free_bytes: bytes(stat.f_bavail), total_bytes: bytes(stat.f_blocks) })
 }
 
 pub(super) fn file_id(_: &Path, metadata: &Metadata) -> io::Result<u64> {

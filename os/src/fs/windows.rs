@@ -141,12 +141,12 @@ pub(super) fn is_deleted(file: &File) -> bool {
     is_known && (info.DeletePending || info.NumberOfLinks == 0)
 }
 
-pub(super) fn free_bytes(dir: &Path) -> io::Result<u64> {
+pub(super) fn disk_space(dir: &Path) -> io::Result<super::DiskSpace> {
     // The path of a network share needs a final separator.
-    let (dir, mut free) = (wide(std::path::absolute(dir)?.join(""))?, 0);
-    // SAFETY: `dir` ends with a zero, `free` is writable, and the other results are optional.
-    check(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &mut free, null_mut(), null_mut()) })?;
-    Ok(free)
+    let (dir, mut free, mut total) = (wide(std::path::absolute(dir)?.join(""))?, 0, 0);
+    // SAFETY: `dir` ends with a zero, `free` and `total` are writable, and the last result is optional.
+    check(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &mut free, &mut total, null_mut()) })?;
+    Ok(super::DiskSpace { free_bytes: free, total_bytes: total })
 }
 
 pub(super) fn file_id(path: &Path, _: &Metadata) -> io::Result<u64> {

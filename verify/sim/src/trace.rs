@@ -134,6 +134,7 @@ fn describe_frame(world: &World, frame: &Frame) -> String {
             Dht::Compare { .. } => "records compare",
             Dht::Offer { .. } => "records offer",
             Dht::Missing { .. } => "records missing",
+            Dht::Space(_) => "space for blobs",
         }
         .to_owned(),
     }

@@ -152,6 +152,7 @@ impl Disks {
                 Ok(Dht::PersistFailed { batch, why })
             }
             RecordStorageEvent::Loaded(load, blob) => Ok(Dht::Loaded { load, blob }),
+            RecordStorageEvent::Space(usable_bytes) => Ok(Dht::DiskSpace { usable_bytes }),
             RecordStorageEvent::Fatal(why) => {
                 Err(format!("the state of the records' disk is unknown after a failed write: {why}"))
             }

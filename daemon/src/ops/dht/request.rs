@@ -133,7 +133,7 @@ fn ask_failure(error: DhtError, key: &RecordKey) -> Failure {
         DhtError::Refused { why } => {
             let kind = match why {
                 Refusal::Busy | Refusal::Leaving => Kind::Busy,
-                Refusal::Disk(_) => Kind::Storage,
+                Refusal::Disk(_) | Refusal::Full => Kind::Storage,
                 Refusal::Reader => Kind::ReadOnly,
                 Refusal::Publisher => Kind::Permission,
                 // The owner is full, holds another type, or considers the record expired. An oversized record is refused

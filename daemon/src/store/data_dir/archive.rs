@@ -1,6 +1,7 @@
 //! Moving a node's data aside when it joins or leaves an overlay. Nothing but the node's key is erased.
 
 use super::{Credentials, DataDir};
+use crate::store::dht::BlobFiles;
 use crate::store::state::journal_path;
 use chinwag_api::{Failure, Kind};
 use chinwag_base::NodeId;
@@ -13,7 +14,8 @@ const ARCHIVE_PREFIX: &str = "left-";
 
 /// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
 /// only copy, so it is not erased.
-const ARCHIVED: [&str; 12] = [
+const ARCHIVED: [&str; 13] = [
+    "blobs",
     "store.",
     "store-before-join.",
     "records.",
@@ -58,6 +60,10 @@ impl DataDir {
     /// # Errors
     /// If a file can't be renamed. Another call renames the remaining files.
     pub(crate) fn set_databases_aside(&self) -> Result<(), Failure> {
+        // The blobs move first, because a start removes files that the index lacks.
+        BlobFiles::beside(&self.records_path()).set_aside("blobs-before-join").map_err(|e| {
+            Failure::new(Kind::Storage, "cannot rename blobs to blobs-before-join").because(e.to_string())
+        })?;
         if self.records_path().exists() {
             self.rename(&self.records_path(), &self.path().join("records-before-join.redb"))?;
         }

@@ -10,6 +10,7 @@
 //! | `store.journal` | the latest writes, until they move into `store.redb` | 0600 |
 //! | `store.end` | how many writes the journal has | 0600 |
 //! | `records.redb` | the DHT records that this node holds | 0600 |
+//! | `blobs` | the bytes of those that are blobs, a file each | 0700 |
 //! | `gateway.key` | the Kademlia gateway's Ed25519 secret, if the gateway was ever opened | 0600 |
 //! | `services.json` | this member's services, with their checks | 0600 |
 //! | `http.key` | the secret of the tokens for `--http`, once `chinwag config token` has run | 0600 |

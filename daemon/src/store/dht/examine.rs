@@ -1,11 +1,11 @@
 //! `chinwag doctor --store` for the DHT: verifies the checksum of each index row and the hash of each blob.
 
-use super::{BLOBS, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
+use super::{BlobFiles, CACHE_BYTES, FORMAT, INDEX, QUARANTINE, RecordReader, read_row};
 use super::{open_database, opener, shared::SharedDatabase};
 use crate::store::state::database::table;
 use chinwag_api::{CheckedRecords, Failure};
 use chinwag_dht::{BlobHash, Id, RecordKey};
-use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, TableDefinition};
+use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata};
 use std::path::Path;
 
 /// The result of examining the records.
@@ -28,14 +28,14 @@ pub(crate) fn examine(path: &Path, blobs: bool) -> Result<Option<ExaminedRecords
     if is_new {
         return Ok(None);
     }
-    let reader = RecordReader { db: SharedDatabase::new(db, opener(path)) };
+    let reader = RecordReader { db: SharedDatabase::new(db, opener(path)), files: BlobFiles::beside(path) };
     let examined = reader.examine(blobs);
     examined.map(Some).map_err(|why| super::unusable_database_failure(path, &why))
 }
 
 impl RecordReader {
-    /// Checks the index, and the hash of each blob if `blobs` is true. Each blob has its own transaction, so a reopening
-    /// never waits long.
+    /// Checks the index, and the hash of each blob if `blobs` is true. No transaction is open while the files are read, so a
+    /// reopening never waits long.
     ///
     /// # Errors
     /// If the index is unreadable.
@@ -46,13 +46,18 @@ impl RecordReader {
             let id = RecordKey::Blob(hash).id();
             let is_intact = match blobs {
                 true => self.blob(&id).map(|bytes| bytes.map(|bytes| bytes.hash() == hash)),
-                false => self.has(BLOBS, &id).map(|exists| exists.then_some(true)),
+                false => self
+                    .files
+                    .path(&id)
+                    .try_exists()
+                    .map(|exists| exists.then_some(true))
+                    .map_err(|e| e.to_string()),
             };
             let why = match is_intact {
                 Ok(Some(true)) => continue,
                 Ok(Some(false)) => "its bytes do not match its hash".to_owned(),
                 // The record was deleted after the index was read.
-                Ok(None) if !self.has(INDEX, &id)? => continue,
+                Ok(None) if !self.has_row(&id)? => continue,
                 Ok(None) => "its bytes are missing".to_owned(),
                 Err(why) => why,
             };
@@ -62,8 +67,8 @@ impl RecordReader {
         Ok(examined)
     }
 
-    fn has(&self, table: TableDefinition<&'static [u8], &'static [u8]>, id: &Id) -> Result<bool, String> {
-        self.db.read(|txn| Ok(txn.open_table(table)?.get(id.as_bytes().as_slice())?.is_some()))
+    fn has_row(&self, id: &Id) -> Result<bool, String> {
+        self.db.read(|txn| Ok(txn.open_table(INDEX)?.get(id.as_bytes().as_slice())?.is_some()))
     }
 }
 

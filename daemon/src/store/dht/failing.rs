@@ -17,14 +17,16 @@ async fn faulty_store(dir: &Path, records: Vec<(Id, Change)>) -> (RecordStore, A
     let faults = Arc::new(Faults::default());
     let again = faults.clone();
     let db = faults.open(&path).unwrap();
-    let store = RecordStore { db: SharedDatabase::new(db, Box::new(move || again.open(&path))), commits: 1 };
+    let files = BlobFiles::beside(&path);
+    let store =
+        RecordStore { db: SharedDatabase::new(db, Box::new(move || again.open(&path))), commits: 1, files };
     (store, faults)
 }
 
 /// A reader of a database with these records, on a faulty file.
 pub(crate) async fn faulty_reader(dir: &Path, records: Vec<(Id, Change)>) -> (RecordReader, Arc<Faults>) {
     let (store, faults) = faulty_store(dir, records).await;
-    (RecordReader { db: store.db }, faults)
+    (store.reader(), faults)
 }
 
 impl RecordReader {
@@ -45,7 +47,7 @@ async fn a_failed_read_is_retried_on_a_reopened_database() {
     let (store, faults) = faulty_store(dir.path(), vec![large.clone()]).await;
     let mut harness = Harness::start(store);
     fail_reads(&faults, 1);
-    assert!(harness.load(large.0).await.unwrap().is_some());
+    assert!(harness.storage.reader().get(&large.0).unwrap().is_some());
     assert_eq!((faults.reads_left(), faults.opened.load(SeqCst)), (0, 2));
     let more = blob_of(b"the disk takes what comes then");
     assert!(matches!(harness.commit(vec![more]).await, RecordStorageEvent::Persisted(_)));
@@ -59,10 +61,10 @@ async fn a_persistent_read_error_is_reported_until_the_disk_recovers() {
     let (store, faults) = faulty_store(dir.path(), vec![large.clone()]).await;
     let mut harness = Harness::start(store);
     fail_reads(&faults, usize::MAX);
-    let why = harness.load(large.0).await.unwrap_err();
+    let why = harness.storage.reader().get(&large.0).unwrap_err();
     assert!(why.contains("cannot be read"), "{why}");
     fail_reads(&faults, 0);
-    assert!(harness.load(large.0).await.unwrap().is_some(), "it is opened again");
+    assert!(harness.storage.reader().get(&large.0).unwrap().is_some(), "it is opened again");
     harness.close();
 }
 
@@ -106,6 +108,7 @@ async fn a_commit_on_a_full_disk_fails_cleanly_and_the_next_one_succeeds() {
     let mut harness = Harness::start(RecordStore {
         db: SharedDatabase::new(faults.open(&path).unwrap(), opener(&path)),
         commits: 0,
+        files: BlobFiles::beside(&path),
     });
     faults.is_full.store(true, SeqCst);
     let (refused, accepted) = (blob_of(b"refused"), blob_of(b"accepted"));

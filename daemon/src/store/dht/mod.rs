@@ -1,46 +1,50 @@
-//! The DHT's records on disk, in a redb database of their own.
+//! The DHT's records on disk, in a redb database of their own, and a plain file for each blob ([`BlobFiles`]).
 //!
 //! | table | key | value |
 //! |---|---|---|
 //! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
 //! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::store::state::rows`] |
-//! | `blobs` | a blob's id | its bytes |
 //! | `quarantine` | a record's id | an index row that was damaged, as it was found |
 //!
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is its hash,
 //! which the DHT's state machine verifies at each read. A damaged index row is quarantined and reported. The record's other
-//! owners send it again, and its blob is kept until then.
+//! owners send it again, and its blob is kept until then. A start also removes the files without a row, and the rows without a
+//! file, which the other owners then send again.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged `records.redb`,
 //! but a damaged `store.redb` may lose this node's unsent writes.
 //!
-//! One thread commits batches, with one fsync each, and another reads blobs, so a slow disk never blocks the driver.
+//! One thread commits batches, and another reads and hashes blobs, so a slow disk never blocks the driver.
 //! Readers see the last commit while the next one runs.
 
+mod blob_files;
 mod examine;
 mod shared;
+mod space;
 mod threads;
 
+pub(crate) use blob_files::BlobFiles;
 pub(crate) use examine::{ExaminedRecords, examine};
+pub(crate) use space::default_storage_max;
 pub(crate) use threads::{RecordStorage, RecordStorageEvent};
 
+use crate::store::missing::is_missing_or_empty;
 use crate::store::state::QuarantinedRow;
 use crate::store::state::database::{META, open_database, read_guarded, unusable_database_failure};
 use crate::store::state::rows::Checksummed as _;
-use chinwag_api::Failure;
+use chinwag_api::{Failure, Kind};
 use chinwag_dht::{Blob, Id, IndexEntry};
 use redb::{Database, ReadableTable, TableDefinition};
 use shared::{Opener, SharedDatabase};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
-const BLOBS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("blobs");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
 
 /// The format version of the tables in `records.redb`.
-const FORMAT: u64 = 3;
-/// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the index is in memory,
-/// and blobs are in the system's page cache.
+const FORMAT: u64 = 4;
+/// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the index is in memory.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// An open database and its index.
@@ -52,13 +56,16 @@ pub(crate) struct Opened {
     pub(crate) records: Vec<IndexEntry>,
     /// Damaged index rows, now in the quarantine.
     pub(crate) bad_rows: Vec<QuarantinedRow>,
+    /// Number of blobs whose file was missing. Their rows have been removed.
+    pub(crate) lost_blobs: usize,
 }
 
-/// The database and its commit counter.
+/// The database, its commit counter, and the files of its blobs.
 #[derive(Debug)]
 pub(crate) struct RecordStore {
     db: SharedDatabase,
     commits: u64,
+    files: BlobFiles,
 }
 
 /// Opens or creates the database at `path`.
@@ -66,11 +73,24 @@ pub(crate) struct RecordStore {
 /// # Errors
 /// If the file is inaccessible, is not such a database, or has another format. The file is left unchanged.
 pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
+    let files = BlobFiles::beside(path);
+    let unusable = |error: std::io::Error| {
+        Failure::new(Kind::Storage, format!("the directory {} cannot be used", files.dir().display()))
+            .because(error.to_string())
+            .hint("check its owner and permissions, and that its disk is mounted")
+    };
+    let mut orphans = files.ids().map_err(unusable)?;
+    // Without their index all files would be orphans. They are kept, because the index may still be restored.
+    if is_missing_or_empty(path) && !orphans.is_empty() {
+        files.set_aside("blobs.damaged").map_err(unusable)?;
+        orphans.clear();
+    }
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
-    let (mut records, mut bad_rows) = (Vec::new(), Vec::new());
-    let commits = read_guarded(path, || Ok(load_index(&db, &mut records, &mut bad_rows)?))?;
-    let store = RecordStore { db: SharedDatabase::new(db, opener(path)), commits };
-    Ok(Opened { store, records, bad_rows })
+    let LoadedIndex { records, bad_rows, lost_blobs, commits } =
+        read_guarded(path, || Ok(load_index(&db, &mut orphans)?))?;
+    orphans.iter().for_each(|id| files.remove(id));
+    let store = RecordStore { db: SharedDatabase::new(db, opener(path)), commits, files };
+    Ok(Opened { store, records, bad_rows, lost_blobs })
 }
 
 fn opener(path: &Path) -> Opener {
@@ -79,38 +99,53 @@ fn opener(path: &Path) -> Opener {
     Box::new(move || open().map_err(|e| e.to_string()))
 }
 
-/// Creates missing tables, reads the index and quarantines its bad rows, in one transaction. Returns the commit counter.
-fn load_index(
-    db: &Database,
-    records: &mut Vec<IndexEntry>,
-    bad_rows: &mut Vec<QuarantinedRow>,
-) -> Result<u64, redb::Error> {
+#[derive(Default)]
+struct LoadedIndex {
+    records: Vec<IndexEntry>,
+    bad_rows: Vec<QuarantinedRow>,
+    lost_blobs: usize,
+    commits: u64,
+}
+
+/// Creates missing tables, reads the index, quarantines its bad rows and removes those of blobs that aren't among `files`, in
+/// one transaction. Leaves only the orphans in `files`.
+fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, redb::Error> {
+    let mut loaded = LoadedIndex::default();
     let mut txn = db.begin_write()?;
     txn.set_quick_repair(true);
-    let commits = {
+    {
         let mut meta = txn.open_table(META)?;
         meta.insert("format", FORMAT)?;
-        let commits = meta.get("commits")?.map_or(0, |n| n.value());
-        txn.open_table(BLOBS)?;
+        loaded.commits = meta.get("commits")?.map_or(0, |n| n.value());
         let mut quarantine = txn.open_table(QUARANTINE)?;
         let mut index = txn.open_table(INDEX)?;
-        let mut bad = Vec::new();
+        let mut unusable = Vec::new();
         for row in index.iter()? {
             let (id, bytes) = row?;
             match read_row(id.value(), bytes.value()) {
-                Ok(entry) => records.push(entry),
-                Err(why) => bad.push((id.value().to_vec(), bytes.value().to_vec(), why)),
+                Ok(entry) if entry.cell().is_some() || files.remove(&entry.key.id()) => {
+                    loaded.records.push(entry);
+                    continue;
+                }
+                Ok(_) => loaded.lost_blobs += 1,
+                Err(why) => {
+                    quarantine.insert(id.value(), bytes.value())?;
+                    loaded.bad_rows.push(QuarantinedRow { table: "index", why });
+                }
+            }
+            unusable.push(id.value().to_vec());
+        }
+        for id in unusable {
+            index.remove(id.as_slice())?;
+        }
+        for row in quarantine.iter()? {
+            if let Ok(id) = <[u8; 32]>::try_from(row?.0.value()) {
+                files.remove(&Id::from_bytes(id));
             }
         }
-        for (id, bytes, why) in bad {
-            quarantine.insert(id.as_slice(), bytes.as_slice())?;
-            index.remove(id.as_slice())?;
-            bad_rows.push(QuarantinedRow { table: "index", why });
-        }
-        commits
-    };
+    }
     txn.commit()?;
-    Ok(commits)
+    Ok(loaded)
 }
 
 pub(crate) fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {
@@ -128,45 +163,56 @@ pub(crate) type StoredRecord = (IndexEntry, Option<Blob>);
 #[derive(Debug, Clone)]
 pub(crate) struct RecordReader {
     db: SharedDatabase,
+    files: BlobFiles,
+}
+
+impl RecordStore {
+    fn reader(&self) -> RecordReader {
+        RecordReader { db: self.db.clone(), files: self.files.clone() }
+    }
 }
 
 impl RecordReader {
-    /// The durable record with this id. Neither its expiry nor its hash is checked.
+    /// The durable record with this id. Its expiry isn't checked, and its blob may be damaged.
     ///
     /// # Errors
     /// If the read fails.
     pub(crate) fn get(&self, id: &Id) -> Result<Option<StoredRecord>, String> {
-        self.db.read(|txn| read_record(txn, id))?
+        self.with_blob(id, self.db.read(|txn| read_entry(txn, id)).flatten())
     }
 
     /// Like [`RecordReader::get`], but never retries, and returns `None` while the database is being reopened.
     pub(crate) fn try_get(&self, id: &Id) -> Option<Result<Option<StoredRecord>, String>> {
-        Some(self.db.try_read(|txn| read_record(txn, id))?.flatten())
+        Some(self.with_blob(id, self.db.try_read(|txn| read_entry(txn, id))?.flatten()))
     }
 
-    /// The unverified bytes of the blob with this id.
+    /// The content of the file of the blob with this id. It is damaged if its hash isn't the blob's name.
     ///
     /// # Errors
     /// If the read fails.
     pub(crate) fn blob(&self, id: &Id) -> Result<Option<Blob>, String> {
-        self.db.read(|txn| blob(txn, id))
+        self.files
+            .read(id)
+            .map_err(|error| format!("{} cannot be read: {error}", self.files.path(id).display()))
+    }
+
+    fn with_blob(
+        &self,
+        id: &Id,
+        entry: Result<Option<IndexEntry>, String>,
+    ) -> Result<Option<StoredRecord>, String> {
+        entry?.map(|entry| Ok((entry, self.blob(id)?))).transpose()
     }
 }
 
-/// Reads a record's index entry and blob. The outer error is the database's; the inner error describes a damaged row.
-fn read_record(
+/// Reads a record's index entry. The outer error is the database's; the inner error describes a damaged row.
+fn read_entry(
     txn: &redb::ReadTransaction,
     id: &Id,
-) -> Result<Result<Option<StoredRecord>, String>, redb::Error> {
+) -> Result<Result<Option<IndexEntry>, String>, redb::Error> {
     let index = txn.open_table(INDEX)?;
     let Some(row) = index.get(id.as_bytes().as_slice())? else { return Ok(Ok(None)) };
-    let blob = blob(txn, id)?;
-    Ok(read_row(id.as_bytes(), row.value()).map(|entry| Some((entry, blob))))
-}
-
-fn blob(txn: &redb::ReadTransaction, id: &Id) -> Result<Option<Blob>, redb::Error> {
-    let blobs = txn.open_table(BLOBS)?;
-    Ok(blobs.get(id.as_bytes().as_slice())?.map(|bytes| Blob::from(bytes.value())))
+    Ok(read_row(id.as_bytes(), row.value()).map(Some))
 }
 
 #[cfg(test)]

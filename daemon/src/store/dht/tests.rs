@@ -45,13 +45,22 @@ impl Harness {
     pub(super) async fn commit(&mut self, changes: Vec<(Id, Change)>) -> RecordStorageEvent {
         self.batch += 1;
         self.storage.commit(BatchId(self.batch), changes);
-        self.stored.recv().await.unwrap()
+        self.next_result().await
+    }
+
+    async fn next_result(&mut self) -> RecordStorageEvent {
+        loop {
+            match self.stored.recv().await.unwrap() {
+                RecordStorageEvent::Space(_) => {}
+                result => return result,
+            }
+        }
     }
 
     pub(super) async fn load(&mut self, id: Id) -> Result<Option<Blob>, String> {
         self.storage.load(LoadId(7), id);
-        match self.stored.recv().await {
-            Some(RecordStorageEvent::Loaded(LoadId(7), blob)) => blob,
+        match self.next_result().await {
+            RecordStorageEvent::Loaded(LoadId(7), blob) => blob,
             other => panic!("{other:?}"),
         }
     }
@@ -119,6 +128,62 @@ async fn a_bad_index_row_is_quarantined_and_its_blob_is_kept() {
     assert_eq!(harness.load(hello.0).await.unwrap().as_deref(), Some(&b"hello"[..]));
     harness.close();
     assert!(open(&path).unwrap().bad_rows.is_empty(), "a row is reported once");
+}
+
+#[tokio::test]
+async fn a_start_removes_files_without_rows_and_rows_without_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    // More blobs than are synced at a time.
+    let blobs: Vec<_> = (0..20).map(|n| blob_of(&[n])).collect();
+    harness.commit(blobs.clone()).await;
+    harness.close();
+    files.remove(&blobs[0].0);
+    std::fs::write(files.path(&blob_of(b"interrupted").0), "inter").unwrap();
+    std::fs::write(files.dir().join("notes.txt"), "not ours").unwrap();
+    let opened = open(&path).unwrap();
+    assert_eq!((opened.records.len(), opened.lost_blobs), (19, 1));
+    assert_eq!(files.ids().unwrap(), blobs[1..].iter().map(|(id, _)| *id).collect::<BTreeSet<_>>());
+    assert!(files.dir().join("notes.txt").exists());
+    drop(opened);
+    assert_eq!(open(&path).unwrap().lost_blobs, 0, "a loss is reported once");
+
+    std::fs::remove_file(&path).unwrap();
+    assert!(open(&path).unwrap().records.is_empty());
+    assert_eq!(
+        dir.path().join("blobs.damaged").read_dir().unwrap().count(),
+        20,
+        "a lost index deletes nothing"
+    );
+}
+
+#[tokio::test]
+async fn a_repeated_write_replaces_a_damaged_file_and_leaves_an_intact_one_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    let (intact, damaged) = (blob_of(b"intact"), blob_of(b"damaged"));
+    harness.commit(vec![intact.clone(), damaged.clone()]).await;
+    std::fs::write(files.path(&damaged.0), "damaged, and longer").unwrap();
+    let (mut created, blobs) = (Vec::new(), [Blob::from(*b"intact"), Blob::from(*b"damaged")]);
+    files.write(&[(intact.0, &blobs[0]), (damaged.0, &blobs[1])], &mut created).unwrap();
+    assert_eq!(created, [damaged.0]);
+    assert_eq!([intact.0, damaged.0].map(|id| files.read(&id).unwrap().unwrap()), blobs);
+    harness.close();
+}
+
+#[tokio::test]
+async fn a_batch_with_an_unwritable_blob_fails_and_leaves_no_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    let (first, second) = (blob_of(b"first"), blob_of(b"second"));
+    std::fs::create_dir_all(files.path(&second.0)).unwrap();
+    let result = harness.commit(vec![first.clone(), second]).await;
+    assert!(matches!(result, RecordStorageEvent::Failed(..)), "{result:?}");
+    assert_eq!((harness.storage.reader().get(&first.0), files.path(&first.0).exists()), (Ok(None), false));
+    harness.close();
 }
 
 #[test]
@@ -212,10 +277,10 @@ async fn examine_reports_damaged_rows_and_blobs_without_changing_them() {
         let mut row = index.get(id.as_bytes().as_slice()).unwrap().unwrap().value().to_vec();
         row[5] ^= 1;
         index.insert(id.as_bytes().as_slice(), row.as_slice()).unwrap();
-        let mut bytes = txn.open_table(BLOBS).unwrap();
-        bytes.insert(blobs[0].0.as_bytes().as_slice(), b"hallo".as_slice()).unwrap();
-        bytes.remove(blobs[1].0.as_bytes().as_slice()).unwrap();
     });
+    let files = BlobFiles::beside(&path);
+    std::fs::write(files.path(&blobs[0].0), "hallo").unwrap();
+    files.remove(&blobs[1].0);
     let quick = examine(&path, false).unwrap().unwrap();
     assert_eq!((quick.counts.rows, quick.counts.blobs_read), (4, false));
     let has = |found: &ExaminedRecords, what: &str| found.bad.iter().any(|bad| bad.contains(what));

@@ -1,7 +1,8 @@
 //! The thread that writes records, and the one that reads blobs.
 
+use super::blob_files::CONCURRENT_SYNCS_MAX;
 use super::shared::Attempt;
-use super::{BLOBS, INDEX, META, RecordReader, RecordStore};
+use super::{INDEX, META, RecordReader, RecordStore, space};
 use crate::store::state::database::is_disk_full;
 use crate::store::state::rows::Checksummed as _;
 use chinwag_base::limits::COMMIT_STUCK_MS;
@@ -9,9 +10,13 @@ use chinwag_dht::{BatchId, Blob, Change, Id, LoadId};
 use chinwag_os::Progress;
 use redb::Database;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
 use tokio::sync::mpsc;
+
+/// How often an idle writer measures the free space, which other programs change too.
+const SPACE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An event from the DHT's disk threads to the driver.
 #[derive(Debug)]
@@ -22,6 +27,8 @@ pub(crate) enum RecordStorageEvent {
     Failed(BatchId, String),
     /// The result of reading a blob.
     Loaded(LoadId, Result<Option<Blob>, String>),
+    /// The bytes that further blobs may take on the disk, after all batches that were reported before.
+    Space(i64),
     /// The content of the disk is unknown. The process must exit.
     Fatal(String),
 }
@@ -58,7 +65,7 @@ impl RecordStorage {
         store: RecordStore,
         events: mpsc::UnboundedSender<RecordStorageEvent>,
     ) -> std::io::Result<(Self, [JoinHandle<()>; 2])> {
-        let reader = RecordReader { db: store.db.clone() };
+        let reader = store.reader();
         let (loads, queue) = channel();
         let (blobs, report) = (reader.clone(), events.clone());
         let (writes, reads) = (Progress::default(), Progress::default());
@@ -75,6 +82,8 @@ impl RecordStorage {
         let (batches, queue) = channel();
         let writing = Builder::new().name("records".into());
         let writer = Writer { store, events, progress: writes.clone() };
+        // Reported before the node starts, so that its first put already keeps the reserve.
+        writer.report_space();
         let writing = writing.spawn(move || writer.run(&queue))?;
         let storage = RecordStorage { batches, loads, reader, writing: writes, reading: reads };
         Ok((storage, [writing, reading]))
@@ -116,8 +125,15 @@ struct Writer {
 
 impl Writer {
     fn run(mut self, queue: &Receiver<Batch>) {
-        while let Ok(Batch::Commit(batch, changes)) = queue.recv() {
-            self.progress.begin(COMMIT_STUCK_MS);
+        loop {
+            let (batch, changes) = match queue.recv_timeout(SPACE_INTERVAL) {
+                Ok(Batch::Commit(batch, changes)) => (batch, changes),
+                Err(RecvTimeoutError::Timeout) => {
+                    self.report_space();
+                    continue;
+                }
+                Ok(Batch::Close) | Err(RecvTimeoutError::Disconnected) => break,
+            };
             // redb panics on corrupt pages. If the panic ended this thread, all later requests would hang.
             let written = catch_unwind(AssertUnwindSafe(|| self.write(&changes)))
                 .unwrap_or_else(|_panic| Err("the pages of the records are inconsistent".into()));
@@ -132,19 +148,58 @@ impl Writer {
             if is_fatal {
                 break;
             }
+            self.report_space();
         }
         self.store.db.close();
     }
 
-    /// Commits the changes. `Some` is the error of a commit that certainly had no effect; `Err` means that the content of
-    /// the disk is unknown.
+    fn report_space(&self) {
+        self.progress.begin(COMMIT_STUCK_MS);
+        let usable = space::usable_bytes(&self.store.files);
+        self.progress.end();
+        // Without a measurement only `storage_max` limits the blobs.
+        let _ = self.events.send(RecordStorageEvent::Space(usable.unwrap_or(i64::MAX)));
+    }
+
+    /// Writes the new blobs, commits the rows, and removes the deleted blobs. `Some` is the error of a batch that certainly had
+    /// no effect; `Err` means that the content of the disk is unknown.
+    fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
+        let mut created = Vec::new();
+        let failure = match self.write_blobs(changes, &mut created) {
+            Ok(()) => self.write_rows(changes)?,
+            Err(error) => {
+                Some(format!("a blob cannot be written to {}: {error}", self.store.files.dir().display()))
+            }
+        };
+        let deleted =
+            changes.iter().filter(|(_, change)| matches!(change, Change::Delete)).map(|(id, _)| *id);
+        for id in if failure.is_some() { created } else { deleted.collect() } {
+            self.progress.begin(COMMIT_STUCK_MS);
+            self.store.files.remove(&id);
+        }
+        Ok(failure)
+    }
+
+    fn write_blobs(&self, changes: &[(Id, Change)], created: &mut Vec<Id>) -> std::io::Result<()> {
+        let blobs = changes.iter().filter_map(|(id, change)| match change {
+            Change::Write { blob, .. } => Some((*id, blob.as_ref()?)),
+            Change::Delete => None,
+        });
+        blobs.collect::<Vec<_>>().chunks(CONCURRENT_SYNCS_MAX).try_for_each(|blobs| {
+            self.progress.begin(COMMIT_STUCK_MS);
+            self.store.files.write(blobs, created)
+        })
+    }
+
+    /// Commits the index rows, with the result of [`Writer::write`].
     ///
     /// `PreviousIo` means that a reader's error has disabled the database, and no write has failed. The changes are
     /// idempotent, so they are retried.
     ///
     /// A commit that failed on a full disk had no effect if the reopened database has the old commit counter. After any
     /// other failure, a failed fsync above all, reading back proves nothing.
-    fn write(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
+    fn write_rows(&mut self, changes: &[(Id, Change)]) -> Result<Option<String>, String> {
+        self.progress.begin(COMMIT_STUCK_MS);
         let mut attempt = self.transaction(changes)?;
         if matches!(attempt.result, Err(redb::Error::PreviousIo)) {
             self.store.db.reopen(attempt.epoch)?;
@@ -181,21 +236,12 @@ fn commit(db: &Database, changes: &[(Id, Change)], commits: u64) -> Result<(), r
     {
         txn.open_table(META)?.insert("commits", commits)?;
         let mut index = txn.open_table(INDEX)?;
-        let mut blobs = txn.open_table(BLOBS)?;
         for (id, change) in changes {
             let key = id.as_bytes().as_slice();
             match change {
-                Change::Write { entry, blob } => {
-                    index.insert(key, entry.to_row().as_slice())?;
-                    if let Some(bytes) = blob {
-                        blobs.insert(key, &**bytes)?;
-                    }
-                }
-                Change::Delete => {
-                    index.remove(key)?;
-                    blobs.remove(key)?;
-                }
-            }
+                Change::Write { entry, .. } => index.insert(key, entry.to_row().as_slice())?,
+                Change::Delete => index.remove(key)?,
+            };
         }
     }
     txn.commit()?;

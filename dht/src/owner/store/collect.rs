@@ -93,11 +93,6 @@ impl Store {
         deleted
     }
 
-    fn lacks_room(&self, bytes: usize) -> bool {
-        self.all.blob_bytes + self.new_blob_bytes + bytes
-            > self.limits.blob_bytes_max.saturating_add(self.reclaimed_bytes())
-    }
-
     fn due_rows(&self) -> impl Iterator<Item = Id> + '_ {
         self.pin_index.due().take(SCAN_RECORDS_MAX).filter(|id| !self.staged.contains_key(id))
     }

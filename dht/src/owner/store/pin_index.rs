@@ -14,6 +14,8 @@ pub(super) struct PinIndex {
     due: BTreeSet<Id>,
     /// Rows that only removed files needed when they were inserted.
     removed: BTreeSet<Id>,
+    /// The size of their blobs.
+    removed_bytes: usize,
 }
 
 impl PinIndex {
@@ -37,8 +39,8 @@ impl PinIndex {
                 self.due.insert(id);
             }
         }
-        if self.is_removed(entry) {
-            self.removed.insert(id);
+        if self.is_removed(entry) && self.removed.insert(id) {
+            self.removed_bytes += entry.blob_bytes();
         }
     }
 
@@ -51,7 +53,13 @@ impl PinIndex {
             }
         }
         self.due.remove(&id);
-        self.removed.remove(&id);
+        if self.removed.remove(&id) {
+            self.removed_bytes -= entry.blob_bytes();
+        }
+    }
+
+    pub(super) fn removed_bytes(&self) -> usize {
+        self.removed_bytes
     }
 
     /// Whether the entry is a blob that no named file, no upload and no put without a pin needs.

@@ -1,0 +1,132 @@
+//! The bytes of blobs: one plain file each, named by the record's id, in one directory.
+//!
+//! A file counts only once its index row is committed. So a batch writes and syncs its files *before* the commit, and removes
+//! files *after* it. A crash in between leaves an *orphan*, a file without a row, which the next start removes. No file needs a
+//! temporary name, and the space of a deleted blob returns at once, without a compaction.
+//!
+//! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs into a few commits of
+//! its journal, which is about as fast as appending to one file, and three times faster than one fsync after the other.
+
+use chinwag_base::limits::BLOB_BYTES_MAX;
+use chinwag_dht::{Blob, Id};
+use chinwag_os::fs::{create_private_dir, private_options, rename, sync_dir};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::thread::{self, Builder};
+
+/// Files that are synced at a time, each by a thread. A batch of large blobs has fewer.
+pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
+
+/// The directory of the blobs. It is created with the first one.
+#[derive(Debug, Clone)]
+pub(crate) struct BlobFiles {
+    dir: PathBuf,
+    data_dir: PathBuf,
+}
+
+impl BlobFiles {
+    /// The blobs whose index is the database at `records`.
+    pub(crate) fn beside(records: &Path) -> Self {
+        let data_dir = records.parent().unwrap_or(records).to_owned();
+        BlobFiles { dir: data_dir.join("blobs"), data_dir }
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The directory whose free space limits the blobs. That of the blobs may be a link to another disk.
+    pub(super) fn existing_dir(&self) -> &Path {
+        if self.dir.is_dir() { &self.dir } else { &self.data_dir }
+    }
+
+    pub(super) fn path(&self, id: &Id) -> PathBuf {
+        self.dir.join(id.to_string())
+    }
+
+    /// Reads and hashes a file; `None` if it is missing.
+    pub(super) fn read(&self, id: &Id) -> io::Result<Option<Blob>> {
+        let Some(mut file) = if_exists(File::open(self.path(id)))? else { return Ok(None) };
+        // One byte too many is enough to give an overlong file the wrong hash.
+        let mut bytes = vec![0; file.metadata()?.len().min(BLOB_BYTES_MAX as u64 + 1) as usize];
+        file.read_exact(&mut bytes)?;
+        Ok(Some(Blob::new(bytes)))
+    }
+
+    /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Appends the ids of the files that it creates to `created`, also if
+    /// it fails.
+    pub(super) fn write(&self, blobs: &[(Id, &Blob)], created: &mut Vec<Id>) -> io::Result<()> {
+        if !self.dir.is_dir() {
+            create_private_dir(&self.dir)?;
+            sync_dir(&self.data_dir)?;
+        }
+        thread::scope(|scope| {
+            let mut syncs = Vec::new();
+            for (id, blob) in blobs {
+                let file = self.write_unsynced(id, blob, created)?;
+                syncs.push(
+                    Builder::new().name("blob-sync".into()).spawn_scoped(scope, move || file.sync_data())?,
+                );
+            }
+            sync_dir(&self.dir)?;
+            syncs
+                .into_iter()
+                .try_for_each(|sync| sync.join().expect("a result, because an fsync doesn't panic"))
+        })
+    }
+
+    fn write_unsynced(&self, id: &Id, blob: &Blob, created: &mut Vec<Id>) -> io::Result<File> {
+        let path = self.path(id);
+        let create = || private_options().write(true).create_new(true).open(&path);
+        let mut file = match create() {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                // An earlier batch may have acknowledged this file, and a crash while rewriting it would lose the blob.
+                if self.read(id)?.as_ref() == Some(blob) {
+                    return private_options().write(true).open(&path);
+                }
+                fs::remove_file(&path)?;
+                create()?
+            }
+            file => file?,
+        };
+        created.push(*id);
+        file.write_all(blob)?;
+        Ok(file)
+    }
+
+    /// Removes a file, if it exists. Errors are ignored: the file is an orphan then, and the next start tries again.
+    pub(super) fn remove(&self, id: &Id) {
+        let _ = fs::remove_file(self.path(id));
+    }
+
+    /// The ids of all files. Files with other names are not ours, and are ignored.
+    pub(super) fn ids(&self) -> io::Result<BTreeSet<Id>> {
+        let mut ids = BTreeSet::new();
+        for entry in if_exists(fs::read_dir(&self.dir))?.into_iter().flatten() {
+            let name = entry?.file_name();
+            let bytes = name.to_str().and_then(chinwag_base::hex::decode);
+            ids.extend(bytes.and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).map(Id::from_bytes));
+        }
+        Ok(ids)
+    }
+
+    /// Renames the directory to `name`, if it exists. An older directory of that name is removed.
+    pub(crate) fn set_aside(&self, name: &str) -> io::Result<()> {
+        if !self.dir.exists() {
+            return Ok(());
+        }
+        let aside = self.dir.with_file_name(name);
+        if_exists(fs::remove_dir_all(&aside))?;
+        rename(&self.dir, &aside)?;
+        sync_dir(&self.data_dir)
+    }
+}
+
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,54 @@
+//! The members' room for blobs, and when this node announces its own.
+//!
+//! A *full* member keeps the blobs that it has, and stays their owner. If it left the placement instead, it would hand all of
+//! them off, have room again, and receive them back. So only new blobs skip it: the coordinator asks the next member in its place,
+//! which keeps the blob as a stray until the owner has room.
+//!
+//! A member that may store no blobs at all, and holds none, is not in the placement of blobs.
+
+use chinwag_base::Moment;
+use chinwag_base::limits::BLOB_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Minimum interval between two announcements of a shrinking space.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A member's room for blobs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Space {
+    /// Bytes of further blobs that the member accepts.
+    pub free_bytes: u64,
+    /// False if the member holds no blobs, and its limit for them is zero.
+    pub stores_blobs: bool,
+}
+
+impl Space {
+    /// Whether the largest blob doesn't fit.
+    pub(crate) fn is_full(self) -> bool {
+        self.free_bytes < BLOB_BYTES_MAX as u64
+    }
+}
+
+/// The last announcement of this node's space.
+#[derive(Debug, Default)]
+pub(crate) struct SpaceAnnouncer {
+    last: Option<(Space, Moment)>,
+}
+
+impl SpaceAnnouncer {
+    /// Returns whether peers need to learn `space` now, and if so records it as announced. Outdated news of too little room
+    /// makes peers refuse files, so more room is announced at once.
+    pub(crate) fn announce_if_due(&mut self, space: Space, now: Moment) -> bool {
+        let is_due = self.last.is_none_or(|(last, at)| {
+            let differs = space.free_bytes.abs_diff(last.free_bytes) >= BLOB_BYTES_MAX as u64
+                || space.is_full() && space != last;
+            (space.is_full(), space.stores_blobs) != (last.is_full(), last.stores_blobs)
+                || differs && (space.free_bytes > last.free_bytes || now >= at + ANNOUNCE_INTERVAL)
+        });
+        if is_due {
+            self.last = Some((space, now));
+        }
+        is_due
+    }
+}
