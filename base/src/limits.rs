@@ -460,6 +460,15 @@ pub const CHECK_TIMEOUT_MS: u64 = 3_000;
 /// Longest timeout of a check. A hanging service keeps its status for this long.
 pub const CHECK_TIMEOUT_MS_MAX: u64 = 60_000;
 
+// The DNS server.
+
+/// Size of a DNS query, and of a reply over UDP with EDNS: the most that IPv6 carries without fragments on every link.
+pub const DNS_DATAGRAM_BYTES_MAX: u16 = 1_232;
+/// TCP connections of the DNS server; further ones wait. A resolver keeps one, or opens one for a single query.
+pub const DNS_CONNECTIONS_MAX: usize = 32;
+/// Time for a TCP client of the DNS server to send its next query and read the reply (RFC 7766, section 6.2.3).
+pub const DNS_IDLE_MS_MAX: u64 = 10_000;
+
 // Discovery on the local network.
 
 /// Addresses in one announcement on the local network: both transports on a few ports of one interface, so that it fits

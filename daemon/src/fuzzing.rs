@@ -3,18 +3,25 @@
 //! Each function passes its input to the decoder that a running daemon uses. Most encode the result again, so that a target can
 //! check the round trip without private types. This is not a stable interface.
 
+use crate::dns::Transport;
 use crate::net::mdns::packet::{self, Announcement, Message, Service};
 use crate::store::members;
 use crate::store::state::OpenInvite;
 use crate::store::state::rows::Checksummed as _;
-use chinwag_api::{Failure, Token};
+use chinwag_api::{Catalog, Failure, Token};
 use chinwag_base::{Address, NodeId, OverlayId};
 use std::path::Path;
 
+pub use crate::dns::sample::{catalog as dns_catalog, query as dns_query};
 pub use crate::doctor::quic::is_version_negotiation as quic_answer;
 pub use crate::net::transport::exchange::reread as admission;
 pub use crate::net::transport::frame::frames as lane;
 pub use crate::store::data_dir::Credentials;
+
+/// The DNS server's reply to a datagram; `None` if it sends none.
+pub fn dns(bytes: &[u8], catalog: Option<&Catalog>) -> Option<Vec<u8>> {
+    crate::dns::reply(bytes, Transport::Udp, catalog)
+}
 
 /// Decodes an mDNS packet for `overlay`. Returns `Some(None)` for a query, and `None` for a packet that is ignored.
 pub fn mdns(overlay: OverlayId, bytes: &[u8]) -> Option<Option<(NodeId, Vec<Address>)>> {

@@ -1,6 +1,7 @@
 //! Starts and stops a daemon, for the program `chinwagd` and for the library.
 
 use crate::config::Config;
+use crate::dns::DnsServer;
 use crate::engine::{State, StopMode, StopReason, Supervisor};
 use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent};
@@ -46,6 +47,10 @@ impl Handle {
             Some(address) => Some(http::TcpServer::bind(address, &events).await?),
             None => None,
         };
+        let dns_server = match config.dns {
+            Some(address) => Some(DnsServer::bind(address).await?),
+            None => None,
+        };
         // Subscribed before the engine starts, so that the hook misses no event.
         let hook = config.on_member.clone().map(|command| (command, events.bus().events(Level::Info)));
         if let Some(path) = &config.invite_to {
@@ -69,6 +74,9 @@ impl Handle {
         };
         let tasks = tasks::spawn_all(&state, hook);
         if let Some(server) = tcp_server {
+            server.serve(&state, &tasks).await;
+        }
+        if let Some(server) = dns_server {
             server.serve(&state, &tasks).await;
         }
         if listener.is_some() {

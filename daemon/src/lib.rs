@@ -16,6 +16,7 @@
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
 //! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
+//! | `dns` | the DNS server of `--dns` |
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with Consul's API |
 //! | `handle` | starting and stopping a daemon |
 //! | `library` | the interface to `ops` for other programs: [`library::Node`] |
@@ -27,6 +28,7 @@
 #[doc(hidden)]
 pub mod bench;
 pub mod config;
+mod dns;
 pub mod doctor;
 mod engine;
 mod events;

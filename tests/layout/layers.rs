@@ -10,7 +10,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
     (
         "daemon",
         &[
-            "store", "config", "events", "net", "engine", "ops", "doctor", "tasks", "http", "handle",
+            "store", "config", "events", "net", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
             "library", "process", "bench", "fuzzing",
         ],
     ),

@@ -582,6 +582,14 @@ mod daemon {
             "announcement",
             &fuzzing::mdns_announcement(samples::overlay(), samples::id(2), addresses),
         );
+        for (name, record_type, edns_bytes) in [
+            ("_web._tcp.service.consul", 33, Some(4_096)),
+            ("blue.web.service.home.consul", 255, None),
+            ("ada.lan-7f3a.node.consul", 1, None),
+            ("c0a8010a.addr.consul", 28, Some(512)),
+        ] {
+            write("dns", name, &fuzzing::dns_query(name, record_type, edns_bytes));
+        }
         write("mdns", "question", &fuzzing::mdns_question(samples::overlay()));
         write("mdns", "quic", b"\x80\0\0\0\0\x088 bytes.\0\0\0\x01");
 
