@@ -50,6 +50,7 @@ mod removal;
 mod replication;
 mod requests;
 mod service;
+mod service_clients;
 mod settings;
 mod shutdown;
 mod standalone;

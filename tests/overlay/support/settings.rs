@@ -1,6 +1,6 @@
 //! Environment variables that control the tests, and skips for missing prerequisites.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Whether `CHINWAG_LONG=1` selects the long versions of the tests.
 pub(crate) fn is_long_run() -> bool {
@@ -38,6 +38,16 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
         skip("libfaketime is not installed (Debian's package faketime)", is_root_in_ci());
     }
     library
+}
+
+/// The directories in which tests look for the machine's programs.
+pub(crate) const PROGRAM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/usr/sbin"];
+
+/// Whether these programs are installed. If not, reports the test as skipped.
+pub(crate) fn has_programs(programs: &[&str]) -> bool {
+    let is_installed = |program: &str| PROGRAM_DIRS.iter().any(|dir| Path::new(dir).join(program).exists());
+    let missing = programs.iter().find(|program| !is_installed(program));
+    missing.inspect(|program| skip(&format!("{program} is not installed"), is_root_in_ci())).is_none()
 }
 
 /// Whether this machine has IPv6 on loopback. If not, reports the test as skipped.
