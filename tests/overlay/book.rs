@@ -7,6 +7,8 @@ mod matching;
 mod page;
 mod runner;
 
+use crate::lan::Lan;
+use crate::support::settings::has_programs;
 use page::{Mode, Page};
 use regex_lite::Regex;
 use runner::Runner;
@@ -47,9 +49,8 @@ fn book_source_dir() -> PathBuf {
 }
 
 /// Runs all blocks of a page in order, with one runner.
-fn run_page(path: &Path) {
+fn run_page(path: &Path, mut runner: Runner) {
     let page = Page::read(path);
-    let mut runner = Runner::new();
     let mut mismatches = Vec::new();
     let mut failed = String::new();
     for block in page.blocks.iter().filter(|block| !matches!(block.mode, Mode::NotRun(_))) {
@@ -87,8 +88,8 @@ fn run_page(path: &Path) {
 /// Defines one test per page, so that pages run in parallel and fail by name.
 macro_rules! pages {
     ($($name:ident => $path:literal,)*) => {
-        $(#[test] fn $name() { run_page(&root().join($path)); })*
-        const TESTED_PAGES: &[&str] = &[$($path),*];
+        $(#[test] fn $name() { run_page(&root().join($path), Runner::new()); })*
+        const TESTED_PAGES: &[&str] = &[TWO_MACHINES, $($path),*];
     };
 }
 
@@ -107,6 +108,24 @@ pages! {
     dht => "docs/src/protocols/dht.md",
     admission => "docs/src/protocols/admission.md",
     http => "docs/src/reference/http.md",
+}
+
+/// The page whose machines need networks of their own, and programs beside chinwag.
+const TWO_MACHINES: &str = "docs/src/two-machines.md";
+
+#[test]
+#[ignore = "slow"]
+fn two_machines() {
+    let programs = ["curl", "dig", "haproxy", "prometheus", "python3"];
+    let Some(lan) = has_programs(&programs).then(|| Lan::new(2)).flatten() else { return };
+    let mut runner = Runner::new();
+    for (machine, (name, address)) in
+        [("ada", "192.168.1.10/24"), ("bob", "192.168.1.11/24")].into_iter().enumerate()
+    {
+        lan.address(machine, address);
+        runner.place_in(name, &lan.machines[machine]);
+    }
+    run_page(&root().join(TWO_MACHINES), runner);
 }
 
 /// Every Markdown file of the book.

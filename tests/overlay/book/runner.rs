@@ -2,7 +2,7 @@
 //!
 //! Each machine has a home directory, a runtime directory and an optional host name. Its daemon uses the default data
 //! directory and listens on loopback, so that a test opens no port to the network. `chinwag invite` prints a note about
-//! that, which a reader wouldn't see, so the runner removes it.
+//! that, which a reader wouldn't see, so the runner removes it. For a page with fixed ports, each machine gets a network namespace.
 //!
 //! A command runs in a shell, with stdout and stderr in one pipe, as on a terminal. A read-only command is retried until
 //! its output matches, because writes of other members arrive asynchronously. Secrets on the page are replaced by those
@@ -11,6 +11,8 @@
 use super::matching::{matches, matches_prefix};
 use super::page::{Block, Mode, Step};
 use crate::support::machine::MachineLock;
+use crate::support::namespace::Namespace;
+use crate::support::settings::PROGRAM_DIRS;
 use chinwag_api::runtime::Runtime;
 use regex_lite::Regex;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -37,6 +39,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const WATCHER_STARTUP: Duration = Duration::from_secs(5);
 /// Ports for the machines. No system hands them out for port 0, so no other test takes one while its daemon is stopped.
 const PORTS: std::ops::Range<u32> = 20_000..32_000;
+/// The default data directory, below a home directory.
+const DATA_DIR: &str = ".local/share/chinwag";
 /// The warning that `invite` prints because the daemons listen on loopback.
 const LOOPBACK_WARNING: &str =
     "This daemon listens on loopback only, so only this machine can use the invite.";
@@ -59,6 +63,8 @@ struct Machine {
     home: PathBuf,
     runtime: PathBuf,
     name: String,
+    /// The words before `sh`, which enter the machine's network namespace if it has one.
+    command_prefix: Vec<String>,
 }
 
 /// A command that has been started.
@@ -89,6 +95,15 @@ impl Runner {
             running: Vec::new(),
             _lock: MachineLock::shared(),
         }
+    }
+
+    /// Gives a machine its own network, in which its daemon has the default address, and the folder `examples` of a checkout.
+    pub(crate) fn place_in(&mut self, name: &str, namespace: &Namespace) {
+        let mut machine = Machine::new(self.dir.path(), name);
+        machine.command_prefix = namespace.command_prefix().map(str::to_owned).into();
+        fs::write(machine.home.join(DATA_DIR).join("config.toml"), format!("name = \"{name}\"\n")).unwrap();
+        std::os::unix::fs::symlink(super::root().join("examples"), machine.home.join("examples")).unwrap();
+        self.machines.insert(name.to_owned(), machine);
     }
 
     /// Runs a block and returns its mismatches.
@@ -198,8 +213,11 @@ impl Runner {
             .replace("cargo run --release -- ", "chinwag ")
             .replace("cargo lab ", "chinwag lab ");
         let (reader, writer) = std::io::pipe().unwrap();
-        let mut command = Command::new("sh");
-        command.arg("-c").arg(&input).env_clear().process_group(0);
+        let prefix = self.machine(machine).command_prefix.clone();
+        let words: Vec<&str> =
+            prefix.iter().map(String::as_str).chain(["sh", "-c", input.as_str()]).collect();
+        let mut command = Command::new(words[0]);
+        command.args(&words[1..]).env_clear().process_group(0);
         self.machine(machine).set_env(&mut command);
         command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer);
         let child = command.spawn().unwrap();
@@ -274,7 +292,7 @@ impl Machine {
     fn new(dir: &Path, name: &str) -> Self {
         let home = dir.join(if name.is_empty() { "you" } else { name });
         let runtime = home.join("run");
-        let data = home.join(".local/share/chinwag");
+        let data = home.join(DATA_DIR);
         let stubs = home.join(STUBS);
         for dir in [&runtime, &data, &stubs] {
             DirBuilder::new().recursive(true).mode(0o700).create(dir).unwrap();
@@ -285,7 +303,7 @@ impl Machine {
         // A fixed port across restarts, like 7171 on a real machine.
         let config = format!("name = \"{host}\"\nlisten = [\"127.0.0.1:{}\"]\n", free_port());
         fs::write(data.join("config.toml"), config).unwrap();
-        Machine { home, runtime, name: name.to_owned() }
+        Machine { home, runtime, name: name.to_owned(), command_prefix: Vec::new() }
     }
 
     fn user(&self) -> &str {
@@ -296,7 +314,7 @@ impl Machine {
         let bin = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap();
         command.env(
             "PATH",
-            format!("{}:{}:/usr/local/bin:/usr/bin:/bin", bin.display(), self.home.join(STUBS).display()),
+            format!("{}:{}:{}", bin.display(), self.home.join(STUBS).display(), PROGRAM_DIRS.join(":")),
         );
         command
             .env("HOME", &self.home)
@@ -377,6 +395,7 @@ fn is_read_only(input: &str) -> bool {
     let input = input.strip_suffix(r#"; echo "exit code $?""#).unwrap_or(input);
     let words: Vec<&str> = input.split_whitespace().collect();
     match words.as_slice() {
+        ["chinwag", "services"] => true,
         ["chinwag", "-n", _, "dht", verb, ..] | ["chinwag", "dht", verb, ..] => {
             DHT_READS.contains(verb) && !input.contains(['&', ';'])
         }
@@ -385,7 +404,7 @@ fn is_read_only(input: &str) -> bool {
         | ["chinwag", "--json", verb, ..]
         | ["chinwag", verb, ..] => READS.contains(verb) && !input.contains(['&', ';']),
         ["curl", ..] => !["-d", "-X", "--data", "--data-binary"].iter().any(|flag| words.contains(flag)),
-        ["ls" | "grep", ..] => !input.contains(['&', ';', '>']),
+        ["ls" | "grep" | "dig", ..] => !input.contains(['&', ';', '>']),
         _ => false,
     }
 }
