@@ -33,10 +33,49 @@ pub fn cpu_of(pid: u32) -> Result<Duration> {
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// User and system time from `/proc/PID/stat`: fields 14 and 15, counted after the name, which may contain spaces.
+/// The processor time of those children of this process that have ended.
+///
+/// # Errors
+/// If `/proc` can't be read.
+pub fn cpu_of_ended_children() -> Result<Duration> {
+    let stat = fs::read_to_string("/proc/self/stat").context("cannot read /proc/self/stat")?;
+    let ticks = sum_of_two_fields(&stat, 16).context("/proc/self/stat is not understood")?;
+    Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+}
+
+/// The bytes that another process has caused to be written to disks.
+///
+/// # Errors
+/// If there is no such process.
+pub fn written_by(pid: u32) -> Result<u64> {
+    number_in(&format!("/proc/{pid}/io"), "write_bytes:")
+}
+
+/// The most resident memory that another process has had, in bytes.
+///
+/// # Errors
+/// If there is no such process.
+pub fn peak_resident_of(pid: u32) -> Result<u64> {
+    Ok(number_in(&format!("/proc/{pid}/status"), "VmHWM:")? * 1_024)
+}
+
+/// The number after `label` in a file of `/proc`.
+fn number_in(path: &str, label: &str) -> Result<u64> {
+    let text = fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
+    let number =
+        text.lines().find_map(|line| line.strip_prefix(label)?.split_whitespace().next()?.parse().ok());
+    number.with_context(|| format!("{path} has no {label}"))
+}
+
+/// User and system time from `/proc/PID/stat`.
 fn parse_process_ticks(stat: &str) -> Option<u64> {
+    sum_of_two_fields(stat, 14)
+}
+
+/// The sum of field `first` of `/proc/PID/stat` and the next one. The second field is the name, which may contain spaces.
+fn sum_of_two_fields(stat: &str, first: usize) -> Option<u64> {
     let behind_the_name = stat.rsplit_once(')')?.1;
-    let mut fields = behind_the_name.split_whitespace().skip(11);
+    let mut fields = behind_the_name.split_whitespace().skip(first - 3);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
     Some(user + system)

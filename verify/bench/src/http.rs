@@ -28,13 +28,20 @@ pub enum Endpoint {
 #[derive(Debug)]
 pub struct Connections {
     endpoint: Endpoint,
+    api_key: Option<&'static str>,
     idle: Mutex<Vec<Sender>>,
 }
 
 impl Connections {
     /// An empty connection pool for `endpoint`.
     pub fn to(endpoint: Endpoint) -> Self {
-        Connections { endpoint, idle: Mutex::new(Vec::new()) }
+        Connections { endpoint, api_key: None, idle: Mutex::new(Vec::new()) }
+    }
+
+    /// Sends the header `X-API-Key` with each request.
+    #[must_use]
+    pub fn with_api_key(self, key: &'static str) -> Self {
+        Connections { api_key: Some(key), ..self }
     }
 
     async fn connect(&self) -> Result<Sender> {
@@ -60,7 +67,10 @@ impl Connections {
         };
         sender.ready().await?;
         let request = Request::builder().method(method).uri(path);
-        let request = request.header(HOST, "bench").header(CONTENT_TYPE, "application/json");
+        let mut request = request.header(HOST, "bench").header(CONTENT_TYPE, "application/json");
+        if let Some(key) = self.api_key {
+            request = request.header("X-API-Key", key);
+        }
         let response = sender.send_request(request.body(Full::new(body.into()))?).await?;
         let status = response.status();
         let answer = response.into_body().collect().await?.to_bytes();

@@ -42,6 +42,11 @@ impl Binaries {
         Ok(Binaries { chinwag: find("chinwag")?, chinwagd: find("chinwagd")? })
     }
 
+    /// The command-line program.
+    pub fn chinwag(&self) -> Command {
+        Command::new(&self.chinwag)
+    }
+
     /// The daemon's program.
     pub fn chinwagd(&self) -> Command {
         Command::new(&self.chinwagd)

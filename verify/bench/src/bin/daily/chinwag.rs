@@ -1,0 +1,84 @@
+//! An overlay of chinwag's daemons with default settings.
+
+use crate::Setup;
+use crate::cluster::{Cluster, until};
+use anyhow::{Context as _, Result, ensure};
+use chinwag_api::Client;
+use chinwag_api::runtime::RUNTIME_DIR_ENV;
+use chinwag_bench::http::{Connections, Endpoint};
+use chinwag_bench::processes::Binaries;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+pub struct Chinwag {
+    pub cluster: Cluster,
+    binaries: Binaries,
+    /// Must be dropped last.
+    sockets: TempDir,
+}
+
+impl Chinwag {
+    /// Starts `size` daemons, and waits until all see each other.
+    pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
+        // A short path, because it contains sockets.
+        let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp")?;
+        let cluster = Cluster::new(setup.directory()?);
+        let mut overlay = Chinwag { cluster, binaries: setup.binaries.clone(), sockets };
+        let invite = overlay.cluster.dir().join("invite");
+        for member in 0..size {
+            let mut command = overlay.isolate(overlay.binaries.chinwagd());
+            command.args(["--name", &name(member), "--listen", "127.0.0.1:0", "--mdns=off"]);
+            command.arg("--data").arg(overlay.cluster.home(member));
+            match member {
+                0 => command.args(["--init", "bench", "--invite-to"]).arg(&invite),
+                _ => command.arg("--join").arg(format!("@{}", invite.display())),
+            };
+            overlay.cluster.spawn(&mut command)?;
+        }
+        for member in 0..size {
+            let client = Client::new(overlay.socket(member));
+            until("all daemons see each other", async || {
+                overlay.cluster.check_running()?;
+                Ok(client.status().await.is_ok_and(|status| status.members.alive == size as u64))
+            })
+            .await?;
+        }
+        Ok(overlay)
+    }
+
+    fn isolate(&self, mut command: Command) -> Command {
+        command.env_clear().env("HOME", self.cluster.dir());
+        command.env(RUNTIME_DIR_ENV, self.sockets.path().join("run"));
+        command
+    }
+
+    fn socket(&self, member: usize) -> PathBuf {
+        self.sockets.path().join(format!("run/{}.sock", name(member)))
+    }
+
+    /// Persistent connections to a member's API.
+    pub fn connections(&self, member: usize) -> Connections {
+        Connections::to(Endpoint::Unix(self.socket(member)))
+    }
+
+    async fn run(&self, member: usize, args: &[&str], path: &Path) -> Result<()> {
+        let mut command = self.isolate(self.binaries.chinwag());
+        command.args(["-n", &name(member)]).args(args).arg(path);
+        let output = tokio::process::Command::from(command).output().await.context("cannot run chinwag")?;
+        ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
+        Ok(())
+    }
+
+    /// Brings the file at `path` from the first member to the second, and returns the path of the copy.
+    pub async fn share(&self, path: &Path) -> Result<PathBuf> {
+        let copy = self.cluster.dir().join("copy");
+        self.run(0, &["file", "put", "--as", "film"], path).await?;
+        self.run(1, &["file", "get", "film", "-o"], &copy).await?;
+        Ok(copy)
+    }
+}
+
+fn name(member: usize) -> String {
+    format!("n{member}")
+}

@@ -1,0 +1,119 @@
+//! The processes of one system, and what they cost.
+
+use anyhow::{Context as _, Result, bail};
+use chinwag_bench::cost;
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// Time limit of [`until`].
+const TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// One process for each member. They are killed, and their data is deleted, when this is dropped.
+pub struct Cluster {
+    members: Vec<Child>,
+    /// Must be dropped last.
+    dir: TempDir,
+}
+
+/// What all members have used together.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Usage {
+    pub cpu: Duration,
+    pub written_bytes: u64,
+}
+
+impl Cluster {
+    pub fn new(dir: TempDir) -> Self {
+        Cluster { members: Vec::new(), dir }
+    }
+
+    /// A directory that is deleted with the cluster.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// The directory of a member.
+    pub fn home(&self, member: usize) -> PathBuf {
+        self.dir().join(member.to_string())
+    }
+
+    /// Starts the next member.
+    pub fn spawn(&mut self, command: &mut Command) -> Result<()> {
+        let log = File::create(self.log(self.members.len()))?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.members.push(command.spawn().with_context(|| format!("cannot run {command:?}"))?);
+        Ok(())
+    }
+
+    fn log(&self, member: usize) -> PathBuf {
+        self.dir().join(format!("{member}.log"))
+    }
+
+    /// Fails with a member's log if its process has ended.
+    pub fn check_running(&mut self) -> Result<()> {
+        for member in 0..self.members.len() {
+            if let Some(status) = self.members[member].try_wait()? {
+                bail!("member {member} ended: {status}\n{}", fs::read_to_string(self.log(member))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// What the members have used since `earlier`.
+    pub fn usage_since(&self, earlier: Usage) -> Result<Usage> {
+        let mut usage = Usage::default();
+        for member in &self.members {
+            usage.cpu += cost::cpu_of(member.id())?;
+            usage.written_bytes += cost::written_by(member.id())?;
+        }
+        Ok(Usage { cpu: usage.cpu - earlier.cpu, written_bytes: usage.written_bytes - earlier.written_bytes })
+    }
+
+    /// The most resident memory that any member has had.
+    pub fn peak_resident_bytes(&self) -> Result<u64> {
+        self.members.iter().try_fold(0, |most, member| Ok(cost::peak_resident_of(member.id())?.max(most)))
+    }
+
+    /// The disk space of each member's directory.
+    pub fn kept_bytes(&self) -> Vec<u64> {
+        (0..self.members.len()).map(|member| disk_usage(&self.home(member))).collect()
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for member in &mut self.members {
+            // `kill` and `wait` fail only if the process has already ended.
+            let _ = member.kill();
+            let _ = member.wait();
+        }
+    }
+}
+
+/// Like `du`. A file that vanishes meanwhile counts as empty.
+fn disk_usage(path: &Path) -> u64 {
+    let own = path.symlink_metadata().map_or(0, |about| about.blocks() * 512);
+    own + fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| disk_usage(&entry.path()))
+        .sum::<u64>()
+}
+
+/// Polls until `condition` holds.
+pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
+    let begun = Instant::now();
+    while !condition().await? {
+        if begun.elapsed() > TIMEOUT {
+            bail!("waited {TIMEOUT:?} until {what}");
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

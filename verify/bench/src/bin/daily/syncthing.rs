@@ -1,0 +1,112 @@
+//! Syncthing's daemons with one shared folder, without discovery and relays.
+
+use crate::Setup;
+use crate::cluster::{Cluster, until};
+use anyhow::{Context as _, Result, ensure};
+use chinwag_bench::http::{Connections, Endpoint};
+use serde_json::Value;
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const API_KEY: &str = "bench";
+/// The options that would reach beyond loopback, or lower the priority of the process.
+const DISABLED_OPTIONS: [&str; 7] = [
+    "globalAnnounceEnabled",
+    "localAnnounceEnabled",
+    "relaysEnabled",
+    "natEnabled",
+    "crashReportingEnabled",
+    "startBrowser",
+    "setLowPriority",
+];
+
+pub struct Syncthing {
+    pub cluster: Cluster,
+    apis: Vec<Connections>,
+}
+
+struct Device {
+    id: String,
+    listen: SocketAddr,
+    api: SocketAddr,
+}
+
+impl Syncthing {
+    /// Starts `size` daemons, and waits until all are connected to each other.
+    pub async fn start(setup: &Setup, size: usize) -> Result<Self> {
+        let mut cluster = Cluster::new(setup.directory()?);
+        let devices = (0..size).map(|member| generate(&cluster.home(member))).collect::<Result<Vec<_>>>()?;
+        for (member, device) in devices.iter().enumerate() {
+            let home = cluster.home(member);
+            fs::create_dir_all(home.join("files/.stfolder"))?;
+            fs::write(home.join("config.xml"), config(&home.join("files"), device, &devices))?;
+            let mut command = Command::new("syncthing");
+            command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(home);
+            // Otherwise the process only supervises a child that does the work.
+            cluster.spawn(command.env("STMONITORED", "1"))?;
+        }
+        let connect = |device: &Device| Connections::to(Endpoint::Tcp(device.api)).with_api_key(API_KEY);
+        let apis: Vec<Connections> = devices.iter().map(connect).collect();
+        for api in &apis {
+            until("all of Syncthing's daemons are connected", async || {
+                cluster.check_running()?;
+                Ok(connected_peers(api).await.is_ok_and(|peers| peers == size - 1))
+            })
+            .await?;
+        }
+        Ok(Syncthing { cluster, apis })
+    }
+
+    /// Brings the file at `path` from the first member to the second, and returns the path of the copy.
+    pub async fn share(&self, path: &Path) -> Result<PathBuf> {
+        let [original, copy] = [0, 1].map(|member| self.cluster.home(member).join("files/film"));
+        fs::hard_link(path, original)?;
+        self.apis[0].post("/rest/db/scan?folder=f", Vec::new()).await?;
+        until("Syncthing has copied the file", async || Ok(copy.exists())).await?;
+        Ok(copy)
+    }
+}
+
+async fn connected_peers(api: &Connections) -> Result<usize> {
+    let reply: Value = serde_json::from_slice(&api.get("/rest/system/connections").await?)?;
+    let peers = reply["connections"].as_object().context("no connections")?;
+    Ok(peers.values().filter(|peer| peer["connected"] == true).count())
+}
+
+/// Creates a device's key in `home`, and chooses its ports.
+fn generate(home: &Path) -> Result<Device> {
+    let mut command = Command::new("syncthing");
+    command.args(["generate", "--no-default-folder", "--home"]).arg(home);
+    let output = command.output().context("cannot run syncthing; try: apt-get install syncthing")?;
+    ensure!(output.status.success(), "syncthing generate: {}", String::from_utf8_lossy(&output.stderr));
+    let config = fs::read_to_string(home.join("config.xml"))?;
+    let id = config.split("<device id=\"").nth(1).and_then(|rest| rest.split('"').next());
+    let (listen, api) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
+    let id = id.context("Syncthing's config.xml has no device")?.to_owned();
+    Ok(Device { id, listen: listen.local_addr()?, api: api.local_addr()? })
+}
+
+fn config(folder: &Path, own: &Device, devices: &[Device]) -> String {
+    let sharing: String = devices.iter().map(|device| format!(r#"<device id="{}"/>"#, device.id)).collect();
+    let peer = |device: &Device| {
+        format!(r#"<device id="{}"><address>tcp://{}</address></device>"#, device.id, device.listen)
+    };
+    let peers: String = devices.iter().map(peer).collect();
+    let disabled = DISABLED_OPTIONS.map(|option| format!("<{option}>false</{option}>")).concat();
+    let (folder, Device { listen, api, .. }) = (folder.display(), own);
+    format!(
+        r#"<configuration version="36">
+  <folder id="f" path="{folder}" fsWatcherEnabled="false">{sharing}</folder>
+  {peers}
+  <gui enabled="true">
+    <address>{api}</address><apikey>{API_KEY}</apikey><insecureSkipHostcheck>true</insecureSkipHostcheck>
+  </gui>
+  <options>
+    <listenAddress>tcp://{listen}</listenAddress>{disabled}<urAccepted>-1</urAccepted>
+    <autoUpgradeIntervalH>0</autoUpgradeIntervalH><stunKeepaliveStartS>0</stunKeepaliveStartS>
+  </options>
+</configuration>"#
+    )
+}
