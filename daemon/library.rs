@@ -26,7 +26,7 @@
 //! | write | [`Node::set`], [`Node::del`], [`Node::incr`], [`Node::sadd`], [`Node::srem`], [`Node::batch`]; options in [`Write`] |
 //! | read | [`Node::get`], [`Node::keys`], [`Node::cells`], [`Node::watch`] |
 //! | see the other members | [`Node::members`], [`Node::wait_until_in_sync`], [`Node::events`] |
-//! | store large records and files | [`Node::dht`] |
+//! | share files; store records on a few members | [`Node::files`]; [`Node::dht`] |
 //! | end | [`Node::stop`], [`Node::leave`] |
 //!
 //! Every failure is an [`Error`]; match on its `kind`. The repository's `examples/` has five complete programs.

@@ -363,39 +363,6 @@ impl fmt::Display for DhtKind {
     }
 }
 
-/// An added file: the output of `chinwag dht add --json`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct DhtAdded {
-    /// The hash of the root manifest, which identifies the file.
-    pub hash: BlobHash,
-    /// The file's length.
-    pub bytes: u64,
-    /// The number of chunks.
-    pub chunks: u64,
-    /// The number of manifests.
-    pub manifests: u64,
-    /// The duration of the request.
-    pub took_ms: f64,
-    /// The earliest expiry of the file's blobs; absent if no blob expires.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expires_unix_ms: Option<u64>,
-}
-
-/// A fetched file: the output of `chinwag dht cat --json`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct DhtFetched {
-    /// The requested hash.
-    pub hash: BlobHash,
-    /// The number of bytes written to the output.
-    pub bytes: u64,
-    /// The number of chunks.
-    pub chunks: u64,
-    /// Whether the hash names a manifest. Otherwise the blob itself was written to the output.
-    pub is_file: bool,
-    /// The duration of the request.
-    pub took_ms: f64,
-}
-
 /// The DHT's counters in the reply to `GET /v1/status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DhtStatus {

@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, base path, path suffix and description.
-const ENDPOINTS: [(&str, &str, &str, &str); 51] = [
+const ENDPOINTS: [(&str, &str, &str, &str); 57] = [
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -46,6 +46,12 @@ const ENDPOINTS: [(&str, &str, &str, &str); 51] = [
     ("GET", paths::EVENTS, "", "the daemon's events: server-sent events"),
     ("GET", paths::CONVERGENCE, "", "waits until the members are in sync"),
     ("GET", paths::DIFF, "/NAME", "the writes that a member or this daemon is missing"),
+    ("GET", paths::FILES, "", "the files"),
+    ("GET", paths::FILES, "/NAME", "the bytes of a file, by its name or hash"),
+    ("PUT", paths::FILES, "/NAME", "stores the request's body as a file"),
+    ("DELETE", paths::FILES, "/NAME", "removes a file"),
+    ("GET", paths::FILES, "/NAME/versions", "the files of one name"),
+    ("POST", paths::FILES, "/NAME/restore", "brings back a removed file"),
     ("POST", paths::DHT_WRITE, "", "writes a cell of the DHT"),
     ("GET", paths::DHT_CELLS, "/KEY", "the value of a record of the DHT"),
     ("POST", paths::DHT_BLOBS, "", "stores a blob in the DHT"),

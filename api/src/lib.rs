@@ -50,6 +50,10 @@
 //! | `GET /v1/convergence?online&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
 //! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
+//! | `GET /v1/files?pattern=&removed&copies`, `GET /v1/files/NAME/versions` | [`Files`] |
+//! | `PUT /v1/files/NAME?ttl_ms=&wait=&timeout_ms=`, the file as its body; `POST /v1/files/NAME/restore` | [`FileStored`] |
+//! | `GET /v1/files/NAME?offset=&timeout_ms=`, with a name or a hash | the file, as `application/octet-stream` |
+//! | `DELETE /v1/files/NAME?purge` | [`FileRemoved`] |
 //! | `POST /v1/dht/write` [`DhtWrite`] | [`DhtWritten`] |
 //! | `GET /v1/dht/cells/KEY?quorum=&siblings&trace&timeout_ms=` | [`DhtCell`] |
 //! | `GET /v1/dht/find/cell/KEY`, `GET /v1/dht/find/blob/HASH` | [`DhtFound`] |
@@ -75,6 +79,7 @@ pub mod event;
 pub mod explain;
 pub mod export;
 pub mod failure;
+pub mod file;
 pub mod grants;
 pub mod history;
 pub mod human;
@@ -111,14 +116,18 @@ pub use compact::Compacted;
 pub use config::{Setting, SettingSource, Settings};
 pub use convergence::{Convergence, ConvergenceQuery};
 pub use dht::{
-    DhtAdded, DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFetched, DhtFound, DhtKind, DhtOp, DhtRecords,
-    DhtRecordsQuery, DhtResponse, DhtRow, DhtStatus, DhtTimeQuery, DhtTraceEntry, DhtWrite, DhtWritten,
+    DhtBlob, DhtBlobQuery, DhtCell, DhtCellQuery, DhtFound, DhtKind, DhtOp, DhtRecords, DhtRecordsQuery,
+    DhtResponse, DhtRow, DhtStatus, DhtTimeQuery, DhtTraceEntry, DhtWrite, DhtWritten,
 };
 pub use diff::{Diff, DiffKey, DiffWriter};
 pub use doctor::{CheckStatus, Doctor, Finding};
 pub use event::{AppliedOp, Change, EventsQuery, NodeEvent, Position, Ready, Reset, WatchItem, WatchQuery};
 pub use explain::{EvidenceEntry, EvidenceKind, Explanation};
 pub use failure::{Exit, Failure, Kind};
+pub use file::{
+    FileFetched, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, Files,
+    FilesQuery,
+};
 pub use grants::{EvictRequest, Evicted, GrantRequest, GrantRow, Grants, Renewed};
 pub use history::{
     History, HistoryColumns, HistoryMember, HistoryQuery, HistoryRows, HistorySince, LatestWrite,

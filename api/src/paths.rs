@@ -69,6 +69,9 @@ pub const TRACE: &str = "/v1/trace";
 pub const COMPACT: &str = "/v1/compact";
 /// `POST`: [`SnapshotTaken`](crate::SnapshotTaken).
 pub const SNAPSHOT: &str = "/v1/snapshot";
+/// `GET`: [`Files`](crate::Files). Followed by a slash and the escaped name: the bytes for `GET`,
+/// [`FileStored`](crate::FileStored) for `PUT`, and [`FileRemoved`](crate::FileRemoved) for `DELETE`.
+pub const FILES: &str = "/v1/files";
 /// `POST`: [`DhtWritten`](crate::DhtWritten).
 pub const DHT_WRITE: &str = "/v1/dht/write";
 /// `GET`, followed by a slash and the escaped key: [`DhtCell`](crate::DhtCell).
@@ -94,6 +97,11 @@ pub const METRICS: &str = "/metrics";
 /// The URL path of a key's cell, or of one of its fields. Slashes in names are escaped too, so that each name is one segment.
 pub fn cell(key: &str, field: &[String]) -> String {
     key_path(CELLS, key, field)
+}
+
+/// The URL path of a file.
+pub fn file(name: &str) -> String {
+    key_path(FILES, name, &[])
 }
 
 /// The URL path of the trace of a key, or of one of its fields.

@@ -21,7 +21,7 @@ pub(crate) fn value(argument: &str, out: &mut Output) -> Result<Bytes, Failure> 
     if bytes.len() > VALUE_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a value has at most {VALUE_BYTES_MAX} bytes"))
             .because("every member keeps every value in memory")
-            .hint("chinwag dht add FILE"));
+            .hint("chinwag file put PATH"));
     }
     Ok(bytes.into())
 }

@@ -72,6 +72,7 @@ pub(crate) async fn dispatch(command: Command, context: &mut Context) -> Result<
         Command::Keys(args) => args.run(context).await,
         Command::Watch(args) => until_output_closed(context.out.closed(), args.run(context)).await,
         Command::Data(args) => args.run(context).await,
+        Command::File(args) => args.run(context).await,
         Command::Services(args) => args.run(context).await,
         Command::Dht(args) => args.run(context).await,
         Command::Completions(args) => args.run(context).await,

@@ -98,6 +98,7 @@ pages! {
     first_overlay => "docs/src/first-overlay.md",
     several_laptops => "docs/src/several-laptops.md",
     working => "docs/src/working.md",
+    sharing_files => "docs/src/files.md",
     running => "docs/src/operating/running.md",
     watching => "docs/src/operating/watching.md",
     live => "docs/src/operating/live.md",

@@ -2,11 +2,10 @@
 
 use crate::support::machine::MachineLock;
 use crate::support::settings::is_long_run;
-use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, register, wait_converged};
-use chinwag_api::client::file;
+use crate::support::{Daemon, TestEnv, ensure, eventually, register, wait_converged};
 use chinwag_api::{
-    BlobHash, Bytes, Content, DhtBlobQuery, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse,
-    DhtRow, DhtWrite, Kind, MemberState,
+    BlobHash, Bytes, Content, DhtCellQuery, DhtKind, DhtOp, DhtRecordsQuery, DhtResponse, DhtRow, DhtWrite,
+    Kind, MemberState,
 };
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use std::path::Path;
@@ -122,7 +121,6 @@ async fn record_put_on_one_member_is_readable_on_all() {
         .assert_stderr("try: chinwag -n alpha dht get from/alpha");
     env.run("-n alpha dht put k v --wait 9").await.exits(2);
     env.run("-n alpha dht put fruit v").await.exits(4).assert_stderr("set");
-    env.run("-n alpha dht cat 12").await.exits(2);
 }
 
 #[tokio::test]
@@ -213,16 +211,15 @@ async fn file_is_readable_after_an_owner_is_killed() {
         env.overlay(["alpha", "beta", "gamma", "delta", "epsilon"]).await;
     let bytes = random_bytes(len, 1);
     let started = Instant::now();
-    let timeout_ms = Some(TIMEOUT.as_millis() as u64);
-    let options = DhtBlobQuery { ttl_ms: Some(3_600_000), timeout_ms, ..DhtBlobQuery::default() };
-    let added = file::add(&alpha.client, &mut bytes.as_slice(), &options, |_| {}).await.unwrap();
-    eprintln!("{len} bytes in after {:?}, {} chunks", started.elapsed(), added.chunks);
+    let reader = std::io::Cursor::new(bytes.clone());
+    let added = alpha.client.put_file("film", reader, None, &Default::default(), |_| {}).await.unwrap();
+    eprintln!("{len} bytes in after {:?}", started.elapsed());
     assert_eq!(added.bytes, len as u64);
 
     beta.kill_9();
     let out = env.path().join("out");
     let started = Instant::now();
-    let line = format!("-n epsilon dht cat {} -o {} --timeout 30s", added.hash, out.display());
+    let line = format!("-n epsilon file get {} -o {}", added.hash, out.display());
     env.run(&line).await.exits(0);
     eprintln!("out after {:?}, an owner killed in between", started.elapsed());
     assert!(std::fs::read(&out).unwrap() == bytes, "the same bytes");
@@ -378,10 +375,9 @@ async fn a_record_on_an_offline_member_is_not_reported_as_absent() {
         ensure(got == Err(Kind::Inconclusive), || format!("{got:?}"))
     })
     .await;
-    let cat = format!("cat {}", BlobHash::of(b"photo"));
-    for command in ["get ticket", "del ticket", "find ticket", "ls", &cat] {
-        let output = env.run(&format!("-n travel dht {command}")).await;
-        output.exits(7).assert_stderr("desk could not be asked");
+    let by_hash = format!("file get {}", BlobHash::of(b"photo"));
+    for command in ["dht get ticket", "dht del ticket", "dht find ticket", "dht ls", &by_hash] {
+        env.run(&format!("-n travel {command}")).await.exits(7).assert_stderr("desk could not be asked");
     }
     let _desk = env.start(&desk.name).await;
     eventually("the record is read", async || {

@@ -123,17 +123,16 @@ async fn presence_entry_disappears_with_its_process() {
 }
 
 #[tokio::test]
-async fn a_file_is_shared_by_its_hash() {
+async fn a_file_is_shared_by_its_name() {
     let Some(lines) = run("file").await else { return };
     assert_eq!(
         lines,
         [
-            // The same bytes have the same name in every run, and on every machine.
-            "ada adds 1000000 bytes, and their name is ed9c85b137ab63366eab07b22bdb7524a5767b6389f527c3ed0f41c879084584",
+            "ada puts report.pdf: 1000000 bytes",
             "ada stops",
-            "bob reads 1000000 bytes by that name, and they are ada's: true",
-            "cleo adds the same bytes, and the name is the same: true",
-            "one byte more, and the name is the same: false"
+            "bob gets 1000000 bytes by that name, and they are ada's: true",
+            "cleo puts the same bytes as copy.pdf, and the hash is the same: true",
+            "after a removal cleo lists: copy.pdf",
         ]
     );
 }

@@ -35,6 +35,7 @@ mod eviction;
 mod examples;
 mod failures;
 mod faults;
+mod files;
 mod full_disk;
 mod internet;
 mod interop;

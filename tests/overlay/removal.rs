@@ -23,7 +23,7 @@ async fn leave_hands_over_records_and_erases_the_key() {
     let [mut old] = env.overlay(["old"]).await;
     let photos: Vec<u8> = (0..3_000_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     std::fs::write(env.path().join("photos"), &photos).unwrap();
-    let hash = env.run("-n old dht add photos").await.exits(0).out;
+    env.run("-n old file put photos").await.exits(0);
     old.write(vec![set("k", "v")]).await.unwrap();
     let id = old.status().await.id;
     let new = env.start_with("new", &[], &["--join", &old.invite().await]).await;
@@ -34,7 +34,7 @@ async fn leave_hands_over_records_and_erases_the_key() {
     assert_eq!(old.wait_exit().await.code(), Some(0));
     wait_for_removal("old", RemovalReason::Left, &new).await;
     assert_eq!(new.get("k").await, Ok(register("v")));
-    env.run(&format!("-n new dht cat {} -o copy", hash.trim())).await.exits(0);
+    env.run("-n new file get photos -o copy").await.exits(0);
     assert!(std::fs::read(env.path().join("copy")).unwrap() == photos);
     env.run("-n new set k w --wait all").await.exits(0);
     assert!(env.run("-n new members --all").await.exits(0).out.contains("left"));

@@ -389,7 +389,7 @@ async fn invalid_import_line_is_reported_and_aborts_its_batch() {
         $ chinwag data import long
         ! error: line 2: a value has at most 65536 bytes, this one has 65537
         !   lines 1 to 2 were not written
-        !   try: chinwag dht add FILE
+        !   try: chinwag file put PATH
         ? 4
         $ chinwag data import element
         ! error: line 2: an element of a set has at most 4096 bytes, this one for `b` has 4097

@@ -4,13 +4,14 @@
 //! `timeout`, `incompatible`). The size of each reply is bounded before it is parsed.
 
 mod dht;
-pub mod file;
+mod file;
 mod request;
 mod service;
 pub mod sse;
 mod store;
 mod stream;
 
+pub use file::FileStream;
 pub use stream::{EventItem, Events, Stream, Watch};
 
 use crate::cell::{Cell, CellQuery, Cells, CellsQuery, Keys, KeysQuery};

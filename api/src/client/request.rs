@@ -5,7 +5,7 @@ use crate::failure::{Failure, Kind};
 use crate::schema::{Schema, from_json};
 use chinwag_os::socket::LocalStream;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::{Bytes, Incoming};
+use hyper::body::{Body, Bytes, Incoming};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The `User-Agent` header of this client's requests.
 const USER_AGENT_VALUE: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 
-/// The content type of every body except blobs.
+/// The content type of every body except blobs and files.
 pub(super) const JSON: &str = "application/json";
 
 impl Client {
@@ -110,6 +110,23 @@ impl Client {
         content: &str,
         accept: &str,
     ) -> Result<Incoming, Failure> {
+        let content = (!body.is_empty()).then_some(content);
+        self.send_body(method, path, Full::new(body), content, accept).await
+    }
+
+    /// Like `send`, with any kind of body. `content` is its type.
+    pub(super) async fn send_body<B>(
+        &self,
+        method: Method,
+        path: &str,
+        body: B,
+        content: Option<&str>,
+        accept: &str,
+    ) -> Result<Incoming, Failure>
+    where
+        B: Body<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: std::error::Error + Send + Sync + 'static,
+    {
         let stream = LocalStream::connect(&self.socket).await.map_err(|e| self.unreachable(&e))?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
@@ -119,10 +136,10 @@ impl Client {
         let mut request =
             Request::builder().method(method).uri(path).header(HOST, "chinwag").header(ACCEPT, accept);
         request = request.header(USER_AGENT, USER_AGENT_VALUE);
-        if !body.is_empty() {
+        if let Some(content) = content {
             request = request.header(CONTENT_TYPE, content);
         }
-        let request = request.body(Full::new(body)).map_err(|e| {
+        let request = request.body(body).map_err(|e| {
             Failure::new(Kind::BadRequest, format!("{path} is not a valid request")).because(e.to_string())
         })?;
         let response = sender.send_request(request).await.map_err(|e| connection_lost(&e))?;
@@ -140,7 +157,7 @@ pub(super) fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
         .because(error.to_string())
 }
 
-async fn with_timeout<T>(
+pub(super) async fn with_timeout<T>(
     timeout: Duration,
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
@@ -164,7 +181,7 @@ async fn error_reply(response: Response<Incoming>) -> Failure {
     }
 }
 
-async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
+pub(super) async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Failure> {
     match Limited::new(body, bytes_max).collect().await {
         Ok(body) => Ok(body.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => {

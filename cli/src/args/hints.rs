@@ -38,8 +38,9 @@ const COMMANDS: &Guesses = &[
     (&["add", "push", "append", "insert"], "chinwag sadd KEY ELEMENT"),
     (&["ls", "list", "scan"], "chinwag keys    or: chinwag members"),
     (&["subscribe", "follow", "tail"], "chinwag watch"),
-    (&["upload", "send"], "chinwag dht add FILE"),
-    (&["download", "cat", "fetch"], "chinwag dht cat HASH"),
+    (&["upload", "send", "share"], "chinwag file put PATH"),
+    (&["download", "cat", "fetch"], "chinwag file get NAME"),
+    (&["files"], "chinwag file ls"),
     (&["export", "dump", "backup", "save"], "chinwag data export > FILE"),
     (&["import", "load"], "chinwag data import FILE"),
     (&["batch", "txn"], "chinwag data batch FILE"),
@@ -55,6 +56,14 @@ const DHT_COMMANDS: &Guesses = &[
     (&["set", "write"], "chinwag dht put KEY VALUE"),
     (&["rm", "remove", "delete"], "chinwag dht del KEY"),
     (&["keys", "list"], "chinwag dht ls"),
+];
+
+const FILE_COMMANDS: &Guesses = &[
+    (&["add", "upload", "send", "share"], "chinwag file put PATH"),
+    (&["cat", "download", "fetch"], "chinwag file get NAME"),
+    (&["list"], "chinwag file ls"),
+    (&["del", "delete", "remove"], "chinwag file rm NAME"),
+    (&["undo", "undelete"], "chinwag file restore NAME"),
 ];
 
 const DATA_COMMANDS: &Guesses = &[
@@ -78,10 +87,11 @@ const CONFIG_COMMANDS: &Guesses = &[
 ];
 
 /// The guesses for each parent command. They apply to no other parent.
-const GUESSES: [(&str, &Guesses); 5] = [
+const GUESSES: [(&str, &Guesses); 6] = [
     ("", COMMANDS),
     ("autostart", AUTOSTART_COMMANDS),
     ("config", CONFIG_COMMANDS),
+    ("file", FILE_COMMANDS),
     ("dht", DHT_COMMANDS),
     ("data", DATA_COMMANDS),
 ];

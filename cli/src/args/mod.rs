@@ -61,6 +61,7 @@ pub(crate) enum Command {
     Srem(commands::srem::SremArgs),
     Keys(commands::keys::KeysArgs),
     Watch(commands::watch::WatchArgs),
+    File(commands::file::FileArgs),
     Services(commands::services::ServicesArgs),
     Dht(commands::dht::DhtArgs),
     Data(commands::data::DataArgs),
@@ -79,7 +80,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
     ("Keys", &["get", "set", "del", "incr", "sadd", "srem", "keys", "watch"]),
-    ("More", &["services", "dht", "data", "completions"]),
+    ("More", &["file", "services", "dht", "data", "completions"]),
 ];
 
 impl Cli {

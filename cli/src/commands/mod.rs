@@ -11,6 +11,7 @@ pub(crate) mod doctor;
 pub(crate) mod down;
 pub(crate) mod evict;
 pub(crate) mod explain;
+pub(crate) mod file;
 pub(crate) mod get;
 pub(crate) mod grant;
 pub(crate) mod incr;

@@ -1,7 +1,6 @@
 //! The commands of the DHT.
 
 use super::*;
-use std::collections::BTreeMap;
 
 fn dht_write_reply(key: &str) -> DhtWritten {
     DhtWritten {
@@ -105,78 +104,4 @@ async fn ls_prints_all_pages_as_one_table() {
     assert_eq!(env.chinwag(&["dht", "ls"]).await, output(0, &out, ""));
     let first = env.chinwag(&["dht", "ls", "--limit", "1"]).await;
     assert!(first.err.starts_with("There are more than 1 records;"), "{}", first.err);
-}
-
-#[tokio::test]
-async fn a_file_round_trips_and_a_failed_download_writes_nothing() {
-    let blobs = Arc::new(Mutex::new(BTreeMap::<String, Vec<u8>>::new()));
-    let kept = blobs.clone();
-    let env = TestEnv::with_daemon(move |request| {
-        let mut blobs = kept.lock().unwrap();
-        if request.method == "POST" {
-            assert!(request.path.contains("ttl_ms=2592000000"), "{}", request.path);
-            let hash = BlobHash::of(&request.bytes);
-            blobs.insert(hash.to_string(), request.bytes.clone());
-            let expires_unix_ms = Some(1_700_000_001_234);
-            return FakeResponse::ok(&DhtBlob { hash, holders: 1, owners: 1, took_ms: 0.1, expires_unix_ms });
-        }
-        match blobs.get(request.path.rsplit('/').next().unwrap()) {
-            Some(bytes) => FakeResponse::Bytes(bytes.clone()),
-            None => FakeResponse::error(&Failure::new(Kind::BadRequest, "no such blob, and no patience")),
-        }
-    });
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let bytes: Vec<u8> = (0..600_000u32).map(|n| (n % 251) as u8).collect();
-    std::fs::write(path("in"), &bytes).unwrap();
-    let added = env.chinwag(&["dht", "add", &path("in")]).await;
-    assert_eq!(added.exit, "0", "{}", added.err);
-    let hash = added.out.trim_end().to_owned();
-    assert!(
-        added.err.contains("585.9 KiB in 3 chunks") && added.err.contains("kept until 14 Nov 2023"),
-        "{}",
-        added.err
-    );
-    let fetch = format!("To fetch it on another member: chinwag dht cat {hash} -o in\n");
-    assert!(added.err.ends_with(&fetch), "{}", added.err);
-    let json = env.chinwag(&["dht", "add", &path("in"), "--json"]).await;
-    assert!(
-        json.out.starts_with(&format!(r#"{{"schema":"chinwag.dht_add/1","hash":"{hash}","bytes":600000,"#))
-    );
-
-    let got = env.chinwag(&["dht", "cat", &hash, "-o", &path("out")]).await;
-    assert_eq!((got.exit.as_str(), got.out.as_str()), ("0", ""), "{}", got.err);
-    assert!(std::fs::read(path("out")).unwrap() == bytes);
-
-    // An incomplete download leaves no file.
-    let gone = BlobHash::of(&bytes[2 * 262_144..]).to_string();
-    blobs.lock().unwrap().remove(&gone);
-    std::fs::write(path("out"), "as it was").unwrap();
-    let got = env.chinwag(&["dht", "cat", &hash, "-o", &path("out")]).await;
-    assert_eq!(got.exit, "2", "{}", got.err);
-    assert!(got.err.contains("524288 of 600000 bytes were received"), "{}", got.err);
-    assert_eq!(std::fs::read(path("out")).unwrap(), b"as it was");
-    let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
-    assert_eq!(names.len(), 2, "{names:?}");
-
-    // `--blob` fetches only the blob with this hash, which is the file's manifest.
-    let one = env.chinwag(&["dht", "cat", &hash, "--blob", "-o", &path("manifest")]).await;
-    assert_eq!(one.exit, "0", "{}", one.err);
-    assert!(std::fs::read(path("manifest")).unwrap().starts_with(b"chinwag file 1\n"));
-    assert_eq!(env.chinwag(&["dht", "cat", &hash, "--json"]).await.exit, "2");
-    assert_eq!(env.chinwag(&["dht", "add", dir.path().to_str().unwrap()]).await.exit, "2");
-}
-
-#[tokio::test]
-async fn cat_escapes_control_characters_on_a_terminal() {
-    let cat = async |bytes: &'static [u8], flags: &[&str]| {
-        let env = TestEnv::with_daemon(move |_| FakeResponse::Bytes(bytes.to_vec()));
-        env.chinwag(&[&["dht", "cat", &BlobHash::of(bytes).to_string()], flags].concat()).await
-    };
-    assert_eq!(cat(b"\x1b]0;title\x07\n", &[]).await, output(0, "\\u{1b}]0;title\\u{7}\n", ""));
-    assert_eq!(cat(b"\x1b[2J", &["--raw"]).await, output(0, "\x1b[2J", ""));
-    for bytes in [&b"\x9b2J"[..], b"\xc3"] {
-        let result = cat(bytes, &[]).await;
-        assert!(result.exit == "2" && result.out.is_empty() && result.err.contains("not text"), "{result:?}");
-    }
 }

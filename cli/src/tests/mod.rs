@@ -19,6 +19,7 @@ use std::time::Instant;
 mod batch;
 mod dht;
 mod examples;
+mod file;
 mod help;
 mod import;
 mod members;

@@ -31,7 +31,7 @@ const DATABASES: [Database; 3] = [
         limit: Some(SizeLimit {
             bytes: STATE_BYTES_MAX,
             consequence: "writes are refused",
-            hint: "store large values in the DHT instead: chinwag dht add FILE",
+            hint: "store large values as files instead: chinwag file put PATH",
         }),
     },
     Database { check: "journal", file: "store.journal", contents: "the latest writes", limit: None },

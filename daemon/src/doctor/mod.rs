@@ -9,6 +9,7 @@ mod check;
 pub(crate) mod clocks;
 mod data_dir;
 mod databases;
+mod files;
 mod limits;
 mod live;
 pub(crate) mod quic;
@@ -29,8 +30,9 @@ const DATA_DIR_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Runs all checks of `chinwag doctor` on a running daemon.
 pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
-    let (on_disk, live) = tokio::join!(examine_data_dir_with_timeout(state), live::examine(state));
-    let mut findings = [on_disk?, examine_limits(), live?].concat();
+    let (on_disk, live, files) =
+        tokio::join!(examine_data_dir_with_timeout(state), live::examine(state), files::examine(state));
+    let mut findings = [on_disk?, examine_limits(), live?, files].concat();
     // Once a removal is on disk, the check of the grant reports it, with more hints.
     if findings.iter().any(|finding| finding.check == "grant" && finding.status.needs_action()) {
         findings.retain(|finding| !live::is_removal(finding));

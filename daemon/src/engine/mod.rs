@@ -13,6 +13,7 @@ mod listen;
 mod recovery;
 mod registration;
 pub(crate) mod services;
+mod slots;
 mod state;
 mod supervisor;
 

@@ -3,6 +3,7 @@
 use super::health::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
 use super::services::Services;
+use super::slots::Slots;
 use super::{Command, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
 use crate::config::Config;
 use crate::events::bus::EventBus;
@@ -13,7 +14,7 @@ use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::limits::TAGS_MAX;
+use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, TAGS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_os::{clock, lock};
 use std::net::SocketAddr;
@@ -56,7 +57,7 @@ pub(crate) struct State {
     reported: Arc<Problems>,
 }
 
-/// One lock for each operation that must not run concurrently with itself.
+/// One lock for each operation that must not run concurrently with itself, or only a few times.
 #[derive(Default)]
 pub(crate) struct OperationLocks {
     /// Held while an overlay is founded or joined.
@@ -67,6 +68,10 @@ pub(crate) struct OperationLocks {
     pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
     /// Held while a snapshot is taken.
     pub(crate) snapshot: tokio::sync::Mutex<()>,
+    /// One is held for each put or get of a file.
+    pub(crate) file_transfers: Slots<FILE_TRANSFERS_MAX>,
+    /// One is held while a chunk of a file is stored or fetched.
+    pub(crate) file_chunks: Slots<FILE_CHUNKS_MAX>,
 }
 
 /// What happens to a daemon's existing store when the daemon founds or joins an overlay.

@@ -12,6 +12,7 @@ mod budget;
 mod connections;
 mod consul;
 mod extract;
+mod files;
 mod metrics;
 mod response;
 mod router;

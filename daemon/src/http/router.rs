@@ -32,6 +32,7 @@ pub(super) fn router(api: Api) -> Router {
         .merge(member_routes())
         .merge(key_routes())
         .merge(service_routes())
+        .merge(super::files::routes())
         .merge(dht_routes())
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)

@@ -1,13 +1,11 @@
-//! Records and files in the DHT.
+//! Records in the DHT.
 
-use super::{BlobHash, Bytes, Content, Error, ErrorKind, Result, Wait, to_ms};
+use super::{Bytes, Content, Error, ErrorKind, Result, Wait, to_ms};
 use crate::engine::State;
 use crate::ops;
-use chinwag_api::client::file::{self, Blobs};
-use chinwag_api::{DhtBlob, DhtBlobQuery, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite};
+use chinwag_api::{DhtBlobQuery, DhtCellQuery, DhtOp, DhtWrite};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The DHT, as one node reaches it; see [`Node::dht`](super::Node::dht). Only a few members, its *owners*, store each record.
 ///
@@ -28,7 +26,7 @@ impl<'a> Dht<'a> {
         Dht { state, options: DhtBlobQuery::default() }
     }
 
-    /// Lets written records and files expire after `ttl`. By default they never expire.
+    /// Lets written records expire after `ttl`. By default they never expire.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options.ttl_ms = Some(to_ms(ttl));
         self
@@ -36,7 +34,7 @@ impl<'a> Dht<'a> {
 
     /// Lets a write wait for these owners instead of a majority of the online ones.
     ///
-    /// If too few are online, a record is written nevertheless and the error is `wait_not_met`; a file is `refused`.
+    /// If too few are online, a record is written nevertheless and the error is `wait_not_met`.
     pub fn wait(mut self, owners: Wait) -> Self {
         self.options.wait = Some(owners);
         self
@@ -91,35 +89,5 @@ impl<'a> Dht<'a> {
             Err(error) if error.kind == ErrorKind::NoSuchKey => Ok(None),
             Err(error) => Err(error),
         }
-    }
-
-    /// Stores a file of any size, like `chinwag dht add`, and returns the hash that names it. Equal bytes have equal hashes.
-    ///
-    /// `reader` may be a `&[u8]` or a `tokio::fs::File`. Only a few megabytes are in memory at a time.
-    pub async fn add_file(self, mut reader: impl AsyncRead + Unpin) -> Result<BlobHash> {
-        Ok(file::add(&LocalBlobs(self.state.clone()), &mut reader, &self.options, |_| {}).await?.hash)
-    }
-
-    /// Writes the file with this hash to `writer`, like `chinwag dht cat`, and returns its length. Every byte is verified first.
-    ///
-    /// # Errors
-    /// `no_such_key` if the file or a part of it doesn't exist. After an error, the written bytes are the start of the file.
-    pub async fn read_file(self, hash: BlobHash, mut writer: impl AsyncWrite + Unpin) -> Result<u64> {
-        let blobs = LocalBlobs(self.state.clone());
-        Ok(file::cat(&blobs, hash, &mut writer, false, self.options.timeout_ms, |_, _| {}).await?.bytes)
-    }
-}
-
-/// The blobs of the DHT, reached through the node in this process.
-#[derive(Clone)]
-struct LocalBlobs(Arc<State>);
-
-impl Blobs for LocalBlobs {
-    async fn put_blob(&self, bytes: &[u8], query: DhtBlobQuery) -> Result<DhtBlob> {
-        ops::dht::put_blob(&self.0, bytes, query).await
-    }
-
-    async fn blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<u8>> {
-        ops::dht::blob(&self.0, hash, DhtTimeQuery { timeout_ms }).await
     }
 }

@@ -4,6 +4,7 @@
 
 mod builder;
 mod dht;
+mod files;
 mod invite;
 mod node;
 mod watch;
@@ -11,6 +12,7 @@ mod write;
 
 pub use builder::Builder;
 pub use dht::Dht;
+pub use files::Files;
 pub use invite::InviteBuilder;
 pub use node::Node;
 pub use watch::{Event, Events, Watch, WatchBuilder};
@@ -19,8 +21,8 @@ pub use write::Write;
 // The types in the signatures of this module, and in their fields.
 pub use chinwag_api::{
     AppliedOp, BlobHash, Bytes, Cell, CellKind, Change, Condition, Content, Count, Digest, Expiry,
-    Failure as Error, Kind as ErrorKind, Member, MemberState, Outcome, Position, Problem, ReachMember, Ready,
-    Reset, Sibling, Token, Via, Wait, WatchItem, WriteReply,
+    Failure as Error, FileInfo, FileStored, Kind as ErrorKind, Member, MemberState, Outcome, Position,
+    Problem, ReachMember, Ready, Reset, Sibling, Token, Via, Wait, WatchItem, WriteReply,
 };
 pub use chinwag_base::address::Transport;
 pub use chinwag_base::{Address, Generation, NodeId, Role, Tags};

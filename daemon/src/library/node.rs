@@ -1,8 +1,8 @@
 //! A running node.
 
 use super::{
-    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, InviteBuilder, Member, NodeId,
-    Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, Files, InviteBuilder, Member,
+    NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
@@ -182,7 +182,12 @@ impl Node {
         ops::token::wait_until_visible(&engine, Some(token), Some(to_ms(timeout))).await
     }
 
-    /// The DHT, for records and files that are too large to be on every member.
+    /// The overlay's files.
+    pub fn files(&self) -> Files<'_> {
+        Files::new(self.state())
+    }
+
+    /// The DHT, for records that are too large to be on every member.
     pub fn dht(&self) -> Dht<'_> {
         Dht::new(self.state())
     }

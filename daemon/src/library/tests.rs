@@ -241,14 +241,17 @@ async fn the_library_and_http_refuse_the_writes_and_invites_of_a_reader() {
     let read_only = ErrorKind::ReadOnly;
     assert_same_error(&bob, bob.set("k", "v").await, read_only, paths::WRITE, SET_BODY).await;
     assert_same_error(&bob, bob.dht().set("k", "v").await, read_only, paths::DHT_WRITE, DHT_SET_BODY).await;
-    assert_same_error(&bob, bob.dht().add_file(&b"blob"[..]).await, read_only, paths::DHT_BLOBS, "blob")
-        .await;
+    let put = bob.files().put("note", &b"text"[..]).await.unwrap_err();
+    assert_eq!(
+        (put.kind, Some(put.clone())),
+        (read_only, http_error(&bob, "PUT", "/v1/files/note", "text").await)
+    );
     assert_same_error(&bob, bob.invite().await, ErrorKind::NotAdmin, paths::INVITE, "{}").await;
     tokio::join!(ada.stop(), bob.stop());
 }
 
 #[tokio::test]
-async fn the_library_stores_and_fetches_dht_records_and_files() {
+async fn the_library_stores_and_fetches_dht_records() {
     let dir = tempfile::tempdir().unwrap();
     let ada = start(&dir, "ada", None).await;
     let dht = ada.dht().timeout(MINUTE);
@@ -258,21 +261,48 @@ async fn the_library_stores_and_fetches_dht_records_and_files() {
     assert_eq!((dht.del("k").await, dht.del("k").await), (Ok(true), Ok(false)));
     dht.sadd("s", "a").await.unwrap();
     assert_eq!((dht.srem("s", "b").await, dht.srem("s", "a").await), (Ok(false), Ok(true)));
-    let (hash, mut read) = (dht.add_file(&b"file"[..]).await.unwrap(), Vec::new());
-    assert_eq!(dht.read_file(hash, &mut read).await, Ok(4));
-    assert_eq!(read, b"file");
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn the_library_and_http_share_files_of_any_length() {
+    use chinwag_api::file::CHUNK_BYTES;
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let files = ada.files();
+    // Equal chunks, too.
+    for len in [0, 1, CHUNK_BYTES, 3 * CHUNK_BYTES + 1] {
+        let (bytes, mut read) = (vec![b'x'; len], Vec::new());
+        let stored = files.put("f", &bytes[..]).await.unwrap();
+        assert_eq!((stored.bytes, stored.replaced), (len as u64, len > 0));
+        assert_eq!(files.get("f", &mut read).await, Ok(len as u64));
+        assert!(read == bytes, "{len}");
+        let tail = len.min(2);
+        assert_eq!(
+            http(&ada, "GET", &format!("/v1/files/f?offset={}", len - tail), "").await,
+            (200, "x".repeat(tail))
+        );
+        assert_eq!(http(&ada, "GET", &format!("/v1/files/f?offset={}", len + 1), "").await.0, 400);
+    }
+    let before = files.list("*").await.unwrap();
+    files.remove("f").await.unwrap();
+    assert_eq!(files.list("*").await, Ok(Vec::new()));
+    assert_eq!(files.restore("f").await.unwrap().hash, before[0].hash);
+    files.purge("f").await.unwrap();
+    assert_eq!(files.restore("f").await.unwrap_err().kind, ErrorKind::NoSuchKey);
     ada.stop().await;
 }
 
 /// A program must be able to use a node in `tokio::spawn`.
 #[allow(dead_code, clippy::manual_async_fn, reason = "it only has to compile")]
-fn futures_are_send(builder: Builder, hash: BlobHash) -> impl Future<Output = Result<()>> + Send {
+fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send {
     async move {
         let node = builder.start().await?;
         node.watch("*").await?.next().await?;
         node.cells("*").await?;
-        node.dht().add_file(&b""[..]).await?;
-        node.dht().read_file(hash, Vec::new()).await?;
+        node.files().put("f", &b""[..]).await?;
+        node.files().get("f", Vec::new()).await?;
+        node.files().list("*").await?;
         node.leave(MINUTE).await
     }
 }
@@ -321,8 +351,8 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         bob.wait_until_in_sync(MINUTE).await,
         bob.dht().set("k", "v").await,
         bob.dht().get("k").await.map(drop),
-        bob.dht().add_file(&b"blob"[..]).await.map(drop),
-        bob.dht().read_file(hash, Vec::new()).await.map(drop),
+        bob.files().put("f", &b"blob"[..]).await.map(drop),
+        bob.files().get(&hash.to_string(), Vec::new()).await.map(drop),
     ];
     assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 12]);
 

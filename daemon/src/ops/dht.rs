@@ -1,8 +1,8 @@
 //! Reads and writes the cells and blobs of the DHT.
 
-mod owners;
+pub(super) mod owners;
 mod records;
-mod request;
+pub(super) mod request;
 
 pub(crate) use records::records;
 
@@ -33,7 +33,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
     let to_value = |bytes: &Bytes| {
         bytes.to_value().map_err(|e| {
             Failure::new(Kind::TooLarge, e.to_string())
-                .hint("chinwag dht add FILE    stores files of any size")
+                .hint("chinwag file put PATH    stores files of any size")
         })
     };
     let edit = match &request.op {
@@ -159,7 +159,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     if bytes.len() > BLOB_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a blob of {} bytes is too large", bytes.len()))
             .because(format!("a blob has at most {BLOB_BYTES_MAX} bytes"))
-            .hint("chinwag dht add FILE    splits a large file into blobs"));
+            .hint("chinwag file put PATH    splits a large file into blobs"));
     }
     let expires = expiry_after(query.ttl_ms)?;
     let blob = chinwag_dht::Blob::from(bytes);

@@ -18,6 +18,7 @@ pub(crate) mod dht;
 pub(crate) mod diff;
 pub(crate) mod evict;
 pub(crate) mod explain;
+pub(crate) mod files;
 pub(crate) mod grants;
 pub(crate) mod history;
 pub(crate) mod invite;

@@ -112,15 +112,9 @@ pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let write = || {
         // Never opens an existing file: under `sudo`, another user could have put a link there.
         let mut file = private_options().write(true).create_new(true).open(&temporary)?;
-        #[cfg(unix)]
-        {
-            use std::os::unix::fs::{MetadataExt as _, fchown};
-            let model = old.clone().map_or_else(|| dir.metadata(), Ok)?;
-            // Only root may give a file away.
-            let _ = fchown(&file, Some(model.uid()), Some(model.gid()));
-        }
-        if let Some(old) = &old {
-            file.set_permissions(old.permissions())?;
+        match &old {
+            Some(old) => copy_access(old, &file)?,
+            None => copy_owner(&dir.metadata()?, &file),
         }
         file.write_all(bytes)?;
         file.sync_all()?;
@@ -129,6 +123,23 @@ pub fn replace_keeping_access(path: &Path, bytes: &[u8]) -> io::Result<()> {
     };
     write().inspect_err(|_| _ = std::fs::remove_file(&temporary))?;
     sync_dir(dir)
+}
+
+/// Gives `file` the permissions of `model` and, on Unix and as far as this user may, its owner and group.
+pub fn copy_access(model: &Metadata, file: &File) -> io::Result<()> {
+    copy_owner(model, file);
+    file.set_permissions(model.permissions())
+}
+
+#[cfg_attr(not(unix), allow(unused_variables))]
+fn copy_owner(model: &Metadata, file: &File) {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{MetadataExt as _, fchown};
+        // Only root may give a file away, but a user may choose any of their groups.
+        let _ = fchown(file, Some(model.uid()), Some(model.gid()))
+            .or_else(|_| fchown(file, None, Some(model.gid())));
+    }
 }
 
 /// Makes the creation, renaming and removal of the files in `dir` durable.

@@ -7,8 +7,8 @@ use super::{
 };
 use crate::dht::random_bytes;
 use crate::support::{ensure, eventually_with_timeout};
-use chinwag_api::client::file;
-use chinwag_api::{DhtBlobQuery, MemberState};
+use chinwag_api::{FilePutQuery, MemberState};
+use std::io::Cursor;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -49,9 +49,10 @@ async fn relay_carries_records_and_files_past_hard_nats_and_udp_blocks() {
     bob.run("dht put colour blue --wait 4").await.exits(0);
     assert_eq!(dan.run("dht get colour").await.exits(0).out.trim(), "blue");
     let (bytes, started) = (random_bytes(64 << 20, 1), Instant::now());
-    let added = file::add(&bob.client, &mut &bytes[..], &DhtBlobQuery::default(), |_| {}).await.unwrap();
+    let reader = Cursor::new(bytes.clone());
+    let added = bob.client.put_file("film", reader, None, &FilePutQuery::default(), |_| {}).await.unwrap();
     let copy = dan.data.with_extension("copy");
-    dan.run(&format!("dht cat {} -o {}", added.hash, copy.display())).await.exits(0);
+    dan.run(&format!("file get {} -o {}", added.hash, copy.display())).await.exits(0);
     assert!(std::fs::read(copy).unwrap() == bytes);
     eprintln!("reach: a file of 64 MiB from a hard NAT to the hotel: {:.1?}", started.elapsed());
 }
@@ -144,9 +145,8 @@ async fn saturated_link_causes_no_suspicion() {
     let fill = async {
         while is_running() {
             sent += 4;
-            file::add(&bob.client, &mut &random_bytes(4 << 20, sent)[..], &DhtBlobQuery::default(), |_| {})
-                .await
-                .unwrap();
+            let reader = Cursor::new(random_bytes(4 << 20, sent));
+            bob.client.put_file("film", reader, None, &FilePutQuery::default(), |_| {}).await.unwrap();
         }
     };
     let watch = async {

@@ -458,7 +458,7 @@ fn write_text_seeds() {
         write("glob", &format!("pattern-{n}"), format!("{pattern}\n{key}").as_bytes());
     }
 
-    use chinwag_api::client::file::manifest::{Child, MAGIC, Manifest, full_child_bytes};
+    use chinwag_api::file::manifest::{Child, MAGIC, Manifest, full_child_bytes};
     let child = |n: u8, len| Child { hash: chinwag_api::BlobHash::from_bytes([n; 32]), len };
     for (name, height, children) in [
         ("empty", 0, vec![]),

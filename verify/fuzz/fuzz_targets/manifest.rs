@@ -2,7 +2,7 @@
 //! its children add up.
 #![no_main]
 
-use chinwag_api::client::file::manifest::{CHILDREN_MAX, HEIGHT_MAX, MAGIC, Manifest, full_child_bytes};
+use chinwag_api::file::manifest::{CHILDREN_MAX, HEIGHT_MAX, MAGIC, Manifest, full_child_bytes};
 use chinwag_fuzz::{alloc, assert_allocation};
 use libfuzzer_sys::fuzz_target;
 
@@ -14,7 +14,7 @@ fuzz_target!(|bytes: &[u8]| {
         let Ok(manifest) = manifest else { continue };
         assert_eq!(manifest.to_blob(), blob);
         let (height, len) = (manifest.height(), manifest.len());
-        let children = manifest.into_children();
+        let children = manifest.children();
         assert!(height <= HEIGHT_MAX && children.len() <= CHILDREN_MAX);
         assert_eq!(children.iter().map(|child| child.len).sum::<u64>(), len);
         assert!(children.iter().all(|child| (1..=full_child_bytes(height)).contains(&child.len)));

@@ -4,7 +4,7 @@ use crate::commands::get::print;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
-use chinwag_api::{Content, DhtCellQuery, Exit};
+use chinwag_api::{BlobHash, Content, DhtCellQuery, Exit, Failure, Kind};
 use std::time::Duration;
 
 /// Print a value from the DHT
@@ -42,7 +42,7 @@ impl GetArgs {
             trace: self.trace,
             timeout_ms: self.timeout.map(to_ms),
         };
-        let cell = client.dht_cell(&self.key, &query).await.map_err(|e| with_find_hint(e, &self.key))?;
+        let cell = client.dht_cell(&self.key, &query).await.map_err(|e| self.explain(e))?;
         if !context.out.json(&cell)? {
             for line in trace::lines(&cell.trace) {
                 context.out.note(&line)?;
@@ -50,5 +50,18 @@ impl GetArgs {
             print(context, "dht get", &self.key, &[], &cell.content, self.siblings, self.raw)?;
         }
         Ok(if matches!(cell.content, Content::Conflict { .. }) { Exit::No } else { Exit::Yes })
+    }
+
+    fn explain(&self, failure: Failure) -> Failure {
+        if matches!(failure.kind, Kind::NoSuchKey | Kind::Inconclusive)
+            && self.key.parse::<BlobHash>().is_ok()
+        {
+            return Failure::new(
+                failure.kind,
+                "this looks like the hash of a file, and `dht get` reads keys",
+            )
+            .hint(format!("chinwag file get {}", self.key));
+        }
+        with_find_hint(failure, &self.key)
     }
 }

@@ -1,7 +1,5 @@
-//! Records of the DHT: cells that merge, blobs, and files made of blobs.
+//! Records of the DHT: cells that merge, and blobs.
 
-mod add;
-mod cat;
 mod common;
 mod del;
 mod find;
@@ -14,14 +12,14 @@ use crate::context::Context;
 use crate::exit::Abort;
 use chinwag_api::Exit;
 
-/// Store files and records on a few members each
+/// Store records on a few members each
 ///
 /// Every member has every key. A record in the distributed hash table (DHT) is stored on only five members, its owners, so
 /// the DHT suits data that is too large to copy everywhere.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag dht put motto hello
-  chinwag dht add photo.jpg")]
+  chinwag dht find motto")]
 pub(crate) struct DhtArgs {
     #[command(subcommand)]
     command: DhtCommand,
@@ -34,8 +32,6 @@ enum DhtCommand {
     Get(get::GetArgs),
     Del(del::DelArgs),
     Find(find::FindArgs),
-    Add(add::AddArgs),
-    Cat(cat::CatArgs),
     Ls(ls::LsArgs),
 }
 
@@ -46,8 +42,6 @@ impl DhtArgs {
             DhtCommand::Get(args) => args.run(context).await,
             DhtCommand::Del(args) => args.run(context).await,
             DhtCommand::Find(args) => args.run(context).await,
-            DhtCommand::Add(args) => args.run(context).await,
-            DhtCommand::Cat(args) => args.run(context).await,
             DhtCommand::Ls(args) => args.run(context).await,
         }
     }

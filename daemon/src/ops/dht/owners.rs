@@ -8,7 +8,7 @@ use chinwag_api::{Failure, Kind, Wait};
 use chinwag_dht::RecordKey;
 
 /// The owners of one record.
-pub(super) struct Owners {
+pub(in crate::ops) struct Owners {
     online: usize,
     /// The number of owners while every member is online.
     full: usize,
@@ -17,7 +17,7 @@ pub(super) struct Owners {
 }
 
 impl Owners {
-    pub(super) async fn of(engine: &Engine, key: RecordKey) -> Result<Self, Failure> {
+    pub(in crate::ops) async fn of(engine: &Engine, key: RecordKey) -> Result<Self, Failure> {
         let owners = engine.query(move |node, reporter, _| {
             let dht = node.dht();
             let (online, full) = (dht.owners_of(&key).len(), dht.full_owner_count(&key));
@@ -29,11 +29,11 @@ impl Owners {
         Ok(owners.await?)
     }
 
-    pub(super) fn full_count(&self) -> u64 {
+    pub(in crate::ops) fn full_count(&self) -> u64 {
         self.full as u64
     }
 
-    pub(super) fn into_offline(self) -> Vec<String> {
+    pub(in crate::ops) fn into_offline(self) -> Vec<String> {
         self.offline
     }
 
@@ -41,7 +41,7 @@ impl Owners {
     ///
     /// # Errors
     /// `bad_request` if `wait` exceeds the owners that a record can have.
-    pub(super) fn quorum(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
+    pub(in crate::ops) fn quorum(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
         let Some(needed) = wait.map(|wait| self.needed(wait)) else { return Ok(None) };
         if needed > self.full {
             let message = format!("cannot wait for {needed} owners: a record has {}", self.full);
@@ -49,6 +49,18 @@ impl Owners {
             return Err(failure.hint("--wait all, or --wait majority"));
         }
         Ok(Some(needed.min(self.online).max(1)))
+    }
+
+    /// Like [`quorum`](Self::quorum), but refuses a `wait` that too few online owners could meet. A file has many blobs, and so fails at
+    /// its first blob instead of after its last.
+    pub(in crate::ops) fn quorum_for_blob(&self, wait: Option<Wait>) -> Result<Option<usize>, Failure> {
+        let quorum = self.quorum(wait)?;
+        if !self.can_meet(wait) {
+            return Err(Failure::new(Kind::Refused, "too few members are online to meet --wait")
+                .because(format!("offline: {}", self.offline.join(", ")))
+                .hint("--wait online"));
+        }
+        Ok(quorum)
     }
 
     /// Whether enough owners are online to meet `wait`.

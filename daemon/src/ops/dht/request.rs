@@ -16,18 +16,18 @@ use std::time::Duration;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a request, with the reply of each member that was asked.
-pub(super) struct OwnerReplies {
+pub(in crate::ops) struct OwnerReplies {
     pub(super) key: RecordKey,
-    pub(super) result: Result<Outcome, DhtError>,
-    pub(super) trace: Vec<DhtTraceEntry>,
+    pub(in crate::ops) result: Result<Outcome, DhtError>,
+    pub(in crate::ops) trace: Vec<DhtTraceEntry>,
     /// If the record was not found: the names of the members that may store it but could not be queried.
-    pub(super) unasked: Vec<String>,
+    pub(in crate::ops) unasked: Vec<String>,
     pub(super) owners: usize,
     pub(super) took_ms: f64,
 }
 
 /// Sends `ask` to the owners of `key`, and waits for a quorum or the timeout.
-pub(super) async fn ask_owners(
+pub(in crate::ops) async fn ask_owners(
     engine: &Engine,
     ask: RecordOp,
     key: RecordKey,
@@ -58,7 +58,7 @@ impl OwnerReplies {
     }
 
     /// Returns the outcome, or the API's error. A timeout names the members that didn't reply.
-    pub(super) fn outcome(&self) -> Result<Outcome, Failure> {
+    pub(in crate::ops) fn outcome(&self) -> Result<Outcome, Failure> {
         if self.result.is_err() {
             self.check_conclusive()?;
         }

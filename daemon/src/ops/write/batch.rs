@@ -123,7 +123,7 @@ fn condition_of(condition: &Condition) -> Result<chinwag_crdt::Condition, Failur
 }
 
 fn value_of(bytes: &Bytes) -> Result<Value, Failure> {
-    bytes.to_value().map_err(|e| Failure::new(Kind::TooLarge, e.to_string()).hint("chinwag dht add FILE"))
+    bytes.to_value().map_err(|e| Failure::new(Kind::TooLarge, e.to_string()).hint("chinwag file put PATH"))
 }
 
 fn kind_of(kind: CellKind) -> Result<chinwag_crdt::Kind, Failure> {

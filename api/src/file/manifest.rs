@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | `height` | `u8` | 0: its children are chunks; else manifests whose height is one less |
 //! | `len` | `u64` | file bytes below it |
-//! | `children` | list of (32 bytes, `u64`) | of each child the SHA-256 of its blob, and the bytes below it |
+//! | `children` | list of (32 bytes, `u64`) | of each child the hash of its blob, and the bytes below it |
 //!
 //! The encoding is canonical. All children but the last are full: [`CHUNK_BYTES`] for a chunk, and [`CHILDREN_MAX`] times as
 //! much with each height above. The last child has at least one byte, and `len` is the sum of all children. Only an empty
@@ -17,12 +17,12 @@
 use super::CHUNK_BYTES;
 use chinwag_base::BlobHash;
 use chinwag_base::codec;
-use chinwag_base::limits::RECORD_BYTES_MAX;
+use chinwag_base::limits::BLOB_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 /// The first line of every manifest.
 pub const MAGIC: &[u8] = b"chinwag file 1\n";
-/// The maximum number of children of a manifest. At up to 41 bytes per child, a manifest fits one blob and covers a gigabyte
+/// The maximum number of children of a manifest. At up to 41 bytes per child, a manifest fits one blob and covers 2 GiB
 /// of chunks.
 pub const CHILDREN_MAX: usize = 4_096;
 /// The maximum height of a manifest, enough for any file length that fits a `u64`.
@@ -102,7 +102,7 @@ impl Manifest {
     /// [`ManifestError`] if the blob is not a canonical manifest.
     pub fn from_blob(blob: &[u8]) -> Result<Self, ManifestError> {
         let body = blob.strip_prefix(MAGIC).ok_or(ManifestError::Magic)?;
-        let Manifest { height, len, children } = codec::decode::<RECORD_BYTES_MAX, _>(body)?;
+        let Manifest { height, len, children } = codec::decode::<BLOB_BYTES_MAX, _>(body)?;
         let manifest = Manifest::new(height, children)?;
         if manifest.len != len {
             return Err(ManifestError::Shape("its length is not the sum of its children's"));
@@ -130,8 +130,8 @@ impl Manifest {
     }
 
     /// The children, in the file's order.
-    pub fn into_children(self) -> Vec<Child> {
-        self.children
+    pub fn children(&self) -> &[Child] {
+        &self.children
     }
 }
 
@@ -150,7 +150,7 @@ mod tests {
             let manifest =
                 Manifest::new(height, vec![child(7, full_child_bytes(height)); CHILDREN_MAX]).unwrap();
             let blob = manifest.to_blob();
-            assert!(blob.len() <= RECORD_BYTES_MAX, "{} bytes", blob.len());
+            assert!(blob.len() <= BLOB_BYTES_MAX, "{} bytes", blob.len());
             assert_eq!(Manifest::from_blob(&blob), Ok(manifest));
         }
     }
@@ -186,7 +186,7 @@ mod tests {
         let at = MAGIC.len() + 1;
         assert_eq!(shortest[at], 5, "the length of the file");
         let longer = [&shortest[..at], &[251, 5, 0], &shortest[at + 1..]].concat();
-        let wire: Manifest = codec::decode::<RECORD_BYTES_MAX, _>(&longer[MAGIC.len()..]).unwrap();
+        let wire: Manifest = codec::decode::<BLOB_BYTES_MAX, _>(&longer[MAGIC.len()..]).unwrap();
         assert_eq!(wire.len, 5, "the decoder takes both");
         assert!(matches!(Manifest::from_blob(&longer), Err(ManifestError::Shape(_))));
     }

@@ -1,0 +1,206 @@
+//! The output file of `file get`.
+//!
+//! The bytes go to a hidden *part file* beside the destination, which is renamed once it is complete and durable. So the destination
+//! never holds half a file, even after a crash. The part file's name depends only on the destination's, and a later get continues
+//! it. A device or a pipe is written directly.
+
+use chinwag_api::{BlobHash, Failure, human};
+use chinwag_os::User;
+use chinwag_os::fs::{Access, FileId, copy_access, private_options, try_lock};
+use std::fs::{self, File, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+use std::thread::JoinHandle;
+
+/// The most symbolic links in a chain, as on Linux.
+const LINKS_MAX: usize = 40;
+/// After this many bytes a background sync starts, so that the disk works during the transfer and not only after it.
+const SYNC_EVERY_BYTES: u64 = 32 << 20;
+
+/// A file that is being received. Dropping it before [`Destination::finish`] leaves the path as it was.
+pub(super) struct Destination {
+    file: File,
+    /// The path of the part file, and the path that it gets in the end. `None` if `file` is the destination.
+    rename: Option<(PathBuf, PathBuf)>,
+    len: u64,
+    /// The length at the start of the latest background sync.
+    synced_len: u64,
+    sync: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl Destination {
+    /// # Errors
+    /// If `path` or its directory can't be written, or another process is receiving it.
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let replaced = match OpenOptions::new().write(true).open(path) {
+            Ok(file) if !file.metadata()?.is_file() => {
+                return Ok(Destination { file, rename: None, len: 0, synced_len: 0, sync: None });
+            }
+            Ok(file) => Some(file.metadata()?),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        let path = follow_links(path);
+        // A hash, because the destination's name may have the maximum length already.
+        let name_hash = BlobHash::of(path.file_name().unwrap_or_default().as_encoded_bytes()).to_string();
+        let part = path.with_file_name(format!(".chinwag-{}.part", &name_hash[..16]));
+        let file = open_part(&part, replaced.is_some())?;
+        if let Some(replaced) = &replaced {
+            copy_access(replaced, &file)?;
+        }
+        let len = file.metadata()?.len();
+        Ok(Destination { file, rename: Some((part, path)), len, synced_len: len, sync: None })
+    }
+
+    /// The unverified bytes of an interrupted get, if there are any. Call [`truncate`](Self::truncate) afterwards.
+    pub(super) fn earlier_bytes(&self) -> Option<&File> {
+        (self.len > 0).then_some(&self.file)
+    }
+
+    /// Keeps the first `len` bytes, and continues behind them.
+    pub(super) fn truncate(&mut self, len: u64) -> io::Result<()> {
+        (self.len, self.synced_len) = (len, len);
+        self.file.set_len(len)?;
+        self.file.seek(SeekFrom::Start(len)).map(drop)
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)?;
+        self.len += bytes.len() as u64;
+        let is_due = self.rename.is_some() && self.len - self.synced_len >= SYNC_EVERY_BYTES;
+        if is_due && self.sync.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.join_sync()?;
+            let file = self.file.try_clone()?;
+            (self.sync, self.synced_len) = (Some(std::thread::spawn(move || file.sync_data())), self.len);
+        }
+        Ok(())
+    }
+
+    fn join_sync(&mut self) -> io::Result<()> {
+        self.sync.take().map_or(Ok(()), |sync| sync.join().expect("no panic, because the thread only syncs"))
+    }
+
+    /// Adds to `failure` where the bytes so far are.
+    pub(super) fn note_kept_bytes(&self, failure: Failure) -> Failure {
+        match &self.rename {
+            Some((part, _)) if self.len > 0 => failure.because(format!(
+                "{} are in {}, for the next attempt",
+                human::size(self.len),
+                part.display()
+            )),
+            _ => failure,
+        }
+    }
+
+    /// Makes the bytes durable, and gives them the destination's name.
+    pub(super) fn finish(mut self) -> io::Result<()> {
+        self.join_sync()?;
+        let Some((part, path)) = self.rename.take() else { return Ok(()) };
+        self.file.sync_all()?;
+        chinwag_os::fs::rename(part, path)
+    }
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        if let (Some((part, _)), 0) = (&self.rename, self.len) {
+            // If this fails, only an empty file remains.
+            let _ = fs::remove_file(part);
+        }
+    }
+}
+
+/// The path at the end of a chain of symbolic links. It needn't exist.
+fn follow_links(path: &Path) -> PathBuf {
+    let mut path = path.to_owned();
+    for _ in 0..LINKS_MAX {
+        let Ok(target) = fs::read_link(&path) else { break };
+        path = path.parent().unwrap_or(Path::new("")).join(target);
+    }
+    path
+}
+
+/// Opens and locks the part file, which is created if it is missing.
+fn open_part(part: &Path, is_private: bool) -> io::Result<File> {
+    // The name is predictable, so another user may have prepared a link or a file of their own.
+    let is_own = |about: &fs::Metadata| {
+        about.is_file() && Access::of(part, about).is_ok_and(|access| access.owner() == User::current())
+    };
+    let file = match part.symlink_metadata() {
+        Ok(about) if is_own(&about) => OpenOptions::new().read(true).write(true).open(part)?,
+        found => {
+            if found.is_ok() {
+                fs::remove_file(part)?;
+            }
+            if is_private {
+                private_options().read(true).write(true).create_new(true).open(part)?
+            } else {
+                File::create_new(part)?
+            }
+        }
+    };
+    // A file system without locks still gets its file.
+    let is_locked = matches!(try_lock(&file), Err(TryLockError::WouldBlock));
+    // The process that held the lock may have renamed the file since it was opened.
+    if is_locked || FileId::of(part, &file.metadata()?)? != FileId::of(part, &part.symlink_metadata()?)? {
+        return Err(io::Error::other("another process is fetching a file to this path"));
+    }
+    Ok(file)
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{PermissionsExt as _, symlink};
+
+    fn write(path: &Path, text: &str) {
+        let mut destination = Destination::open(path).unwrap();
+        destination.write(text.as_bytes()).unwrap();
+        destination.finish().unwrap();
+    }
+
+    #[test]
+    fn replacing_a_file_keeps_its_mode_and_follows_a_symlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let [shared, link] = ["shared", "link"].map(|name| dir.path().join(name));
+        fs::write(&shared, "a longer text").unwrap();
+        fs::set_permissions(&shared, fs::Permissions::from_mode(0o640)).unwrap();
+        symlink("shared", &link).unwrap();
+        for (path, text) in [(&shared, "one"), (&link, "two")] {
+            write(path, text);
+            assert_eq!(fs::read_to_string(&shared).unwrap(), text);
+        }
+        assert!(link.is_symlink());
+        assert_eq!(fs::metadata(&shared).unwrap().permissions().mode() & 0o777, 0o640);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn a_new_file_may_have_a_name_of_255_bytes_or_be_behind_a_symlink() {
+        let dir = tempfile::tempdir().unwrap();
+        let [long, link, target] = [&"n".repeat(255), "link", "target"].map(|name| dir.path().join(name));
+        symlink("target", &link).unwrap();
+        for (path, file) in [(&long, &long), (&link, &target)] {
+            drop(Destination::open(path).unwrap());
+            assert!(!file.exists(), "it appears only when it is whole");
+            write(path, "new");
+            assert_eq!(fs::read_to_string(file).unwrap(), "new");
+        }
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3);
+    }
+
+    #[test]
+    fn a_part_file_has_one_writer_and_is_never_a_planted_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, victim] = ["out", "victim"].map(|name| dir.path().join(name));
+        let first = Destination::open(&path).unwrap();
+        assert!(Destination::open(&path).is_err());
+        let (part, _) = first.rename.clone().unwrap();
+        drop(first);
+        fs::write(&victim, "untouched").unwrap();
+        symlink(&victim, part).unwrap();
+        write(&path, "new");
+        assert_eq!([&path, &victim].map(|path| fs::read_to_string(path).unwrap()), ["new", "untouched"]);
+    }
+}

@@ -1,0 +1,64 @@
+//! The flags and the output that `put` and `restore` share.
+
+use crate::context::Context;
+use crate::duration;
+use crate::exit::Abort;
+use crate::render::output::Tone;
+use crate::render::{text, time};
+use chinwag_api::{Exit, FilePutQuery, FileStored, Wait, human};
+use chinwag_base::key::printable;
+use std::time::Duration;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct StoreArgs {
+    /// Remove the file after this time, such as 2h or 7d [default: keep it]
+    #[arg(long, value_name = "TIME", value_parser = duration::ttl)]
+    ttl: Option<Duration>,
+    /// Wait until this many members have stored each chunk [default: a majority of its owners that are online and have room]
+    ///
+    /// `all` and `majority` count offline members too; `online` does not.
+    #[arg(long, value_name = "N|all|majority|online")]
+    wait: Option<Wait>,
+    /// Wait at most this long for one chunk, such as 30s or 5m [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = duration::timeout)]
+    timeout: Option<Duration>,
+}
+
+impl StoreArgs {
+    pub(super) fn query(&self) -> FilePutQuery {
+        let (ttl_ms, timeout_ms) = (self.ttl.map(duration::to_ms), self.timeout.map(duration::to_ms));
+        FilePutQuery { ttl_ms, wait: self.wait, timeout_ms }
+    }
+}
+
+pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result<Exit, Abort> {
+    let out = &mut context.out;
+    if out.json(stored)? {
+        return Ok(Exit::Yes);
+    }
+    let until =
+        stored.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
+    out.line(&format!(
+        "{}  {} · on {} of {} after {}{until}",
+        printable(&stored.name),
+        human::size(stored.bytes),
+        stored.copies,
+        text::count(stored.owners, "member"),
+        human::duration_ms(stored.took_ms)
+    ))?;
+    let sign = out.paint_message(Tone::Warning, "!");
+    for (names, state) in [(&stored.offline, "offline"), (&stored.full, "full")] {
+        if !names.is_empty() && stored.copies < stored.owners {
+            let are = if names.len() == 1 { "is" } else { "are" };
+            out.note(&format!(
+                "{sign} {} {are} {state}, so the file may have fewer copies",
+                text::names(names)
+            ))?;
+        }
+    }
+    if stored.replaced {
+        let undo = out.localize_hint(&format!("chinwag file restore {}", text::argument(&stored.name)));
+        out.note(&format!("It replaces an older file. To undo: {undo}"))?;
+    }
+    Ok(Exit::Yes)
+}

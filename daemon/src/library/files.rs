@@ -1,0 +1,113 @@
+//! Files by name.
+
+use super::{Error, ErrorKind, FileInfo, FileStored, Result, Wait, to_ms};
+use crate::engine::State;
+use crate::ops::files::{self, Put};
+use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::{FileGetQuery, FilePutQuery, FileRemoveQuery, FilesQuery};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+/// The overlay's files, like `chinwag file`; see [`Node::files`](super::Node::files). Every member knows their names, and a few members
+/// store each chunk. A transfer holds only a few megabytes in memory.
+#[derive(Clone, Copy)]
+#[must_use]
+pub struct Files<'a> {
+    state: &'a Arc<State>,
+    options: FilePutQuery,
+}
+
+impl<'a> Files<'a> {
+    pub(super) fn new(state: &'a Arc<State>) -> Self {
+        Files { state, options: FilePutQuery::default() }
+    }
+
+    /// Lets stored files expire after `ttl`. By default they are kept until they are removed.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.options.ttl_ms = Some(to_ms(ttl));
+        self
+    }
+
+    /// Lets a put wait for these owners of each chunk, instead of a majority of those that are online and have room.
+    pub fn wait(mut self, owners: Wait) -> Self {
+        self.options.wait = Some(owners);
+        self
+    }
+
+    /// Waits this long for each chunk. The default is a minute.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout_ms = Some(to_ms(timeout));
+        self
+    }
+
+    /// Stores the bytes of `reader`, such as a `&[u8]` or a `tokio::fs::File`, and replaces the file of this name. A put that is
+    /// cancelled keeps nothing.
+    ///
+    /// # Errors
+    /// `storage` if the file doesn't fit; `refused` if too few members are online for [`wait`](Self::wait); `no_overlay`; `bad_request` if
+    /// `name` is a path or looks like a hash.
+    pub async fn put(self, name: &str, mut reader: impl AsyncRead + Unpin) -> Result<FileStored> {
+        let mut put = Put::begin(self.state, name, self.options).await?;
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            match reader.read(&mut buffer).await.map_err(|e| io_error("the file cannot be read", &e))? {
+                0 => return put.finish().await,
+                count => put.write(&buffer[..count]).await?,
+            }
+        }
+    }
+
+    /// Writes the file with this hash, or the newest file of this name, to `writer`, and returns its length. Every byte is verified first.
+    ///
+    /// # Errors
+    /// `no_such_key` if the file or a part of it doesn't exist; `inconclusive` if only offline members may have it. After an error, the
+    /// written bytes are the start of the file.
+    pub async fn get(self, name_or_hash: &str, mut writer: impl AsyncWrite + Unpin) -> Result<u64> {
+        let query = FileGetQuery { offset: None, timeout_ms: self.options.timeout_ms };
+        let mut download = files::get(self.state, name_or_hash, query).await?;
+        let failed = |error: std::io::Error| io_error("the output cannot be written", &error);
+        while let Some(bytes) = download.next().await? {
+            writer.write_all(&bytes).await.map_err(failed)?;
+        }
+        writer.flush().await.map_err(failed)?;
+        Ok(download.total_bytes())
+    }
+
+    /// Lists the files whose names match `pattern`, with their copies. After concurrent puts a name occurs several times.
+    ///
+    /// # Errors
+    /// `bad_request` if the pattern is too long.
+    pub async fn list(self, pattern: &str) -> Result<Vec<FileInfo>> {
+        let query = FilesQuery { pattern: Some(pattern.to_owned()), removed: false, copies: true };
+        Ok(files::list(self.state, query).await?.files)
+    }
+
+    /// Removes a file. It can be [restored](Self::restore) for a week, unless its space is needed.
+    ///
+    /// # Errors
+    /// `no_such_key`.
+    pub async fn remove(self, name: &str) -> Result<()> {
+        files::remove(self.state, name, FileRemoveQuery { purge: false }).await.map(drop)
+    }
+
+    /// Removes a file, and the removed files of its name, for good. Their space returns at once.
+    ///
+    /// # Errors
+    /// `no_such_key`.
+    pub async fn purge(self, name: &str) -> Result<()> {
+        files::remove(self.state, name, FileRemoveQuery { purge: true }).await.map(drop)
+    }
+
+    /// Brings back the file of this name that was removed or replaced last, or the removed file with this hash.
+    ///
+    /// # Errors
+    /// As for [`get`](Self::get) and [`put`](Self::put).
+    pub async fn restore(self, name_or_hash: &str) -> Result<FileStored> {
+        files::restore(self.state, name_or_hash, self.options).await
+    }
+}
+
+fn io_error(message: &str, error: &std::io::Error) -> Error {
+    Error::new(ErrorKind::Permission, message).because(error.to_string())
+}

@@ -1,0 +1,186 @@
+//! Puts, gets, lists and removes files.
+//!
+//! [`chinwag_node::files`] has the rules for names and pins, and [`chinwag_api::file`] the format. The operations here move the
+//! bytes: they stream, so a transfer holds a few chunks in memory regardless of the file's size.
+
+mod blobs;
+mod copies;
+mod download;
+mod pipeline;
+mod put;
+
+pub(crate) use download::Download;
+pub(crate) use put::Put;
+
+use super::key::parse_pattern;
+use super::write::commit;
+use crate::engine::{Engine, State};
+use crate::events::Reporter;
+use chinwag_api::{
+    BlobHash, Failure, FileGetQuery, FileInfo, FilePutQuery, FileRemoveQuery, FileRemoved, FileStored, Files,
+    FilesQuery, Kind,
+};
+use chinwag_base::limits::REMOVED_FILE_TTL_MS;
+use chinwag_base::{FileName, WallTime};
+use chinwag_gossip::Wait;
+use chinwag_node::Node;
+use chinwag_node::files::{self, FileVersion};
+use chinwag_os::clock;
+use chinwag_os::hints::quote;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a change of a name waits for the online members, so that a command that follows on one of them sees the change.
+const NAME_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Lists the named files, or the removed ones.
+pub(crate) async fn list(state: &State, query: FilesQuery) -> Result<Files, Failure> {
+    let engine = state.member_engine().await?;
+    let (pattern, removed) = (parse_pattern(query.pattern.as_deref())?, query.removed);
+    let listed = engine.query(move |node, reporter, _| {
+        let replica = node.gossip().replica();
+        let mut found = if removed { files::list_removed(replica) } else { files::list(replica) };
+        found.retain(|file| pattern.matches(file.name.as_str()));
+        describe(found, node, reporter)
+    });
+    let mut listed = listed.await?;
+    if query.copies {
+        copies::count(state, &mut listed.files).await;
+    }
+    Ok(listed)
+}
+
+/// Lists the files of one name, newest first; at least one.
+pub(crate) async fn versions(state: &State, name: &str) -> Result<Files, Failure> {
+    let engine = state.member_engine().await?;
+    let name = parse_name(name)?;
+    let wanted = name.clone();
+    let listed = engine.query(move |node, reporter, _| {
+        describe(files::versions(node.gossip().replica(), &wanted), node, reporter)
+    });
+    let listed = listed.await?;
+    if listed.files.is_empty() {
+        return Err(no_such_file(&engine, name).await?);
+    }
+    Ok(listed)
+}
+
+/// Starts to read the file with this hash, or the newest file of this name.
+pub(crate) async fn get(
+    state: &Arc<State>,
+    name_or_hash: &str,
+    query: FileGetQuery,
+) -> Result<Download, Failure> {
+    let hash = match name_or_hash.parse() {
+        Ok(hash) => hash,
+        Err(_) => versions(state, name_or_hash).await?.files[0].hash,
+    };
+    Download::begin(state, hash, query).await
+}
+
+/// Removes the files of one name.
+pub(crate) async fn remove(
+    state: &State,
+    name: &str,
+    query: FileRemoveQuery,
+) -> Result<FileRemoved, Failure> {
+    let engine = state.member_engine().await?;
+    let name = parse_name(name)?;
+    let plan = if query.purge { files::purge } else { files::remove };
+    let mut has_removed = false;
+    loop {
+        let wanted = name.clone();
+        let planned = engine.query(move |node, reporter, _| {
+            (plan(node.gossip().replica(), &wanted), offline_names(node, reporter))
+        });
+        let (ops, offline) = planned.await?;
+        if !ops.is_empty() {
+            commit(state, ops, Wait::Online, Some(NAME_TIMEOUT)).await?;
+            has_removed = true;
+        } else if has_removed {
+            let until = (!query.purge).then(|| clock::wall().plus_ms(REMOVED_FILE_TTL_MS).unix_ms());
+            return Ok(FileRemoved { name: name.into(), restorable_until_unix_ms: until, offline });
+        } else {
+            return Err(no_such_file(&engine, name).await?);
+        }
+    }
+}
+
+/// Brings back the file of this name that was removed last, or the removed file with this hash. Each of its blobs is put again, because
+/// the owners may release the old pin at any time.
+pub(crate) async fn restore(
+    state: &Arc<State>,
+    name_or_hash: &str,
+    query: FilePutQuery,
+) -> Result<FileStored, Failure> {
+    let engine = state.member_engine().await?;
+    let removed = engine.query(|node, _, _| files::list_removed(node.gossip().replica())).await?;
+    let hash: Option<BlobHash> = name_or_hash.parse().ok();
+    let is_wanted =
+        |file: &FileVersion| hash.map_or(file.name.as_str() == name_or_hash, |hash| file.hash == hash);
+    let Some(file) = removed.into_iter().find(is_wanted) else {
+        return Err(Failure::new(Kind::NoSuchKey, format!("no removed file to restore: {name_or_hash}"))
+            .because("a removed file is kept for a week, unless it is purged")
+            .hint("chinwag file ls --removed"));
+    };
+    let mut put = Put::begin(state, file.name.as_str(), query).await?;
+    let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
+    let mut download = Download::begin(state, file.hash, from_start).await.map_err(explain_reclaimed)?;
+    while let Some(chunk) = download.next_chunk().await.map_err(explain_reclaimed)? {
+        put.add_chunk(chunk).await?;
+    }
+    put.finish().await
+}
+
+fn explain_reclaimed(failure: Failure) -> Failure {
+    match failure.kind {
+        Kind::NoSuchKey => failure.because("members delete removed files early when they need the space"),
+        _ => failure,
+    }
+}
+
+fn parse_name(text: &str) -> Result<FileName, Failure> {
+    text.parse::<FileName>().map_err(|why| {
+        Failure::new(Kind::BadRequest, format!("invalid file name: {text}")).because(why.to_string())
+    })
+}
+
+/// The error for a name without a file. It says whether the file was removed, or may be known to offline members only.
+async fn no_such_file(engine: &Engine, name: FileName) -> Result<Failure, Failure> {
+    let failure = engine.query(move |node, reporter, _| {
+        let (failure, offline) =
+            (Failure::new(Kind::NoSuchKey, format!("no such file: {name}")), offline_names(node, reporter));
+        if files::last_removed(node.gossip().replica(), &name).is_some() {
+            return failure
+                .because("it was removed")
+                .hint(format!("chinwag file restore {}", quote(name.as_str())));
+        }
+        if offline.is_empty() {
+            return failure.hint("chinwag file ls");
+        }
+        failure
+            .because(format!("offline, perhaps with further files: {}", offline.join(", ")))
+            .hint("chinwag file ls")
+    });
+    Ok(failure.await?)
+}
+
+fn describe(versions: Vec<FileVersion>, node: &Node, reporter: &Reporter) -> Files {
+    let info = |file: FileVersion| FileInfo {
+        name: file.name.into(),
+        hash: file.hash,
+        bytes: file.size,
+        copies: None,
+        by: reporter.name(&file.by),
+        added_unix_ms: file.added.unix_ms(),
+        expires_unix_ms: file.expires.map(WallTime::unix_ms),
+    };
+    Files { files: versions.into_iter().map(info).collect(), offline: offline_names(node, reporter) }
+}
+
+fn offline_names(node: &Node, reporter: &Reporter) -> Vec<String> {
+    let mut names: Vec<String> =
+        node.dht().unavailable_members().map(|member| reporter.name(&member)).collect();
+    names.sort();
+    names
+}

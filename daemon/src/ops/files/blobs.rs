@@ -1,0 +1,203 @@
+//! Stores and fetches the single blobs of a file.
+
+use crate::engine::{Engine, State};
+use crate::ops::dht::owners::Owners;
+use crate::ops::dht::request::{OwnerReplies, ask_owners};
+use chinwag_api::file::CHUNK_TIMEOUT_MS;
+use chinwag_api::file::manifest::{Child, ManifestError};
+use chinwag_api::file::tree::{Seek, TreeCursor};
+use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
+use chinwag_base::Blob;
+use chinwag_crdt::Dot;
+use chinwag_dht::{Content, DhtError, Outcome, Record, RecordKey, RecordOp, Refusal};
+use std::time::Duration;
+
+/// The attempts for one blob while its owners are busy. The delay between them doubles, for three seconds in total.
+const ATTEMPTS_MAX: u32 = 6;
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The result of [`store`].
+pub(super) enum StoreResult {
+    /// The blob is durable on `copies` members. The members in `refusing` had no room.
+    Stored { copies: usize, refusing: Vec<String> },
+    /// Too few members have room. These have none.
+    Full(Vec<String>),
+}
+
+/// The result of [`fetch`].
+enum FetchResult {
+    Found(Blob),
+    /// No member that was asked has the blob. Those in `unasked` may have it.
+    Missing {
+        unasked: Vec<String>,
+    },
+}
+
+/// Stores a blob with the pin of its file.
+pub(super) async fn store(
+    state: &State,
+    blob: Blob,
+    pin: Dot,
+    query: FilePutQuery,
+) -> Result<StoreResult, Failure> {
+    let engine = state.member_engine().await?;
+    let key = RecordKey::Blob(blob.hash());
+    let quorum = match query.wait {
+        None => None,
+        wait => Owners::of(&engine, key.clone()).await?.quorum_for_blob(wait)?,
+    };
+    let replies =
+        ask(state, &engine, RecordOp::PutChunk { bytes: blob, pin, quorum }, key, query.timeout_ms).await?;
+    let full = Refusal::Full.to_string();
+    let refusing = replies.trace.iter().filter(|asked| asked.why.as_ref() == Some(&full));
+    let refusing = refusing.map(|asked| asked.name.clone()).collect();
+    if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
+        return Ok(StoreResult::Full(refusing));
+    }
+    let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
+    Ok(StoreResult::Stored { copies: holders, refusing })
+}
+
+/// Fetches a blob from any member that holds it.
+async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result<FetchResult, Failure> {
+    let engine = state.member_engine().await?;
+    let key = RecordKey::Blob(hash);
+    let replies =
+        ask(state, &engine, RecordOp::Get { key: key.clone(), quorum: None }, key, timeout_ms).await?;
+    match replies.outcome() {
+        Ok(Outcome::Found(Some(Record { content: Content::Blob(blob), .. }))) => Ok(FetchResult::Found(blob)),
+        Err(failure) if failure.kind != Kind::Inconclusive => Err(failure),
+        _ => Ok(FetchResult::Missing { unasked: replies.unasked }),
+    }
+}
+
+/// The number of online members that hold a blob.
+pub(super) async fn count_holders(engine: &Engine, hash: BlobHash) -> Result<u64, Failure> {
+    let key = RecordKey::Blob(hash);
+    let replies = ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?;
+    // A member that doesn't answer in time is no source either.
+    if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
+        replies.outcome()?;
+    }
+    Ok(replies.trace.iter().filter(|asked| asked.response.holds()).count() as u64)
+}
+
+/// Like [`ask_owners`], within the daemon's limit for chunks in flight. Repeats a request that was refused as busy, and once a request that
+/// timed out.
+async fn ask(
+    state: &State,
+    engine: &Engine,
+    op: RecordOp,
+    key: RecordKey,
+    timeout_ms: Option<u64>,
+) -> Result<OwnerReplies, Failure> {
+    let _slot = state.locks().file_chunks.take().await;
+    let timeout_ms = timeout_ms.or(Some(CHUNK_TIMEOUT_MS));
+    let (mut delay, mut has_timed_out) = (FIRST_RETRY_DELAY, false);
+    for _ in 1..ATTEMPTS_MAX {
+        let replies = ask_owners(engine, op.clone(), key.clone(), timeout_ms).await;
+        match replies.as_ref().map(|replies| &replies.result) {
+            Err(Failure { kind: Kind::Busy, .. })
+            | Ok(Err(DhtError::Busy { .. } | DhtError::Refused { why: Refusal::Busy | Refusal::Leaving })) => {
+            }
+            Ok(Err(DhtError::Timeout { .. })) if !has_timed_out => has_timed_out = true,
+            _ => return replies,
+        }
+        tokio::time::sleep(delay).await;
+        delay *= 2;
+    }
+    ask_owners(engine, op, key, timeout_ms).await
+}
+
+/// A file's hash tree, whose manifests are fetched as they are needed.
+pub(super) struct Tree {
+    cursor: TreeCursor,
+    source: FileSource,
+}
+
+/// Fetches the blobs of one file, and names that file in errors.
+#[derive(Clone)]
+pub(super) struct FileSource {
+    root: BlobHash,
+    /// The file's name, if it has one.
+    name: Option<String>,
+    timeout_ms: Option<u64>,
+}
+
+impl FileSource {
+    pub(super) fn new(root: BlobHash, name: Option<String>, timeout_ms: Option<u64>) -> Self {
+        FileSource { root, name, timeout_ms }
+    }
+
+    /// # Errors
+    /// `inconclusive` if only offline members may have the blob, and `no_such_key` if no member has it.
+    pub(super) async fn blob(&self, state: &State, hash: BlobHash) -> Result<Blob, Failure> {
+        let unasked = match fetch(state, hash, self.timeout_ms).await? {
+            FetchResult::Found(blob) => return Ok(blob),
+            FetchResult::Missing { unasked } => unasked,
+        };
+        let label = self.label();
+        Err(if !unasked.is_empty() {
+            Failure::new(
+                Kind::Inconclusive,
+                format!("{label} is unavailable: no online member has all of it"),
+            )
+            .because(format!("{} could not be asked", unasked.join(", ")))
+            .hint("chinwag members")
+        } else if hash == self.root && self.name.is_none() {
+            Failure::new(Kind::NoSuchKey, format!("no such file: {label}")).hint("chinwag file ls")
+        } else {
+            Failure::new(Kind::NoSuchKey, format!("{label} is incomplete: no member has all of it"))
+                .because(format!("its blob {hash:#} is missing or damaged on all members"))
+                .hint(format!("chinwag dht find {hash} --trace"))
+        })
+    }
+
+    /// Like [`blob`](Self::blob), and checks the length that the manifest lists.
+    pub(super) async fn chunk(&self, state: &State, chunk: Child) -> Result<Blob, Failure> {
+        let blob = self.blob(state, chunk.hash).await?;
+        if blob.len() as u64 != chunk.len {
+            return Err(self.invalid(&ManifestError::Shape("it lists a chunk with the wrong length")));
+        }
+        Ok(blob)
+    }
+
+    fn invalid(&self, why: &ManifestError) -> Failure {
+        Failure::new(Kind::Incompatible, format!("{} has an invalid manifest", self.label()))
+            .because(why.to_string())
+    }
+
+    fn label(&self) -> String {
+        self.name.clone().unwrap_or_else(|| self.root.to_string())
+    }
+}
+
+impl Tree {
+    pub(super) async fn open(state: &State, source: FileSource) -> Result<Self, Failure> {
+        let root = source.blob(state, source.root).await?;
+        let cursor = TreeCursor::new(source.root, &root).map_err(|why| source.invalid(&why))?;
+        Ok(Tree { cursor, source })
+    }
+
+    pub(super) fn source(&self) -> &FileSource {
+        &self.source
+    }
+
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.cursor.file_bytes()
+    }
+
+    /// The chunk that contains the byte at `offset`; `None` behind the end of the file.
+    pub(super) async fn chunk_at(&mut self, state: &State, offset: u64) -> Result<Option<Child>, Failure> {
+        loop {
+            match self.cursor.seek(offset) {
+                Seek::End => return Ok(None),
+                Seek::Chunk(chunk) => return Ok(Some(chunk)),
+                Seek::Manifest(hash) => {
+                    let manifest = self.source.blob(state, hash).await?;
+                    self.cursor.descend(offset, &manifest).map_err(|why| self.source.invalid(&why))?;
+                }
+            }
+        }
+    }
+}

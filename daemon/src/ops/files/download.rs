@@ -1,0 +1,79 @@
+//! Reads a file.
+
+use super::blobs::{FileSource, Tree};
+use super::pipeline::Pipeline;
+use crate::engine::State;
+use bytes::Bytes;
+use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::{BlobHash, Failure, FileGetQuery, Kind};
+use chinwag_base::Blob;
+use chinwag_node::files;
+use std::sync::Arc;
+
+/// The verified bytes of a file, in order. Chunks are fetched ahead of the reader.
+pub(crate) struct Download {
+    state: Arc<State>,
+    tree: Tree,
+    fetches: Pipeline<Blob>,
+    /// The offset of the first chunk that hasn't been requested.
+    requested: u64,
+    /// The bytes of the next chunk that lie before the download's offset.
+    skip: usize,
+    len: u64,
+}
+
+impl Download {
+    pub(super) async fn begin(
+        state: &Arc<State>,
+        hash: BlobHash,
+        query: FileGetQuery,
+    ) -> Result<Self, Failure> {
+        let engine = state.member_engine().await?;
+        let fetches = Pipeline::new(state)?;
+        let name = engine.query(move |node, _, _| {
+            let named = files::list(node.gossip().replica()).into_iter().find(|file| file.hash == hash);
+            named.map(|file| String::from(file.name))
+        });
+        let tree = Tree::open(state, FileSource::new(hash, name.await?, query.timeout_ms)).await?;
+        let offset = query.offset.unwrap_or(0);
+        let len = tree.file_bytes().checked_sub(offset).ok_or_else(|| {
+            Failure::new(
+                Kind::BadRequest,
+                format!("`offset` is beyond the file's {} bytes", tree.file_bytes()),
+            )
+        })?;
+        let skip = offset % CHUNK_BYTES as u64;
+        Ok(Download {
+            state: state.clone(),
+            tree,
+            fetches,
+            requested: offset - skip,
+            skip: skip as usize,
+            len,
+        })
+    }
+
+    /// The number of bytes from the download's offset to the end of the file.
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.len
+    }
+
+    /// The next bytes; `None` at the end of the file.
+    ///
+    /// # Errors
+    /// `inconclusive` if only offline members may have a chunk, and `no_such_key` if no member has it. The download is over then.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        let chunk = self.next_chunk().await?;
+        Ok(chunk.map(|chunk| Bytes::from_owner(chunk).slice(std::mem::take(&mut self.skip)..)))
+    }
+
+    pub(super) async fn next_chunk(&mut self) -> Result<Option<Blob>, Failure> {
+        while self.fetches.has_room() {
+            let Some(chunk) = self.tree.chunk_at(&self.state, self.requested).await? else { break };
+            self.requested += chunk.len;
+            let (state, source) = (self.state.clone(), self.tree.source().clone());
+            self.fetches.start(async move { source.chunk(&state, chunk).await });
+        }
+        self.fetches.next().await
+    }
+}

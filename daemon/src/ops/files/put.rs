@@ -1,0 +1,246 @@
+//! Stores a file, by the steps of [`Upload`].
+
+use super::blobs::{self, StoreResult};
+use super::pipeline::Pipeline;
+use super::{NAME_TIMEOUT, parse_name};
+use crate::engine::State;
+use crate::ops::dht::owners::Owners;
+use crate::ops::overlay::require_overlay;
+use crate::ops::write::commit;
+use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::file::manifest::{Child, ManifestError};
+use chinwag_api::file::tree::TreeBuilder;
+use chinwag_api::{BlobHash, Failure, FilePutQuery, FileStored, Kind, human};
+use chinwag_base::limits::TTL_MS_MAX;
+use chinwag_base::{Blob, FileName};
+use chinwag_dht::RecordKey;
+use chinwag_gossip::Wait;
+use chinwag_node::files::{self, Upload};
+use chinwag_os::clock;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The pause before an abort that the disk has refused is written again.
+const ABORT_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// A running put. Dropping it before [`Put::finish`] has named the file releases the chunks that it has stored.
+pub(crate) struct Put {
+    state: Arc<State>,
+    name: FileName,
+    query: FilePutQuery,
+    pin: PinGuard,
+    /// The bytes that don't fill a chunk yet.
+    pending: Vec<u8>,
+    tree: TreeBuilder,
+    stores: Pipeline<StoreResult>,
+    /// The bytes of the chunks so far.
+    len: u64,
+    fewest_copies: usize,
+    full_members: BTreeSet<String>,
+    started: Instant,
+}
+
+impl Put {
+    /// # Errors
+    /// If the name or the query is invalid, or this node may not write.
+    pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
+        // A later join would either publish the file without asking, or set it aside.
+        let engine = state.member_engine().await?;
+        require_overlay(&engine).map_err(|failure| failure.hint("chinwag init NAME"))?;
+        if name.parse::<BlobHash>().is_ok() {
+            return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
+                .because("64 hexadecimal digits stand for the hash of a file's content")
+                .hint("chinwag file put PATH --as NAME"));
+        }
+        if query.ttl_ms.is_some_and(|ms| !(1..=TTL_MS_MAX).contains(&ms)) {
+            return Err(Failure::new(Kind::BadRequest, "the ttl is between a millisecond and ten years"));
+        }
+        let (name, stores, started) = (parse_name(name)?, Pipeline::new(state)?, Instant::now());
+        // On a task of its own, so that the pin gets its guard even if the caller is cancelled during the write.
+        let pin = tokio::spawn(PinGuard::write(state.clone(), name.clone())).await;
+        let pin = pin.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
+        Ok(Put {
+            state: state.clone(),
+            name,
+            query,
+            pin,
+            pending: Vec::new(),
+            tree: TreeBuilder::default(),
+            stores,
+            len: 0,
+            fewest_copies: usize::MAX,
+            full_members: BTreeSet::new(),
+            started,
+        })
+    }
+
+    /// Appends bytes to the file. Waits while too many chunks are on their way.
+    ///
+    /// # Errors
+    /// `storage` if the members are full, or another failure of an earlier chunk. The put is over then.
+    pub(crate) async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Failure> {
+        while !bytes.is_empty() {
+            let room = CHUNK_BYTES - self.pending.len();
+            let (now, later) = bytes.split_at(room.min(bytes.len()));
+            self.pending.reserve_exact(room);
+            self.pending.extend_from_slice(now);
+            bytes = later;
+            if now.len() == room {
+                self.add_pending().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_pending(&mut self) -> Result<(), Failure> {
+        let mut chunk = std::mem::take(&mut self.pending);
+        chunk.shrink_to_fit();
+        self.add_chunk(Blob::new(chunk)).await
+    }
+
+    pub(super) async fn add_chunk(&mut self, chunk: Blob) -> Result<(), Failure> {
+        let child = Child { hash: chunk.hash(), len: chunk.len() as u64 };
+        self.len += child.len;
+        let manifests = self.tree.push(child).map_err(invalid_tree)?;
+        self.store(chunk).await?;
+        for manifest in manifests {
+            self.store(manifest).await?;
+        }
+        Ok(())
+    }
+
+    async fn store(&mut self, blob: Blob) -> Result<(), Failure> {
+        while !self.stores.has_room() {
+            self.await_oldest().await?;
+        }
+        let (state, pin, query) = (self.state.clone(), self.pin.upload.pin(), self.query);
+        self.stores.start(async move { blobs::store(&state, blob, pin, query).await });
+        Ok(())
+    }
+
+    /// Waits for the oldest blob on its way. Returns false if there is none.
+    async fn await_oldest(&mut self) -> Result<bool, Failure> {
+        match self.stores.next().await? {
+            None => Ok(false),
+            Some(StoreResult::Stored { copies, refusing }) => {
+                self.fewest_copies = self.fewest_copies.min(copies);
+                self.full_members.extend(refusing);
+                Ok(true)
+            }
+            Some(StoreResult::Full(mut members)) => {
+                members.sort();
+                Err(Failure::new(Kind::Storage, format!("{} does not fit", self.name))
+                    .because(format!("full: {}", members.join(", ")))
+                    .because(format!(
+                        "the room ended within its first {}; nothing is kept",
+                        human::size(self.len)
+                    ))
+                    .hint("chinwag file ls")
+                    .hint("chinwag config set storage_max SIZE    on a member whose disk has room"))
+            }
+        }
+    }
+
+    /// Names the file, once all its blobs are durable.
+    ///
+    /// # Errors
+    /// As for [`write`](Self::write). After `wait_not_met` the file is stored.
+    pub(crate) async fn finish(mut self) -> Result<FileStored, Failure> {
+        if !self.pending.is_empty() {
+            self.add_pending().await?;
+        }
+        let (manifests, Child { hash, len }) =
+            std::mem::take(&mut self.tree).finish().map_err(invalid_tree)?;
+        for manifest in manifests {
+            self.store(manifest).await?;
+        }
+        while self.await_oldest().await? {}
+
+        let engine = self.state.member_engine().await?;
+        let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
+        let needed = owners.quorum(self.query.wait)?.unwrap_or(1);
+        let (upload, name, ttl_ms) = (self.pin.upload.clone(), self.name.clone(), self.query.ttl_ms);
+        let planned = engine.query(move |node, _, _| {
+            let replica = node.gossip().replica();
+            let replaced = files::versions(replica, &name).iter().any(|old| old.hash != hash);
+            (upload.finish(replica, hash, len, ttl_ms), replaced)
+        });
+        let (ops, replaced) = planned.await?;
+        let expires = ttl_ms.map(|ms| clock::wall().plus_ms(ms).unix_ms());
+        let timeout = self.query.timeout_ms.map_or(NAME_TIMEOUT, Duration::from_millis);
+        let written =
+            commit(&self.state, ops, Wait::Online, Some(timeout)).await.map_err(explain_ended_upload)?;
+        self.pin.is_named = true;
+        if written.holders < needed {
+            let message = format!(
+                "{} is saved, but only {} of {needed} members know its name",
+                self.name, written.holders
+            );
+            return Err(Failure::new(Kind::WaitNotMet, message)
+                .because("the name keeps replicating, so don't repeat the put")
+                .hint("chinwag members"));
+        }
+        Ok(FileStored {
+            name: self.name.to_string(),
+            hash,
+            bytes: len,
+            copies: self.fewest_copies.min(written.holders) as u64,
+            owners: owners.full_count(),
+            offline: owners.into_offline(),
+            full: self.full_members.into_iter().collect(),
+            replaced,
+            took_ms: self.started.elapsed().as_secs_f64() * 1_000.0,
+            expires_unix_ms: expires,
+        })
+    }
+}
+
+fn invalid_tree(why: ManifestError) -> Failure {
+    Failure::new(Kind::TooLarge, "the file's chunks don't fit a manifest").because(why.to_string())
+}
+
+fn explain_ended_upload(failure: Failure) -> Failure {
+    match failure.kind {
+        Kind::ConditionFailed => Failure::new(Kind::Refused, "the put was cancelled, and nothing is kept")
+            .because("the daemon's node has restarted since the put began")
+            .hint("repeat the put"),
+        _ => failure,
+    }
+}
+
+/// Releases the pin of an upload when it is dropped, unless the file has its name.
+struct PinGuard {
+    /// Weak, so that a pending abort doesn't keep a stopped daemon's data directory locked. The next start ends the upload then.
+    state: Weak<State>,
+    upload: Upload,
+    is_named: bool,
+}
+
+impl PinGuard {
+    async fn write(state: Arc<State>, name: FileName) -> Result<Self, Failure> {
+        let nonce: u64 = rand::random();
+        let written = commit(&state, Upload::begin(&name, nonce), Wait::Local, None).await?;
+        let upload = Upload::new(name, nonce, written.token[0]);
+        Ok(PinGuard { state: Arc::downgrade(&state), upload, is_named: false })
+    }
+}
+
+impl Drop for PinGuard {
+    fn drop(&mut self) {
+        if let (false, Ok(runtime)) = (self.is_named, tokio::runtime::Handle::try_current()) {
+            runtime.spawn(abort(self.state.clone(), self.upload.clone()));
+        }
+    }
+}
+
+async fn abort(daemon: Weak<State>, upload: Upload) {
+    while let Some(state) = daemon.upgrade() {
+        match commit(&state, upload.abort(), Wait::Local, None).await {
+            Err(Failure { kind: Kind::Busy | Kind::Storage, .. }) => drop(state),
+            _ => return,
+        }
+        tokio::time::sleep(ABORT_RETRY_DELAY).await;
+    }
+}
