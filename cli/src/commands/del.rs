@@ -246,6 +246,9 @@ impl DelArgs {
         let summary = if self.is_one_key() {
             let key = self.keys[0].prefix();
             match (deleted.is_empty(), self.kind) {
+                (false, Some(kind)) if undo.one_type().is_some() => {
+                    format!("{}: {} deleted", key_path(key, &self.field.field), CellKind::from(kind))
+                }
                 (false, _) => describe(key),
                 (true, None) => format!("{} does not exist", key_path(key, &self.field.field)),
                 (true, Some(kind)) => {

@@ -57,6 +57,8 @@ pub(crate) enum Existing {
     Skip,
     /// Delete the key, then write the line
     Overwrite,
+    /// Add the line's type beside the key's other types, as a conflict; skip a key that has this type
+    AddType,
 }
 
 /// The numbers of keys that an import wrote or skipped.
@@ -144,6 +146,8 @@ struct LinePart {
     op: Operation,
     /// The path of the field that the line writes; empty if the line writes the whole key.
     at: Vec<String>,
+    /// The types that the line writes.
+    kinds: Vec<CellKind>,
     /// Whether this is the first part of its line. The first part has the condition that the key still matches `found`.
     is_first: bool,
     found: KeyState,
@@ -200,7 +204,10 @@ impl Import {
 
     /// Adds a line's operations to the batch. A full batch is written first.
     pub(crate) async fn add_line(&mut self, line: u64, cell: &Cell) -> Result<(), Failure> {
-        let Plan { ops, mut omitted } = Plan::new(cell, None, now_unix_ms());
+        let Plan { mut ops, mut omitted } = Plan::new(cell, None, now_unix_ms());
+        if self.existing == Existing::AddType {
+            ops.iter_mut().for_each(|op| op.concurrent = true);
+        }
         for (number, op) in ops.into_iter().enumerate() {
             let is_first = number == 0;
             // If the batch already writes this key, flush it first, so that the second line sees the first line's write.
@@ -215,6 +222,7 @@ impl Import {
                 line,
                 op,
                 at,
+                kinds: kinds_of(&cell.content),
                 is_first,
                 found: KeyState::Absent,
                 has_replaced: false,
@@ -283,6 +291,9 @@ impl Import {
                     KeyState::Absent => {
                         ops.push(Operation { condition: Some(Condition::Absent), ..part.op.clone() });
                     }
+                    KeyState::Present { .. } if self.existing == Existing::AddType => {
+                        ops.push(part.op.clone())
+                    }
                     KeyState::Present { kinds, condition } => {
                         let mut condition = condition.clone();
                         for kind in kinds {
@@ -315,7 +326,7 @@ impl Import {
                     let exists = Failure::new(Kind::ConditionFailed, format!("{} exists", part.key_path()));
                     return Err(self.refused_batch_failure(number, exists));
                 }
-                Existing::Skip => return self.read_keys(number).await,
+                Existing::Skip | Existing::AddType => return self.read_keys(number).await,
                 Existing::Overwrite if cell.content.kind() == CellKind::Map => {
                     self.delete_map(number, &cell)
                         .await
@@ -378,8 +389,14 @@ impl Import {
                 None => KeyState::Absent,
             };
         }
-        if self.existing == Existing::Skip {
-            let exists = |part: &&LinePart| matches!(part.found, KeyState::Present { .. });
+        if matches!(self.existing, Existing::Skip | Existing::AddType) {
+            let is_any_type = self.existing == Existing::Skip;
+            let exists = |part: &&LinePart| match &part.found {
+                KeyState::Present { kinds, .. } => {
+                    is_any_type || kinds.iter().any(|kind| part.kinds.contains(kind))
+                }
+                KeyState::Absent => false,
+            };
             let lines: Vec<u64> = self.batch.iter().filter(exists).map(|part| part.line).collect();
             self.done.kept += lines.len() as u64;
             self.kept_keys.extend(self.batch.iter().filter(exists).map(LinePart::key_path));
@@ -393,7 +410,7 @@ impl Import {
         for part in self.batch.drain(..).filter(|part| part.is_first) {
             self.done.imported += 1;
             let has_replaced = part.has_replaced || matches!(part.found, KeyState::Present { .. });
-            self.done.overwritten += u64::from(has_replaced);
+            self.done.overwritten += u64::from(has_replaced && self.existing == Existing::Overwrite);
             self.done.omitted.append(part.omitted);
         }
         let met = self.wait.check_met(&reply);

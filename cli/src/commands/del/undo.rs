@@ -19,6 +19,8 @@ use std::time::UNIX_EPOCH;
 const FILES_MAX: usize = 100;
 /// The daemon deletes each `replaced-*.jsonl` after thirty days.
 pub(crate) const FILE_PREFIX: &str = "replaced-by-del-";
+/// The end of the name of a file from `del --kind`. The key's other types stay, so its undo must not skip an existing key.
+const ONE_TYPE_SUFFIX: &str = "-type.jsonl";
 /// The number of deletes that are listed.
 const LISTED_MAX: usize = 10;
 /// The number of keys that are named for each listed delete.
@@ -67,7 +69,8 @@ impl Undo {
             None if self.cells.is_empty() => return Ok(()),
             None => {
                 let now = Timestamp::now().strftime("%Y-%m-%d-%H%M%S-%6f").to_string();
-                client.status().await?.data.join(format!("{FILE_PREFIX}{now}.jsonl"))
+                let suffix = if self.kind.is_some() { ONE_TYPE_SUFFIX } else { ".jsonl" };
+                client.status().await?.data.join(format!("{FILE_PREFIX}{now}{suffix}"))
             }
         };
         let part = self.one_type();
@@ -85,7 +88,7 @@ impl Undo {
     }
 
     /// The content of the deleted type, if the key has other types too.
-    fn one_type(&self) -> Option<Cell> {
+    pub(super) fn one_type(&self) -> Option<Cell> {
         one_type_of_conflict(self.cells.values().next()?, self.kind?)
     }
 
@@ -103,10 +106,7 @@ impl Undo {
             return None;
         }
         remove_old_files(file);
-        // If another type of the key stays, `skip` would report success and restore nothing, and `overwrite` would destroy
-        // that type. `fail` leaves the choice to the user.
-        let existing = if self.one_type().is_some() { "fail" } else { "skip" };
-        Some(format_command(out, &import_arguments(file, existing)))
+        Some(format_command(out, file))
     }
 
     /// The saved content of a key or of its field; `None` if it was not saved.
@@ -147,7 +147,7 @@ pub(crate) fn recent_deletes(data: &Path, out: &Output) -> (Vec<SavedDelete>, us
             first_keys: keys.iter().take(NAMED_MAX).cloned().collect(),
             keys: keys.len() as u64,
             complete,
-            undo: format_command(out, &import_arguments(file, "skip")),
+            undo: format_command(out, file),
         }
     };
     (files.iter().rev().take(LISTED_MAX).map(describe).collect(), files.len().saturating_sub(LISTED_MAX))
@@ -173,13 +173,10 @@ fn one_type_of_conflict(cell: &Cell, kind: CellKind) -> Option<Cell> {
     Some(Cell { content, ..cell.clone() })
 }
 
-fn import_arguments(file: &Path, existing: &str) -> Vec<String> {
-    vec![file.display().to_string(), "--existing".to_owned(), existing.to_owned()]
-}
-
-fn format_command(out: &Output, words: &[String]) -> String {
-    let words: Vec<String> = words.iter().map(quote).collect();
-    format!("{} {}", out.localize_hint("chinwag data import"), words.join(" "))
+/// The command that restores the keys in `file`.
+fn format_command(out: &Output, file: &Path) -> String {
+    let existing = if file.to_string_lossy().ends_with(ONE_TYPE_SUFFIX) { "add-type" } else { "skip" };
+    format!("{} {} --existing {existing}", out.localize_hint("chinwag data import"), quote(file))
 }
 
 /// Lists the files that `del` has saved in `dir`, oldest first.
