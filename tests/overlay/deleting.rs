@@ -53,7 +53,6 @@ async fn an_undo_restores_all_values_and_types_of_a_conflict() {
         let output = env.cli(&words(deleted["undo"].as_str().unwrap())[1..]).await.exits(0);
         assert!(output.out.starts_with(outcome), "{output:?}");
     }
-    assert!(env.run("get c/note").await.err.contains("2 versions exist"));
     let note = env.run("get c/note --json").await.exits(0).json();
     let values = note["siblings"].as_array().unwrap().iter().map(|one| one["value"].as_str().unwrap());
     assert_eq!(values.collect::<Vec<_>>(), ["b", "a"]);

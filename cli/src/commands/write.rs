@@ -130,7 +130,7 @@ impl WaitArgs {
         let is_cut_off = !problems.is_empty();
         let others = members.into_iter().filter(|member| !member.is_self);
         let (online, offline): (Vec<_>, Vec<_>) =
-            others.partition(|member| member.state == MemberState::Alive && !is_cut_off);
+            others.partition(|member| is_answering(member) && !is_cut_off);
         let names = |members: Vec<Member>| members.into_iter().map(|member| member.name).collect::<Vec<_>>();
         format!("saved here in {took}{}", format_recipients(&names(online), &names(offline)))
     }
@@ -258,6 +258,14 @@ fn format_members_by_state(lacking: &[ReachMember]) -> String {
         format!("{}{more} {state}", named.join(", "))
     };
     groups.into_iter().rev().map(group).collect::<Vec<_>>().join("; ")
+}
+
+/// Whether a member is alive and has not fallen silent. A machine that is cut off suspects no member for several seconds.
+fn is_answering(member: &Member) -> bool {
+    const SILENCE_MS_MIN: u64 = 2_500;
+    const PHI_MIN: f64 = 2.0;
+    let is_silent = member.heard_ms >= Some(SILENCE_MS_MIN) && member.phi >= Some(PHI_MIN);
+    member.state == MemberState::Alive && !is_silent
 }
 
 /// Formats which members get a write now, and which later: `, sending to cleo; bob is offline and will get it later`.

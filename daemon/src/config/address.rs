@@ -13,8 +13,8 @@ pub const PORT: u16 = 7171;
 pub const GATEWAY_PORT: u16 = 7172;
 
 /// A listen address, as a user writes it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(into = "String")]
 pub enum Listen {
     /// TCP and QUIC on every IPv4 and IPv6 interface.
     Port(u16),
@@ -58,10 +58,10 @@ impl FromStr for Listen {
     }
 }
 
-impl TryFrom<String> for Listen {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
+/// A port may be written without quotes.
+impl<'de> Deserialize<'de> for Listen {
+    fn deserialize<D: serde::Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        super::amount::number_or_string(d)?.parse().map_err(serde::de::Error::custom)
     }
 }
 

@@ -145,6 +145,12 @@ mod tests {
     }
 
     #[test]
+    fn a_port_needs_no_quotes() {
+        let parse = |text| file::parse(text, Path::new("config.toml")).unwrap().listen;
+        assert_eq!(parse("listen = [7171]"), parse("listen = ['7171']"));
+    }
+
+    #[test]
     fn an_invalid_file_can_be_corrected_key_by_key() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.toml");

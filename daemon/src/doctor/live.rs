@@ -78,7 +78,7 @@ fn conflicts_finding(keys: u64) -> Option<Finding> {
         CONFLICTS_COUNTED_MAX.. => format!("at least {keys} keys have"),
         _ => format!("{keys} keys have"),
     };
-    let message = format!("{keys} several values from concurrent writes; nothing is lost, but get shows one");
+    let message = format!("{keys} several values from concurrent writes; none is lost");
     Some(Finding::warning("conflicts", message, "chinwag keys --conflicts"))
 }
 
@@ -162,4 +162,16 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         .map(|(id, difference)| (names.get(&id).cloned().unwrap_or_else(|| id.short()), difference));
     findings.push(clocks::compare(&named.collect::<Vec<_>>()));
     Ok(findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conflicts_need_attention() {
+        assert!(conflicts_finding(0).is_none());
+        let finding = conflicts_finding(2).unwrap();
+        assert!(finding.status.needs_action() && finding.message.starts_with("2 keys have"), "{finding:?}");
+    }
 }

@@ -120,11 +120,6 @@ async fn a_failed_restart_under_the_manager_says_that_the_daemon_has_stopped() {
     let _manager = Manager::install(&env);
     init_ada(&env, "ada").await;
     env.run("autostart on --data ada").await.exits(0);
-    let shown = env.run("config show").await.exits(0).out;
-    assert!(
-        shown.lines().any(|row| row.starts_with("leave_on_terminate") && row.contains("autostart")),
-        "{shown}"
-    );
     fs::write(env.stubs().join("await-exit"), "").unwrap();
     // A running daemon doesn't read its key again.
     fs::write(env.data_dir("ada").join("identity.key"), "damaged").unwrap();

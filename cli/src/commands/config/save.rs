@@ -114,7 +114,7 @@ impl SavedChanges {
         Err(Failure::new(Kind::Taken, why)
             .because("the daemon would not start with it, so nothing was changed")
             .hint("choose another address or port")
-            .hint(format!("for an address that comes later, as with a VPN, edit {}", self.file())))
+            .hint(format!("if it will be usable by the next start, write it into {}", self.file())))
     }
 
     pub(super) fn file(&self) -> String {

@@ -74,3 +74,21 @@ fn source(setting: &Setting, has_autostart: bool) -> &'static str {
 pub(super) fn shown(value: &str) -> String {
     if value.is_empty() { "–".into() } else { printable(value).into() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_variable_of_an_autostart_entry_has_autostart_as_its_source() {
+        let setting = |name: &str| Setting {
+            name: name.into(),
+            value: "off".into(),
+            source: SettingSource::Environment,
+            after_restart: None,
+        };
+        assert_eq!(source(&setting("leave_on_terminate"), true), "autostart");
+        assert_eq!(source(&setting("leave_on_terminate"), false), "environment");
+        assert_eq!(source(&setting("mdns"), true), "environment");
+    }
+}

@@ -112,6 +112,11 @@ fn no_daemon_finding(data: &Path, is_named: bool) -> Finding {
         let message = format!("no daemon is running, so {unchecked}");
         return Finding::unknown("daemon", message).hint("chinwag up");
     };
+    let args = daemon::DaemonArgs { data: Some(data.to_owned()), ..daemon::DaemonArgs::default() };
+    // Starting a former member would mend nothing. The check of the grant reports its removal.
+    if daemon::Background::new(args).is_ok_and(|background| background.exclusion().is_some()) {
+        return Finding::unknown("daemon", "no daemon is running");
+    }
     let message =
         format!("no daemon is running, so this machine is offline in overlay {overlay}; {unchecked}");
     let of = if is_named { format!(" --data {}", argument(data.as_os_str())) } else { String::new() };

@@ -94,7 +94,8 @@ pub(super) fn inbound_connection_finding(
         return Finding::unknown("port", "it listens on loopback only, so other machines cannot connect");
     }
     let message = "not checked: no other machine has connected to this one lately";
-    Finding::unknown("port", message).hint("chinwag doctor on another machine, if this one is down there")
+    Finding::unknown("port", message)
+        .hint("if another member shows this one as down, run chinwag doctor on that member")
 }
 
 /// Probes the QUIC ports of connected members.

@@ -49,7 +49,7 @@ pub enum DialFailure {
     #[error("{0}")]
     Denied(RefusalReason),
     /// The peer answered with the proof that this node, or an admin in the chain of signers of its grant, is evicted.
-    #[error("the member was evicted from the overlay")]
+    #[error("this machine was evicted from the overlay")]
     Evicted(Box<Removal>),
     /// Another node answered at these addresses.
     #[error("another node answered: {0}")]
