@@ -3,7 +3,7 @@
 //! A libp2p behaviour without protocols, which limits connections in total, during the handshake, per peer and per IP
 //! address, and denies all dials.
 
-use super::refusals::Reason;
+use super::refusals::GatewayRefusal;
 use crate::net::transport::from_multiaddr;
 use chinwag_base::limits::{
     GATEWAY_CONNECTIONS_MAX, GATEWAY_CONNECTIONS_PER_IP_MAX, GATEWAY_CONNECTIONS_PER_PEER_MAX,
@@ -36,23 +36,23 @@ impl ConnectionLimits {
         self.count(|(_, peer)| peer.is_some())
     }
 
-    fn add_pending(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), Reason> {
+    fn add_pending(&mut self, id: ConnectionId, ip: Option<IpAddr>) -> Result<(), GatewayRefusal> {
         if self.0.len() >= GATEWAY_CONNECTIONS_MAX {
-            Err(Reason::Connections)
+            Err(GatewayRefusal::Connections)
         } else if self.count(|(_, peer)| peer.is_none()) >= GATEWAY_PENDING_MAX {
-            Err(Reason::Pending)
+            Err(GatewayRefusal::Pending)
         } else if ip.is_some() && self.count(|(known, _)| *known == ip) >= GATEWAY_CONNECTIONS_PER_IP_MAX {
-            Err(Reason::IpConnections)
+            Err(GatewayRefusal::IpConnections)
         } else {
             self.0.insert(id, (ip, None));
             Ok(())
         }
     }
 
-    fn establish(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), Reason> {
+    fn establish(&mut self, id: ConnectionId, peer: PeerId) -> Result<(), GatewayRefusal> {
         let (ip, _) = self.0.remove(&id).unwrap_or_default();
         if self.count(|(_, known)| *known == Some(peer)) >= GATEWAY_CONNECTIONS_PER_PEER_MAX {
-            return Err(Reason::PeerConnections);
+            return Err(GatewayRefusal::PeerConnections);
         }
         self.0.insert(id, (ip, Some(peer)));
         Ok(())
@@ -139,7 +139,7 @@ mod tests {
         for n in 0..GATEWAY_PENDING_MAX {
             assert_eq!(limits.add_pending(id(n), ip(n as u8)), Ok(()));
         }
-        assert_eq!(limits.add_pending(id(99), ip(99)), Err(Reason::Pending));
+        assert_eq!(limits.add_pending(id(99), ip(99)), Err(GatewayRefusal::Pending));
         limits.0.remove(&id(0));
         let (one, at) = (PeerId::random(), id(100));
         assert_eq!(limits.add_pending(at, ip(100)), Ok(()));
@@ -152,16 +152,16 @@ mod tests {
         for n in 1..GATEWAY_CONNECTIONS_PER_PEER_MAX {
             assert_eq!(establish(200 + n, ip(1), one), Ok(()));
         }
-        assert_eq!(establish(300, ip(2), one), Err(Reason::PeerConnections));
+        assert_eq!(establish(300, ip(2), one), Err(GatewayRefusal::PeerConnections));
         for n in 0..GATEWAY_CONNECTIONS_PER_IP_MAX {
             assert_eq!(establish(400 + n, ip(3), PeerId::random()), Ok(()));
         }
-        assert_eq!(establish(500, ip(3), PeerId::random()), Err(Reason::IpConnections));
+        assert_eq!(establish(500, ip(3), PeerId::random()), Err(GatewayRefusal::IpConnections));
         let established = GATEWAY_CONNECTIONS_PER_PEER_MAX + GATEWAY_CONNECTIONS_PER_IP_MAX;
         for n in established..GATEWAY_CONNECTIONS_MAX {
             assert_eq!(establish(600 + n, ip(n as u8 + 10), PeerId::random()), Ok(()));
         }
-        assert_eq!(establish(700, ip(200), PeerId::random()), Err(Reason::Connections));
+        assert_eq!(establish(700, ip(200), PeerId::random()), Err(GatewayRefusal::Connections));
         limits.0.remove(&at);
         assert_eq!(limits.add_pending(id(700), ip(200)), Ok(()));
     }

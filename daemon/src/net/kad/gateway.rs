@@ -6,7 +6,7 @@
 use super::BlobStore;
 use super::connection_limits::ConnectionLimits;
 use super::no_dial::NoDialKad;
-use super::refusals::{Reason, Refusals};
+use super::refusals::{GatewayRefusal, Refusals};
 use super::store::ReadOnlyStore;
 use crate::events::{EventSink, LogEvent};
 use crate::net::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
@@ -153,7 +153,7 @@ impl Task {
                 error: ListenError::Denied { cause },
                 ..
             } => {
-                if let Ok(reason) = cause.downcast::<Reason>() {
+                if let Ok(reason) = cause.downcast::<GatewayRefusal>() {
                     self.refusals.report(send_back_addr, reason);
                 }
             }

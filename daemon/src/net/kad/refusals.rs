@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 /// Why a request or a connection was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub(super) enum Reason {
+pub(super) enum GatewayRefusal {
     #[error("the gateway is read-only: it stores no records and no providers")]
     ReadOnly,
     #[error("too many gets, or too many bytes sent, within a minute")]
@@ -23,16 +23,16 @@ pub(super) enum Reason {
     IpConnections,
 }
 
-impl Reason {
+impl GatewayRefusal {
     /// The reason's stable name, as used in events and in the status.
     fn name(self) -> &'static str {
         match self {
-            Reason::ReadOnly => "read_only",
-            Reason::GetRate => "get_rate",
-            Reason::Connections => "connections",
-            Reason::Pending => "pending",
-            Reason::PeerConnections => "peer_connections",
-            Reason::IpConnections => "ip_connections",
+            GatewayRefusal::ReadOnly => "read_only",
+            GatewayRefusal::GetRate => "get_rate",
+            GatewayRefusal::Connections => "connections",
+            GatewayRefusal::Pending => "pending",
+            GatewayRefusal::PeerConnections => "peer_connections",
+            GatewayRefusal::IpConnections => "ip_connections",
         }
     }
 }
@@ -41,7 +41,7 @@ impl Reason {
 #[derive(Clone)]
 pub(super) struct Refusals {
     events: EventSink,
-    counts: Arc<Mutex<BTreeMap<Reason, u64>>>,
+    counts: Arc<Mutex<BTreeMap<GatewayRefusal, u64>>>,
 }
 
 impl Refusals {
@@ -50,7 +50,7 @@ impl Refusals {
     }
 
     /// Counts and logs a refusal. `client` is a peer id, or an address if the handshake hasn't finished.
-    pub(super) fn report(&self, client: impl ToString, reason: Reason) {
+    pub(super) fn report(&self, client: impl ToString, reason: GatewayRefusal) {
         *lock(&self.counts).entry(reason).or_default() += 1;
         // The sink limits the rate of warnings, so a client can't flood the log.
         let event = LogEvent::new(Level::Warn, "gateway.refused").with("peer", client.to_string());

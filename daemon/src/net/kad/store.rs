@@ -2,7 +2,7 @@
 
 use super::blob_store::BlobStore;
 use super::rate_limit::RateLimiter;
-use super::refusals::{Reason, Refusals};
+use super::refusals::{GatewayRefusal, Refusals};
 use chinwag_dht::{Blob, BlobHash, Content, RecordKey as DhtKey};
 use chinwag_os::lock;
 use libp2p::PeerId;
@@ -57,7 +57,7 @@ impl ReadOnlyStore {
         let (peer, now) = (self.requester?, Instant::now());
         let mut limiter = lock(&external.limiter);
         if !limiter.allow_get(peer, now) {
-            external.refusals.report(peer, Reason::GetRate);
+            external.refusals.report(peer, GatewayRefusal::GetRate);
             return None;
         }
         let found = self.blob(hash);
@@ -71,7 +71,7 @@ impl ReadOnlyStore {
 
     fn report_write(&self) {
         if let (Some(external), Some(peer)) = (&self.external, self.requester) {
-            external.refusals.report(peer, Reason::ReadOnly);
+            external.refusals.report(peer, GatewayRefusal::ReadOnly);
         }
     }
 }
