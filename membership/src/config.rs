@@ -1,6 +1,7 @@
 //! Configuration and initial state of the `Membership` state machine.
 
 use crate::view::pool::RecordPool;
+use crate::view::rings::RINGS;
 use chinwag_base::{
     Address, Generation, Grant, HostAddress, Keypair, Name, OverlayId, PROTOCOL_VERSION,
     PROTOCOL_VERSION_MIN, Tags,
@@ -76,6 +77,11 @@ pub struct Config {
     pub silence_min: Duration,
     /// Largest overlay with a full mesh; above it each member has about 2K + 8 connections, for K = 8 observer rings.
     pub mesh_max: usize,
+    /// K, the number of observer rings in use, from 1 to 8. Tests lower it, so that a few dozen members form a sparse mesh.
+    pub rings: usize,
+    /// For tests of Kademlia lookups: ignore what peers send about unknown members, so that the view has only the members that
+    /// this node has been connected to.
+    pub ignores_unknown_members: bool,
     /// The oldest and the newest wire protocol that this node advertises.
     pub protocols: (u16, u16),
     /// Verified records, shared by all nodes of this process. Useful only with several nodes in one process.
@@ -93,6 +99,8 @@ impl Config {
             long_absence: Duration::from_secs(72 * 3_600),
             silence_min: Duration::from_secs(30),
             mesh_max: 128,
+            rings: RINGS,
+            ignores_unknown_members: false,
             protocols: (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION),
             pool: RecordPool::default(),
         }

@@ -62,6 +62,14 @@ pub enum Input {
         /// The member.
         peer: NodeId,
     },
+    /// A Kademlia lookup wants to ask this node: dial it once, unless it is known to be offline or removed, or too many dials
+    /// are running. [`Membership::is_dialling`](crate::Membership::is_dialling) shows the decision.
+    LookupDial {
+        /// The node, which another member has named.
+        peer: NodeId,
+        /// The addresses that the other member has named, unverified. They are used only if the node isn't in the view.
+        addresses: Vec<Address>,
+    },
     /// Our listen addresses changed.
     Addresses(Vec<Address>),
     /// Our tags changed.

@@ -62,6 +62,7 @@ impl Membership {
         let id = me.keypair.id();
         // A node without stored members has a partial view, unless it is the overlay's founder.
         let is_partial = stored.is_partial || stored.members.is_empty() && !me.grant.is_by_root();
+        let is_founder = !is_partial && stored.members.is_empty();
         let access = Access::new(me.grant, &stored.access_changes);
         me.grant = access.own_grant().clone();
         let mut this = Membership {
@@ -71,7 +72,7 @@ impl Membership {
             snapshots: Snapshots::default(),
             detector: Detector::new(now),
             broadcasts: BroadcastQueue::default(),
-            view_sync: ViewSync::default(),
+            view_sync: ViewSync::new(is_founder),
             access_sync: AccessSync::default(),
             leaves: PendingLeaves::default(),
             dialer: Dialer::default(),
@@ -122,6 +123,9 @@ impl Core for Membership {
                 self.dialer.restart(cx, view, self.detector.links(), peer);
             }
             Input::ConnectionNeeded { peer } => self.mesh.keep_connected(cx, view, peer),
+            Input::LookupDial { peer, addresses } => {
+                self.dialer.dial_for_lookup(cx, view, self.detector.links(), peer, addresses);
+            }
             Input::Addresses(addresses) => {
                 if self.local.set_addresses(cx, view, addresses) {
                     self.nat.reset();
@@ -282,7 +286,7 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         if view.take_rings_changed() {
             self.detector.choose_subjects(cx, view);
-            for peer in view.update_topology(cx.config().mesh_max) {
+            for peer in view.update_topology(cx.config()) {
                 self.dialer.plan_first_dial(cx, view, peer);
             }
         }
@@ -392,7 +396,8 @@ impl Membership {
                 self.merge_updates(from, updates);
                 self.broadcasts.remove_alive(&self.view, &new);
             }
-            Message::ViewEnd => merge::view_end(cx, view),
+            Message::ViewEnd if cx.config().ignores_unknown_members => {}
+            Message::ViewEnd => self.view_sync.on_view_end(cx, view),
             Message::Want(ids) => self.view_sync.on_want(cx, view, from, &ids),
             Message::Hello(hello) => self.on_hello(from, &hello),
             Message::Summary(summary) => {
@@ -471,6 +476,9 @@ impl Membership {
         for update in updates {
             let Membership { cx, view, .. } = self;
             let id = update.id();
+            if cx.config().ignores_unknown_members && !view.contains(&id) {
+                continue;
+            }
             self.broadcasts.on_received(view, &update);
             let needs_record = if id == cx.me() {
                 self.local.on_update(cx, view, from, &update)
@@ -580,6 +588,12 @@ impl Membership {
         !self.view.is_partial()
     }
 
+    /// Whether the view is complete and current: since this process started, a peer has sent its whole view or has shown an
+    /// equal one. A view from disk lacks the members that joined while this node was offline.
+    pub fn has_exchanged_views(&self) -> bool {
+        self.knows_all_members() && self.view_sync.has_finished_exchange()
+    }
+
     /// The digest of the view: equal digests mean equal members, generations, incarnations and access lists.
     pub fn digest(&self) -> Digest {
         self.view.digest()
@@ -607,6 +621,11 @@ impl Membership {
     /// Whether this node connects to only some of the online members, and to others on [`Input::ConnectionNeeded`].
     pub fn has_partial_mesh(&self) -> bool {
         self.view.has_partial_mesh()
+    }
+
+    /// Whether a dial of this peer is running.
+    pub fn is_dialling(&self, peer: &NodeId) -> bool {
+        self.dialer.is_running(peer)
     }
 
     /// Whether this node dials `peer` by itself, even if no other protocol needs the connection.

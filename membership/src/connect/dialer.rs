@@ -36,6 +36,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 const SEEDS_MAX: usize = 64;
 /// Concurrent dials for investigations and indirect probes, in addition to the limit for planned dials.
 const URGENT_DIALS_MAX: usize = INVESTIGATIONS_MAX;
+/// A lookup starts no dial while this many are running, so that the failure detector always has room for its own.
+const LOOKUP_DIALS_MAX: usize = URGENT_DIALS_MAX / 2;
 
 /// When a peer is dialled next, and how many dials in a row have failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,6 +149,26 @@ impl Dialer {
         }
     }
 
+    /// See [`Input::LookupDial`](crate::Input::LookupDial). A stranger gets no plan, so its failed dial is never repeated.
+    pub(crate) fn dial_for_lookup(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        links: &Links,
+        peer: NodeId,
+        mut addresses: Vec<Address>,
+    ) {
+        if self.running.len() >= LOOKUP_DIALS_MAX || cx.is_connected(&peer) || view.has_stopped() {
+            return;
+        }
+        match view.get(&peer) {
+            Some(entry) if entry.is_online() || entry.is_not_yet_heard() => addresses.clear(),
+            Some(_) => return,
+            None => addresses.truncate(ADDRESSES_MAX),
+        }
+        self.dial_with(cx, view, links, peer, addresses);
+    }
+
     /// Dials `peer` again, replacing any running dial to it.
     pub(crate) fn restart(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
         if !view.has_stopped() {
@@ -166,6 +188,18 @@ impl Dialer {
     }
 
     fn dial(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
+        self.dial_with(cx, view, links, peer, Vec::new());
+    }
+
+    /// Dials the peer's seeded and announced addresses, or `fallback` if it has none.
+    fn dial_with(
+        &mut self,
+        cx: &mut Context,
+        view: &View,
+        links: &Links,
+        peer: NodeId,
+        fallback: Vec<Address>,
+    ) {
         if cx.connections().is_direct(&peer) || self.is_running(&peer) || peer == cx.me() {
             return;
         }
@@ -177,6 +211,7 @@ impl Dialer {
         let announced = announced
             .filter(|at| !seeded.contains(at) && !is_own_routers_public_address(cx, view, links, &peer, at));
         let addresses: Vec<Address> = seeded.iter().chain(announced).copied().collect();
+        let addresses = if addresses.is_empty() { fallback } else { addresses };
         if addresses.is_empty() {
             return; // The peer has to dial us.
         }

@@ -30,7 +30,6 @@ use crate::io::{DialFailure, DisconnectCause, Output};
 use crate::message::{Claim, PingReq, PingReqReply, ProbeResult, Purpose, Verdict};
 use crate::timers::Timer;
 use crate::view::View;
-use crate::view::rings::RINGS;
 use crate::view::version::State;
 use chinwag_base::{Moment, NodeId};
 use indirect_probe::IndirectProbes;
@@ -72,7 +71,7 @@ impl Detector {
 
     /// Recomputes the subjects (the members that this node pings) from the hash rings.
     pub(crate) fn choose_subjects(&mut self, cx: &mut Context, view: &View) {
-        let subjects = view.rings().subjects();
+        let subjects = view.rings().subjects(cx.config().rings);
         for former in self.subjects.difference(&subjects) {
             cx.cancel_timer(Timer::Ping(*former));
             self.investigations.close_if_without_evidence(cx, former);
@@ -97,7 +96,7 @@ impl Detector {
             return;
         }
         // Fallback in case no ack names the time of the next ping: one period per observer.
-        let observers = view.online_count().saturating_sub(1).clamp(1, RINGS) as u32;
+        let observers = view.online_count().saturating_sub(1).min(cx.config().rings).max(1) as u32;
         cx.set_timer(Timer::Ping(subject), cx.now() + cx.period() * observers);
         if !self.investigations.contains(&subject) {
             cx.effect(Effect::Probe(subject, Purpose::Observe));

@@ -34,6 +34,8 @@ pub(crate) struct ViewSync {
     requested: BTreeMap<NodeId, Moment>,
     planned: BTreeMap<NodeId, Reconciliation>,
     peers: BTreeMap<NodeId, PeerSyncState>,
+    /// Whether a peer has sent its whole view, or has shown an equal one, since this process started.
+    has_finished_exchange: bool,
 }
 
 #[derive(Debug)]
@@ -50,6 +52,17 @@ struct Reconciliation {
     postponements: u8,
     /// Digest of our view at planning time.
     own_digest: Digest,
+}
+
+impl ViewSync {
+    /// The founder of an overlay without other members has no view to wait for.
+    pub(crate) fn new(is_founder: bool) -> Self {
+        ViewSync { has_finished_exchange: is_founder, ..ViewSync::default() }
+    }
+
+    pub(crate) fn has_finished_exchange(&self) -> bool {
+        self.has_finished_exchange
+    }
 }
 
 /// Requests for single records.
@@ -129,6 +142,11 @@ impl ViewSync {
         }
     }
 
+    pub(crate) fn on_view_end(&mut self, cx: &mut Context, view: &mut View) {
+        self.has_finished_exchange = true;
+        merge::view_end(cx, view);
+    }
+
     pub(crate) fn on_disconnected(&mut self, peer: &NodeId) {
         self.planned.remove(peer);
         self.peers.remove(peer);
@@ -161,6 +179,7 @@ impl ViewSync {
     pub(crate) fn on_digest(&mut self, cx: &mut Context, view: &View, from: NodeId, digest: Digest) {
         self.set_digest(from, digest);
         if digest == view.digest() {
+            self.has_finished_exchange = true;
             self.planned.remove(&from);
         } else if !self.planned.contains_key(&from) {
             self.plan(cx, view, from, cx.now() + RECONCILE_DELAY, 0);

@@ -8,6 +8,7 @@ mod faults;
 mod hostile;
 mod isolation;
 mod leaving;
+mod lookups;
 mod nat;
 pub(crate) mod network;
 mod reach;

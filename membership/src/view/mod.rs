@@ -122,9 +122,9 @@ impl View {
     }
 
     /// Adapts the mesh to the rings. Returns the members that this node must newly dial.
-    pub(crate) fn update_topology(&mut self, mesh_max: usize) -> Vec<NodeId> {
+    pub(crate) fn update_topology(&mut self, config: &Config) -> Vec<NodeId> {
         let was_partial = self.topology.is_partial();
-        let new_neighbours = self.topology.update(&self.rings, mesh_max);
+        let new_neighbours = self.topology.update(&self.rings, config);
         if was_partial && !self.topology.is_partial() {
             self.online_peers().collect()
         } else {

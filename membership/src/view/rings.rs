@@ -137,10 +137,11 @@ impl Rings {
         self.members
     }
 
-    /// The members that this node pings. Each ring skips at most seven members, so eight successors are enough.
-    pub(crate) fn subjects(&self) -> BTreeSet<NodeId> {
+    /// The members that this node pings, one on each of the first `count` rings. Each ring skips at most seven members, so
+    /// eight successors are enough.
+    pub(crate) fn subjects(&self, count: usize) -> BTreeSet<NodeId> {
         let mut subjects = BTreeSet::new();
-        for ring in &self.rings {
+        for ring in self.rings.iter().take(count) {
             let next = ring.next.iter().map(|(_, id)| *id).find(|id| !subjects.contains(id));
             subjects.extend(next);
         }
@@ -259,7 +260,7 @@ mod tests {
                     refills += 1;
                 }
             }
-            assert_eq!(rings.subjects(), whole.subjects(me));
+            assert_eq!(rings.subjects(RINGS), whole.subjects(me));
             assert_eq!(rings.len(), members.len());
         }
         assert!((1..200).contains(&refills), "{refills}");

@@ -1,20 +1,17 @@
 //! The topology: the online members that this node dials.
 //!
-//! Up to [`Config::mesh_max`](crate::Config::mesh_max) members form a full mesh, where an update is one hop from every
+//! Up to [`Config::mesh_max`] members form a full mesh, where an update is one hop from every
 //! member. Beyond that, a full mesh would cost each daemon hundreds of connections, growing with the square of the
-//! overlay. A member then dials only its K subjects and one more *neighbour* on some of the rings. Its observers and
-//! the members that have it as a neighbour dial it, which gives about 2K + 2·[`NEIGHBOURS`] connections. The rings are
+//! overlay. A member then dials only its K subjects and one more *neighbour* on half of the rings. Its observers and
+//! the members that have it as a neighbour dial it, which gives about 3K connections. The rings are
 //! independent random permutations, and a union of random cycles is an expander: an update crosses it in a few hops.
 //! (HyParView, Leitão, Pereira, Rodrigues 2007, keeps small active views for the same reason and shuffles them; here
 //! they follow from the rings, so members with equal views agree on them.)
 
+use crate::config::Config;
 use crate::view::rings::Rings;
 use chinwag_base::NodeId;
 use std::collections::BTreeSet;
-
-/// Neighbours dialled in a partial mesh besides the subjects, so that updates have paths that don't depend on the
-/// failure detector.
-const NEIGHBOURS: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) enum Topology {
@@ -22,6 +19,7 @@ pub(super) enum Topology {
     FullMesh,
     PartialMesh {
         subjects: BTreeSet<NodeId>,
+        /// Dialled besides the subjects, so that updates have paths that don't depend on the failure detector.
         neighbours: BTreeSet<NodeId>,
     },
 }
@@ -29,7 +27,8 @@ pub(super) enum Topology {
 impl Topology {
     /// Follows a change of the rings, and returns the new neighbours. The thresholds for leaving and returning to a
     /// full mesh differ, so that a single member that joins and leaves doesn't cause mass dialling.
-    pub(super) fn update(&mut self, rings: &Rings, mesh_max: usize) -> Vec<NodeId> {
+    pub(super) fn update(&mut self, rings: &Rings, config: &Config) -> Vec<NodeId> {
+        let mesh_max = config.mesh_max;
         let (threshold, before) = match std::mem::take(self) {
             Topology::FullMesh => (mesh_max + mesh_max / 8, BTreeSet::new()),
             Topology::PartialMesh { neighbours, .. } => (mesh_max, neighbours),
@@ -37,8 +36,8 @@ impl Topology {
         if rings.len() <= threshold {
             return Vec::new();
         }
-        let subjects = rings.subjects();
-        let neighbours = rings.neighbours(NEIGHBOURS, &subjects);
+        let subjects = rings.subjects(config.rings);
+        let neighbours = rings.neighbours(config.rings / 2, &subjects);
         let new = neighbours.difference(&before).copied().collect();
         *self = Topology::PartialMesh { subjects, neighbours };
         new
