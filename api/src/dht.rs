@@ -8,6 +8,7 @@ use crate::bytes::{self, Bytes};
 use crate::cell::Content;
 use crate::failure::Failure;
 use crate::json;
+use crate::kad::DhtLookup;
 use crate::write::Wait;
 use chinwag_base::key::printable;
 use chinwag_base::{BlobHash, NodeId};
@@ -34,6 +35,9 @@ pub struct DhtWrite {
     /// Whether the reply lists the members that were asked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trace: bool,
+    /// Find the owners by a Kademlia lookup, even if the member list is complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lookup: bool,
 }
 
 /// An operation on a DHT cell, tagged by `"op"` in JSON.
@@ -67,7 +71,15 @@ pub enum DhtOp {
 impl DhtWrite {
     /// A write with the default quorum and timeout, and without a ttl.
     pub fn new(key: impl Into<String>, op: DhtOp) -> Self {
-        DhtWrite { key: key.into(), op, ttl_ms: None, wait: None, timeout_ms: None, trace: false }
+        DhtWrite {
+            key: key.into(),
+            op,
+            ttl_ms: None,
+            wait: None,
+            timeout_ms: None,
+            trace: false,
+            lookup: false,
+        }
     }
 
     /// Parses a request's body. A field that doesn't belong to the operation is an error. (serde cannot deny unknown
@@ -76,7 +88,7 @@ impl DhtWrite {
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
-        const COMMON_FIELDS: [&str; 6] = ["op", "key", "ttl_ms", "wait", "timeout_ms", "trace"];
+        const COMMON_FIELDS: [&str; 7] = ["op", "key", "ttl_ms", "wait", "timeout_ms", "trace", "lookup"];
         const EXAMPLE: &str = r#"{"op":"set","key":"motto","value":"hello"}"#;
         let json: serde_json::Value = json::parse(body)?;
         let has_value = json["op"] != "del";
@@ -117,6 +129,9 @@ pub struct DhtWritten {
     /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trace: Vec<DhtTraceEntry>,
+    /// The Kademlia lookup, if one ran and the request set `lookup` or `trace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lookup: Option<DhtLookup>,
 }
 
 /// The query of `GET /v1/dht/cells/KEY`.
@@ -135,6 +150,9 @@ pub struct DhtCellQuery {
     /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// Find the owners by a Kademlia lookup, even if the member list is complete.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub lookup: bool,
 }
 
 /// The reply to `GET /v1/dht/cells/KEY`: the owners' copies, merged.
@@ -152,6 +170,9 @@ pub struct DhtCell {
     /// The members that were contacted, if the request set `trace`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trace: Vec<DhtTraceEntry>,
+    /// The Kademlia lookup, if one ran and the request set `lookup` or `trace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lookup: Option<DhtLookup>,
 }
 
 /// `GET /v1/dht/find/cell/KEY` and `GET /v1/dht/find/blob/HASH`: the members that store a record.
@@ -173,6 +194,9 @@ pub struct DhtFound {
     /// If no contacted member stores the record: the names of the members that may have the record but could not be asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unasked: Vec<String>,
+    /// The Kademlia lookup, if one ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lookup: Option<DhtLookup>,
 }
 
 /// The request to one member, and its response.
@@ -251,15 +275,21 @@ pub struct DhtBlobQuery {
     /// The timeout for the quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// Find the owners by a Kademlia lookup, even if the member list is complete.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub lookup: bool,
 }
 
 /// The query of `GET /v1/dht/blobs/HASH` and of `GET /v1/dht/find/…`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DhtTimeQuery {
-    /// The timeout of the lookup.
+    /// The timeout of the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// Find the owners by a Kademlia lookup, even if the member list is complete.
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub lookup: bool,
 }
 
 /// The reply to `POST /v1/dht/blobs`, sent once a quorum has stored the blob.

@@ -56,6 +56,8 @@ const REPLIES: &str = r#"{"schema":"chinwag.index/1","endpoints":[{"method":"GET
 {"schema":"chinwag.stop/1","name":"ada","pid":7}
 {"schema":"chinwag.dht_write/1","key":"k","changed":true,"holders":2,"owners":3,"met":true,"offline":["cy"],"took_ms":1.5,"expires_unix_ms":9,"trace":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_cell/1","key":"k","kind":"register","value":"v","expires_unix_ms":null,"took_ms":1.5}
+{"schema":"chinwag.dht_buckets/1","buckets":[{"index":255,"members":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","connected":false}]}]}
+{"schema":"chinwag.dht_find/1","record":"/chinwag/cell/k","owners":1,"holders":0,"took_ms":1.5,"asked":[],"lookup":{"cause":"incomplete_list","steps":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","distance_log2":253,"after_us":12,"dialled":true,"answered":true}],"owners":["beta"],"list_owners":["ada"]}}
 {"schema":"chinwag.dht_find/1","record":"/chinwag/cell/k","owners":3,"holders":1,"took_ms":1.5,"asked":[{"name":"beta","id":"12D3KooWAHoEkEqnKzM5PXFygh2movVBCSX3k8tDsT2cneU68Gyt","rank":1,"owner":true,"after_us":12,"took_us":null,"response":"refused","why":"its disk is busy"}]}
 {"schema":"chinwag.dht_blob/1","hash":"abababababababababababababababababababababababababababababababab","holders":3,"owners":5,"took_ms":1.5}
 {"schema":"chinwag.files/1","files":[{"name":"f","hash":"abababababababababababababababababababababababababababababababab","bytes":7,"copies":2,"by":"ada","added_unix_ms":5,"expires_unix_ms":null}],"offline":["cy"]}

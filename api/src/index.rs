@@ -22,7 +22,7 @@ pub struct Endpoint {
 }
 
 /// Each endpoint's method, base path, path suffix and description.
-const ENDPOINTS: [(&str, &str, &str, &str); 57] = [
+const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("GET", paths::ROOT, "", "this list"),
     ("GET", paths::V1, "", "this list"),
     ("GET", paths::VERSION, "", "the daemon's version"),
@@ -58,6 +58,7 @@ const ENDPOINTS: [(&str, &str, &str, &str); 57] = [
     ("GET", paths::DHT_BLOBS, "/HASH", "the bytes of a blob"),
     ("GET", paths::DHT_FIND_CELL, "/KEY", "which members hold a cell of the DHT"),
     ("GET", paths::DHT_FIND_BLOB, "/HASH", "which members hold a blob"),
+    ("GET", paths::DHT_BUCKETS, "", "the members in this daemon's k-buckets"),
     ("GET", paths::DHT_RECORDS, "", "the DHT's records on this daemon, in pages"),
     ("GET", paths::SERVICES, "", "the services of all members, with their health"),
     ("PUT", paths::SERVICES, "/ID", "registers a service of this daemon"),
@@ -90,7 +91,7 @@ impl Index {
             path: format!("{base}{rest}"),
             what: what.to_owned(),
         };
-        Index { endpoints: ENDPOINTS.map(endpoint).into() }
+        Index { endpoints: ENDPOINTS.iter().copied().map(endpoint).collect() }
     }
 
     /// The endpoints that answer at this path, whatever the method.

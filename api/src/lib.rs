@@ -55,10 +55,11 @@
 //! | `GET /v1/files/NAME?offset=&timeout_ms=`, with a name or a hash | the file, as `application/octet-stream` |
 //! | `DELETE /v1/files/NAME?purge` | [`FileRemoved`] |
 //! | `POST /v1/dht/write` [`DhtWrite`] | [`DhtWritten`] |
-//! | `GET /v1/dht/cells/KEY?quorum=&siblings&trace&timeout_ms=` | [`DhtCell`] |
+//! | `GET /v1/dht/cells/KEY?quorum=&siblings&trace&lookup&timeout_ms=` | [`DhtCell`] |
 //! | `GET /v1/dht/find/cell/KEY`, `GET /v1/dht/find/blob/HASH` | [`DhtFound`] |
 //! | `POST /v1/dht/blobs?ttl_ms=&wait=&timeout_ms=`, the blob as its body | [`DhtBlob`] |
 //! | `GET /v1/dht/blobs/HASH?timeout_ms=` | the blob, as `application/octet-stream` |
+//! | `GET /v1/dht/buckets` | [`DhtBuckets`] |
 //! | `GET /v1/dht/records?pattern=&limit=&cursor=` | [`DhtRecords`] |
 //! | `POST /v1/lab/cut` [`LabCut`] | [`LabCut`] |
 //! | `GET /metrics` | OpenMetrics text |
@@ -85,6 +86,7 @@ pub mod history;
 pub mod human;
 pub mod index;
 pub mod json;
+mod kad;
 pub mod lab;
 pub mod leave;
 pub mod member;
@@ -134,6 +136,7 @@ pub use history::{
     WholeHistory, Writes, WritesQuery,
 };
 pub use index::{Endpoint, Index};
+pub use kad::{DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, LookupCause};
 pub use lab::LabCut;
 pub use leave::{LeaveReply, LeaveRequest, PendingHandoff};
 pub use member::{FormerMember, Member, MemberState, Members, MembersQuery, RemovalReason, Via};

@@ -82,6 +82,8 @@ pub const DHT_FIND_CELL: &str = "/v1/dht/find/cell";
 pub const DHT_FIND_BLOB: &str = "/v1/dht/find/blob";
 /// `POST` raw bytes: [`DhtBlob`](crate::DhtBlob). `GET`, followed by a slash and the hash: raw bytes.
 pub const DHT_BLOBS: &str = "/v1/dht/blobs";
+/// `GET`: [`DhtBuckets`](crate::DhtBuckets).
+pub const DHT_BUCKETS: &str = "/v1/dht/buckets";
 /// `GET`: [`DhtRecords`](crate::DhtRecords).
 pub const DHT_RECORDS: &str = "/v1/dht/records";
 /// `POST`: [`LabCut`](crate::LabCut). Only daemons started by `chinwag lab` serve this path.

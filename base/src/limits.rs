@@ -497,6 +497,9 @@ pub const LAN_UNKNOWN_DIALS_PER_MINUTE_MAX: usize = 16;
 // Kademlia, among members and at the gateway.
 /// Concurrent Kademlia lookups of one node. Each has at most one request per connection, which takes a substream.
 pub const KAD_LOOKUPS_MAX: usize = 4;
+/// Members that one lookup asks before it gives up. An honest overlay of the largest size needs about twenty; a member that keeps
+/// naming strangers can't cause more dials than this.
+pub const KAD_LOOKUP_STEPS_MAX: usize = 64;
 /// Size of one Kademlia message: a blob of maximum size plus twenty peers with all their addresses.
 pub const KAD_MESSAGE_BYTES_MAX: usize = BLOB_BYTES_MAX + 64 * 1024;
 /// Connections at the gateway. With `GATEWAY_STREAMS_MAX` streams of 832 KiB (a window and a message) each, clients

@@ -340,7 +340,7 @@ async fn records_survive_two_kills_and_reach_a_new_owner() {
         ensure(live == count, || format!("{live} of {count}"))
     })
     .await;
-    let found = zeta.client.dht_find_cell("k0", None).await.unwrap();
+    let found = zeta.client.dht_find_cell("k0", &Default::default()).await.unwrap();
     assert!(found.asked.iter().all(|asked| asked.response != DhtResponse::Refused), "{found:?}");
 }
 

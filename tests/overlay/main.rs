@@ -39,6 +39,7 @@ mod files;
 mod full_disk;
 mod internet;
 mod interop;
+mod kademlia;
 mod lan;
 mod live_view;
 mod load;

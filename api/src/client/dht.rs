@@ -7,6 +7,7 @@ use crate::dht::{
     DhtWrite, DhtWritten,
 };
 use crate::failure::{Failure, Kind};
+use crate::kad::DhtBuckets;
 use crate::paths;
 use chinwag_base::BlobHash;
 use chinwag_base::limits::BLOB_BYTES_MAX;
@@ -37,21 +38,28 @@ impl Client {
     ///
     /// # Errors
     /// A transport error. It is not an error if no member stores the record.
-    pub async fn dht_find_cell(&self, key: &str, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
-        self.find(&format!("{}/{}", paths::DHT_FIND_CELL, paths::escape(key)), timeout_ms).await
+    pub async fn dht_find_cell(&self, key: &str, query: &DhtTimeQuery) -> Result<DhtFound, Failure> {
+        self.find(&format!("{}/{}", paths::DHT_FIND_CELL, paths::escape(key)), query).await
     }
 
     /// Looks up the members that store a blob.
     ///
     /// # Errors
     /// A transport error. It is not an error if no member stores the record.
-    pub async fn dht_find_blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
-        self.find(&format!("{}/{hash}", paths::DHT_FIND_BLOB), timeout_ms).await
+    pub async fn dht_find_blob(&self, hash: BlobHash, query: &DhtTimeQuery) -> Result<DhtFound, Failure> {
+        self.find(&format!("{}/{hash}", paths::DHT_FIND_BLOB), query).await
     }
 
-    async fn find(&self, path: &str, timeout_ms: Option<u64>) -> Result<DhtFound, Failure> {
-        let query = paths::query(&DhtTimeQuery { timeout_ms });
-        self.get(&format!("{path}{query}"), self.timeout_for(timeout_ms)).await
+    async fn find(&self, path: &str, query: &DhtTimeQuery) -> Result<DhtFound, Failure> {
+        self.get(&format!("{path}{}", paths::query(query)), self.timeout_for(query.timeout_ms)).await
+    }
+
+    /// Lists the members in the daemon's k-buckets.
+    ///
+    /// # Errors
+    /// An error reply, or a transport error.
+    pub async fn dht_buckets(&self) -> Result<DhtBuckets, Failure> {
+        self.get(paths::DHT_BUCKETS, self.timeout).await
     }
 
     /// Stores a blob on a quorum of its owners.
@@ -73,7 +81,7 @@ impl Client {
     /// # Errors
     /// `no_such_key`, `incompatible` if the bytes don't match `hash`, or a transport error.
     pub async fn dht_blob(&self, hash: BlobHash, timeout_ms: Option<u64>) -> Result<Vec<u8>, Failure> {
-        let query = paths::query(&DhtTimeQuery { timeout_ms });
+        let query = paths::query(&DhtTimeQuery { timeout_ms, lookup: false });
         let path = format!("{}/{hash}{query}", paths::DHT_BLOBS);
         let accept = format!("{BLOB}, {JSON}");
         let bytes = self.get_body(&path, &accept, BLOB_BYTES_MAX, self.timeout_for(timeout_ms)).await?;

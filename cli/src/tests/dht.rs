@@ -13,6 +13,7 @@ fn dht_write_reply(key: &str) -> DhtWritten {
         took_ms: 1.2,
         expires_unix_ms: None,
         trace: vec![],
+        lookup: None,
     }
 }
 
@@ -62,6 +63,7 @@ async fn find_prints_a_summary_and_with_trace_a_timeline() {
             took_ms: 1.2,
             asked,
             unasked,
+            lookup: None,
         })
     });
     let line = "k is on 1 of 2 owners: alpha · after 1.2 ms\n";

@@ -30,6 +30,7 @@ use chinwag_base::tag::{self, TagError};
 use chinwag_base::{HostAddress, Name, OverlayName, Tag, Tags};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 /// The heading in `chinwagd --help` of the settings for a start without a person, as in a container.
@@ -136,6 +137,18 @@ pub struct Config {
     #[arg(long, hide = true)]
     #[serde(skip)]
     pub log_private: bool,
+    /// Use only this many observer rings and no full mesh, for tests in which a few dozen members have few connections
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub sparse_rings: Option<NonZeroUsize>,
+    /// The size of Kademlia's k-buckets, for tests in which a few dozen members fill them
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub bucket_size: Option<NonZeroUsize>,
+    /// Ignore what peers send about unknown members, for tests of a member list that stays incomplete
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub ignore_unknown_members: bool,
     /// The data directory.
     #[arg(skip)]
     #[serde(skip)]

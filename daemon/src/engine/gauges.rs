@@ -19,6 +19,8 @@ pub(crate) struct Gauges {
     pub(crate) records_fault: Option<String>,
     /// The time since which the member list has been incomplete.
     pub(crate) members_partial_since: Option<Moment>,
+    /// See [`Membership::has_exchanged_views`](chinwag_membership::Membership::has_exchanged_views).
+    pub(crate) has_exchanged_views: bool,
     /// The error of the last write of the member list, until one succeeds.
     pub(crate) members_fault: Option<String>,
     /// Per second over the last few seconds: rounds, bytes in, bytes out.

@@ -52,7 +52,6 @@ pub(super) async fn start_transport(
     config: &Config,
     keypair: &Keypair,
     authorizer: &Authorizer,
-    blobs: Arc<dyn BlobStore>,
     verifier: &Verifier,
 ) -> Result<Started, Failure> {
     let mut candidates: VecDeque<Vec<Address>> = if config.listen.is_empty() {
@@ -78,7 +77,7 @@ pub(super) async fn start_transport(
             keypair: keypair.clone(),
             listen: listen.clone(),
             admission: Arc::new(authorizer.clone()),
-            blobs: blobs.clone(),
+            bucket_size: config.bucket_size.unwrap_or(kad::BUCKET_SIZE),
             verifier: verifier.clone(),
             relays: config.relay,
         };

@@ -40,7 +40,6 @@ use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::API_QUEUE_MAX;
 use chinwag_base::{Address, Generation, Grant, Keypair, Moment, NodeId, RequestId, Role, WallTime};
 use chinwag_crdt::Verifier;
-use chinwag_dht::BlobHash;
 use chinwag_gossip::Gossip;
 use chinwag_membership::StoredMembers;
 use chinwag_node::{Input, Node, Reply};
@@ -139,7 +138,7 @@ impl Engine {
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
-            Some(_) => listen::start_gateway(data_dir, config, blobs.clone(), events.clone(), &tasks).await?,
+            Some(_) => listen::start_gateway(data_dir, config, blobs, events.clone(), &tasks).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
@@ -159,8 +158,7 @@ impl Engine {
         let (network, udp_fault) = match &credentials {
             Some(_) => {
                 let started =
-                    listen::start_transport(data_dir, config, &keypair, &authorizer, blobs, &verifier)
-                        .await?;
+                    listen::start_transport(data_dir, config, &keypair, &authorizer, &verifier).await?;
                 (Some(started.network), started.udp_fault)
             }
             // Without an overlay there are no members that could connect.
@@ -381,9 +379,9 @@ impl Engine {
         self.storage.flush_invites().await
     }
 
-    /// Looks a blob up by Kademlia.
-    pub(crate) async fn find_blob(&self, hash: BlobHash) -> Option<Vec<u8>> {
-        self.network.as_ref()?.find_blob(hash).await
+    /// Whether the member list is complete, and a peer has confirmed it since the start.
+    pub(crate) fn has_exchanged_views(&self) -> bool {
+        lock(&self.gauges).has_exchanged_views
     }
 
     /// Simulates a partition from exactly these members.

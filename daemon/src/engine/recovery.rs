@@ -79,6 +79,10 @@ pub(super) fn build_node(
     dht.limits.blob_bytes_max = config
         .storage_max
         .unwrap_or_else(|| default_storage_max(&DataDir::read_only(&config.data).records_path()));
+    if let Some(rings) = config.sparse_rings {
+        (membership.mesh_max, membership.rings) = (0, rings.get());
+    }
+    membership.ignores_unknown_members = config.ignore_unknown_members;
     let me = chinwag_node::Identity {
         keypair: keypair.clone(),
         grant,

@@ -6,11 +6,12 @@ use super::response::ApiResult;
 use crate::engine::gauges::Gauges;
 use crate::engine::health::{Problem, ProblemKind};
 use crate::events::Reporter;
+use crate::net::kad::KadStats;
 use crate::ops::members::peer_views;
 use crate::ops::status::NodeStats;
 use axum::http::header;
 use axum::response::IntoResponse;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, Kind, LookupCause};
 use chinwag_base::Moment;
 use chinwag_base::limits::STATE_BYTES_MAX;
 use chinwag_node::Node;
@@ -31,12 +32,14 @@ pub(super) async fn metrics(state: Daemon) -> ApiResult {
     let meter = engine.storage().metrics().clone();
     let problems: Vec<ProblemKind> = state.problems().await.iter().map(Problem::kind).collect();
     let uptime = state.uptime();
+    let kad = engine.network().map(|network| network.kad_stats()).unwrap_or_default();
     let render = move |node: &Node, reporter: &Reporter, now: Moment| {
         let mut registry = Registry::with_prefix("chinwag");
         register_process(&mut registry, uptime);
         register_health(&mut registry, &problems);
         register_members(&mut registry, node, reporter, now);
         register_state(&mut registry, node, reporter, now, &gauges);
+        register_kad(&mut registry, &kad);
         meter.register(&mut registry);
         register_events(&mut registry, reporter);
         let mut text = String::new();
@@ -183,6 +186,29 @@ fn register_state(registry: &mut Registry, node: &Node, reporter: &Reporter, now
     };
     bytes("received", "Bytes received from members", gauges.in_bytes);
     bytes("sent", "Bytes sent to members", gauges.out_bytes);
+}
+
+fn register_kad(registry: &mut Registry, kad: &KadStats) {
+    let lookups = Family::<[(&str, String); 1], Counter>::default();
+    for cause in LookupCause::ALL.map(|cause| cause.to_string()) {
+        let count = kad.lookups.get(&cause).copied().unwrap_or(0);
+        lookups.get_or_create(&[("cause", cause)]).inc_by(count);
+    }
+    registry.register("kad_lookups", "Kademlia lookups that this daemon has started, by cause", lookups);
+    for (name, help, count) in [
+        ("kad_unfinished_lookups", "Lookups that ran out of time or steps", kad.unfinished_lookups),
+        ("kad_answered_requests", "FIND_NODE requests that members have answered", kad.answered_requests),
+        ("kad_failed_requests", "FIND_NODE requests to unreachable or silent members", kad.failed_requests),
+        ("kad_served_requests", "FIND_NODE requests that this daemon has answered", kad.served_requests),
+        ("kad_dials", "Connections that lookups have asked for", kad.dials),
+    ] {
+        registry.register(name, help, ConstCounter::new(count));
+    }
+    registry.register(
+        "kad_bucket_members",
+        "Members in the k-buckets",
+        ConstGauge::new(kad.bucket_members as i64),
+    );
 }
 
 fn register_events(registry: &mut Registry, reporter: &Reporter) {

@@ -67,7 +67,7 @@ impl<'a> Dht<'a> {
     }
 
     async fn write(self, key: &str, op: DhtOp) -> Result<bool> {
-        let DhtBlobQuery { ttl_ms, wait, timeout_ms } = self.options;
+        let DhtBlobQuery { ttl_ms, wait, timeout_ms, .. } = self.options;
         let request = DhtWrite { ttl_ms, wait, timeout_ms, ..DhtWrite::new(key, op) };
         let reply = ops::dht::write(self.state, request).await?;
         if reply.met {

@@ -1,9 +1,11 @@
 //! Reads and writes the cells and blobs of the DHT.
 
+mod lookup;
 pub(super) mod owners;
 mod records;
 pub(super) mod request;
 
+pub(crate) use lookup::buckets;
 pub(crate) use records::records;
 
 use super::key::{most_similar, parse_key};
@@ -20,8 +22,9 @@ use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Edit, Outcome, Record, RecordKey, RecordOp};
 use chinwag_os::clock;
 use chinwag_os::hints::quote;
+use lookup::Routing;
 use owners::Owners;
-use request::{ask_owners, no_such_record};
+use request::{ask_routed, no_such_record};
 
 /// The longest time to live of a record: a hundred years. A longer value is assumed to be a typing error.
 const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
@@ -43,9 +46,11 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         DhtOp::Del {} => Edit::Delete,
     };
     let expires = expiry_after(request.ttl_ms)?;
+    let routing =
+        Routing::start(&engine, RecordKey::Cell(key.clone()), request.lookup, request.timeout_ms).await?;
     let owners = Owners::of(&engine, RecordKey::Cell(key.clone())).await?;
-    let ask = RecordOp::Put { key: key.clone(), edit, expires, quorum: owners.quorum(request.wait)? };
-    let replies = ask_owners(&engine, ask, RecordKey::Cell(key), request.timeout_ms).await?;
+    let ask = RecordOp::Put { key, edit, expires, quorum: owners.quorum(request.wait)? };
+    let replies = ask_routed(&engine, ask, routing).await?;
     let (changed, holders) = match replies.outcome() {
         Ok(Outcome::Stored { holders, .. }) => (true, holders),
         Ok(_) => unreachable!("a put is stored"),
@@ -63,6 +68,7 @@ pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten
         took_ms: replies.took_ms,
         expires_unix_ms: expires.map(WallTime::unix_ms),
         trace: if request.trace { replies.trace } else { Vec::new() },
+        lookup: replies.lookup.filter(|_| request.lookup || request.trace),
     })
 }
 
@@ -72,7 +78,8 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     let key = parse_key(key)?;
     let record_key = RecordKey::Cell(key.clone());
     let ask = RecordOp::Get { key: record_key.clone(), quorum: query.quorum.map(|n| n as usize) };
-    let replies = ask_owners(&engine, ask, record_key, query.timeout_ms).await?;
+    let routing = Routing::start(&engine, record_key, query.lookup, query.timeout_ms).await?;
+    let replies = ask_routed(&engine, ask, routing).await?;
     let found = match replies.outcome()? {
         Outcome::Found(Some(Record { content: Content::Cell(cell), expires, .. })) => {
             cell.read().map(|read| (cell, read, expires))
@@ -96,6 +103,7 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
         expires_unix_ms: expires.map(WallTime::unix_ms),
         took_ms: replies.took_ms,
         trace: if query.trace { replies.trace } else { Vec::new() },
+        lookup: replies.lookup.filter(|_| query.lookup || query.trace),
     })
 }
 
@@ -135,8 +143,9 @@ pub(crate) async fn find_blob(
 
 async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtFound, Failure> {
     let engine = state.member_engine().await?;
+    let routing = Routing::start(&engine, key.clone(), query.lookup, query.timeout_ms).await?;
     let offline = Owners::of(&engine, key.clone()).await?.into_offline();
-    let mut replies = ask_owners(&engine, RecordOp::Find { key: key.clone() }, key, query.timeout_ms).await?;
+    let mut replies = ask_routed(&engine, RecordOp::Find { key }, routing).await?;
     // A timeout is not an error here, because the trace shows which members didn't reply.
     if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
         replies.outcome()?;
@@ -150,6 +159,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
         took_ms: replies.took_ms,
         asked: replies.trace,
         unasked: replies.unasked,
+        lookup: replies.lookup,
     })
 }
 
@@ -164,6 +174,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let expires = expiry_after(query.ttl_ms)?;
     let blob = chinwag_dht::Blob::from(bytes);
     let hash = blob.hash();
+    let routing = Routing::start(&engine, RecordKey::Blob(hash), query.lookup, query.timeout_ms).await?;
     let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
     let ask = RecordOp::PutBlob { bytes: blob, expires, quorum: owners.quorum(query.wait)? };
     // A file has many blobs, so this fails at its first blob instead of after its last.
@@ -172,7 +183,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
             .because(format!("offline: {}", owners.into_offline().join(", ")))
             .hint("--wait online"));
     }
-    let replies = ask_owners(&engine, ask, RecordKey::Blob(hash), query.timeout_ms).await?;
+    let replies = ask_routed(&engine, ask, routing).await?;
     let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(DhtBlob {
         hash,
@@ -187,14 +198,10 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
 pub(crate) async fn blob(state: &State, hash: BlobHash, query: DhtTimeQuery) -> Result<Vec<u8>, Failure> {
     let engine = state.member_engine().await?;
     let key = RecordKey::Blob(hash);
-    let replies =
-        ask_owners(&engine, RecordOp::Get { key: key.clone(), quorum: None }, key, query.timeout_ms).await?;
+    let routing = Routing::start(&engine, key.clone(), query.lookup, query.timeout_ms).await?;
+    let replies = ask_routed(&engine, RecordOp::Get { key, quorum: None }, routing).await?;
     if let Outcome::Found(Some(Record { content: Content::Blob(bytes), .. })) = replies.outcome()? {
         return Ok(bytes.to_vec());
-    }
-    // A daemon that has just joined may not know the owners yet. A Kademlia lookup finds them through its peers.
-    if let Some(bytes) = engine.find_blob(hash).await {
-        return Ok(bytes);
     }
     replies.check_conclusive()?;
     Err(Failure::new(Kind::NoSuchKey, format!("no such blob: {hash}"))

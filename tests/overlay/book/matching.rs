@@ -8,7 +8,7 @@ use regex_lite::Regex;
 use std::sync::LazyLock;
 
 /// Patterns and their placeholders, applied in order: later patterns see the placeholders of earlier ones.
-const PLACEHOLDERS: [(&str, &str); 38] = [
+const PLACEHOLDERS: [(&str, &str); 40] = [
     // The timestamp of a log line.
     (r"\b\d{4}-\d\d-\d\dT[0-9:.]+Z", "<utc>"),
     // A snapshot, named by its time.
@@ -55,6 +55,9 @@ const PLACEHOLDERS: [(&str, &str); 38] = [
     (r"\b(suspected by) \w+(, \w+)*( and \w+)?", "$1 <names>"),
     // A record's owners depend on the ids: rows of `dht find --trace` and of `dht ls`.
     (r"^\d+ \w+ <time> ├─*● (\w+)$", "<owner> $1"),
+    // Distances depend on the ids as well: rows of `dht buckets` and of `--lookup`.
+    (r"^2\d\d \d \d \w+(, \w+)*$", "<bucket>"),
+    (r"^\w+ 2\^\d+ <time>$", "<step>"),
     (r"\b(owners?): \w+(, \w+)*( and \w+)?", "$1: <names>"),
     // A record's size depends on node ids too, and so does the total size of all records.
     (r"^blob ([0-9.]+ \w+) \d+ ", "blob $1 <rank> "),

@@ -1,6 +1,6 @@
 //! Flags and output that the DHT's commands share.
 
-use super::trace;
+use super::{lookup, trace};
 use crate::commands::write::with_key_hint;
 use crate::context::Context;
 use crate::duration;
@@ -40,7 +40,7 @@ pub(super) fn print_written(context: &mut Context, what: &str, reply: &DhtWritte
         let until =
             reply.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
         context.out.line(&format!("{what} · {copies} after {}{until}", human::duration_ms(reply.took_ms)))?;
-        for line in trace::lines(&reply.trace) {
+        for line in reply.lookup.iter().flat_map(lookup::lines).chain(trace::lines(&reply.trace)) {
             context.out.note(&line)?;
         }
     }

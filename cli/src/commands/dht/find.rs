@@ -1,18 +1,19 @@
 use super::common::warn_of_offline_owners;
-use super::trace;
+use super::{lookup, trace};
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::text;
-use chinwag_api::{BlobHash, DhtFound, Exit, Failure, Kind, human};
+use chinwag_api::{BlobHash, DhtFound, DhtTimeQuery, Exit, Failure, Kind, human};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
 /// Show which members have a record
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
-  chinwag dht find motto --trace")]
+  chinwag dht find motto --trace
+  chinwag dht find motto --lookup")]
 pub(super) struct FindArgs {
     /// A record's key, or a file's hash
     #[arg(value_name = "KEY|HASH")]
@@ -20,6 +21,9 @@ pub(super) struct FindArgs {
     /// Show how each member answered, and how long it took
     #[arg(long)]
     trace: bool,
+    /// Find the owners by a Kademlia lookup even if the member list is complete, and show its steps
+    #[arg(long)]
+    lookup: bool,
     /// Wait at most this long, such as 30s or 5m [default: 5s]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -51,18 +55,18 @@ fn parse_target(text: &str) -> Result<Target<'_>, Failure> {
 impl FindArgs {
     pub(super) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let target = parse_target(&self.target)?;
-        let timeout_ms = self.timeout.map(to_ms);
+        let query = DhtTimeQuery { timeout_ms: self.timeout.map(to_ms), lookup: self.lookup };
         let client = context.client()?;
         let found = match target {
-            Target::Cell(key) => client.dht_find_cell(key, timeout_ms).await?,
-            Target::Blob(hash) => client.dht_find_blob(hash, timeout_ms).await?,
+            Target::Cell(key) => client.dht_find_cell(key, &query).await?,
+            Target::Blob(hash) => client.dht_find_blob(hash, &query).await?,
         };
         if !context.out.json(&found)? {
+            if let Some(steps) = found.lookup.as_ref().filter(|_| self.lookup || self.trace) {
+                print_table(context, &lookup::lines(steps))?;
+            }
             if self.trace {
-                for (i, line) in trace::lines(&found.asked).iter().enumerate() {
-                    let line = if i == 0 { context.out.paint(Tone::Heading, line) } else { line.clone() };
-                    context.out.line(&line)?;
-                }
+                print_table(context, &trace::lines(&found.asked))?;
             }
             context.out.line(&summary(&self.target, &found))?;
         }
@@ -73,6 +77,15 @@ impl FindArgs {
         warn_of_offline_owners(&mut context.out, &found.offline)?;
         Ok(if found.holders > 0 { Exit::Yes } else { Exit::No })
     }
+}
+
+/// Prints lines whose first is a heading.
+fn print_table(context: &mut Context, lines: &[String]) -> std::io::Result<()> {
+    for (i, line) in lines.iter().enumerate() {
+        let line = if i == 0 { context.out.paint(Tone::Heading, line) } else { line.clone() };
+        context.out.line(&line)?;
+    }
+    Ok(())
 }
 
 /// Formats the holders of a record: `greeting is on 3 of 5 owners: alpha, beta and gamma · after 1.2 ms`.

@@ -1,5 +1,5 @@
 use super::common::with_find_hint;
-use super::trace;
+use super::{lookup, trace};
 use crate::commands::get::print;
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
@@ -31,6 +31,9 @@ pub(super) struct GetArgs {
     /// Show how each member answered, and how long it took
     #[arg(long)]
     trace: bool,
+    /// Find the owners by a Kademlia lookup even if the member list is complete, and show its steps
+    #[arg(long)]
+    lookup: bool,
 }
 
 impl GetArgs {
@@ -40,11 +43,12 @@ impl GetArgs {
             quorum: self.quorum,
             siblings: self.siblings,
             trace: self.trace,
+            lookup: self.lookup,
             timeout_ms: self.timeout.map(to_ms),
         };
         let cell = client.dht_cell(&self.key, &query).await.map_err(|e| self.explain(e))?;
         if !context.out.json(&cell)? {
-            for line in trace::lines(&cell.trace) {
+            for line in cell.lookup.iter().flat_map(lookup::lines).chain(trace::lines(&cell.trace)) {
                 context.out.note(&line)?;
             }
             print(context, "dht get", &self.key, &[], &cell.content, self.siblings, self.raw)?;

@@ -1,9 +1,11 @@
 //! Records of the DHT: cells that merge, and blobs.
 
+mod buckets;
 mod common;
 mod del;
 mod find;
 mod get;
+mod lookup;
 mod ls;
 mod put;
 mod trace;
@@ -33,6 +35,7 @@ enum DhtCommand {
     Del(del::DelArgs),
     Find(find::FindArgs),
     Ls(ls::LsArgs),
+    Buckets(buckets::BucketsArgs),
 }
 
 impl DhtArgs {
@@ -43,6 +46,7 @@ impl DhtArgs {
             DhtCommand::Del(args) => args.run(context).await,
             DhtCommand::Find(args) => args.run(context).await,
             DhtCommand::Ls(args) => args.run(context).await,
+            DhtCommand::Buckets(args) => args.run(context).await,
         }
     }
 }

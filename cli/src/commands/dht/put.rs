@@ -31,6 +31,9 @@ pub(super) struct PutArgs {
     /// Show how each member answered, and how long it took
     #[arg(long)]
     trace: bool,
+    /// Find the owners by a Kademlia lookup even if the member list is complete, and show its steps
+    #[arg(long)]
+    lookup: bool,
 }
 
 impl PutArgs {
@@ -44,6 +47,7 @@ impl PutArgs {
             wait: self.wait.wait(),
             timeout_ms: self.wait.timeout_ms(),
             trace: self.trace,
+            lookup: self.lookup,
             ..DhtWrite::new(self.key, op)
         };
         let reply = context.client()?.dht_write(&request).await?;

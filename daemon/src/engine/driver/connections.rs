@@ -4,11 +4,12 @@ use super::budgets::Budgets;
 use crate::engine::gauges::Gauges;
 use crate::events::{LogEvent, Reporter};
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
+use crate::net::kad::Contacts;
 use crate::net::nat::{ExternalAddresses, Mapper};
 use crate::net::transport::{DialFailure, DisconnectReason, Inbox, NetEvent, Network, Path, SendError};
 use chinwag_api::event::Level;
 use chinwag_base::limits::ADDRESSES_MAX;
-use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId};
+use chinwag_base::{AccessChange, Address, Lane, Moment, NodeId, Role};
 use chinwag_membership::{DisconnectCause, Input as Membership, Record, Route};
 use chinwag_node::Input;
 use chinwag_os::{clock, lock};
@@ -23,6 +24,9 @@ pub(in crate::engine) struct Connections {
     listen_addresses: watch::Sender<Vec<Address>>,
     external_addresses: Arc<Mutex<ExternalAddresses>>,
     gauges: Arc<Mutex<Gauges>>,
+    /// The members from which the network fills its k-buckets.
+    contacts: Contacts,
+    are_contacts_stale: bool,
 }
 
 impl Connections {
@@ -40,6 +44,8 @@ impl Connections {
             listen_addresses,
             external_addresses,
             gauges,
+            contacts: Contacts::new(),
+            are_contacts_stale: true,
         }
     }
 
@@ -120,6 +126,9 @@ impl Connections {
                 inputs.push(Membership::DialFailed { peer, why: dial_failure(why) }.into());
                 return inputs;
             }
+            NetEvent::LookupDial { peer, addresses } => {
+                return vec![Membership::LookupDial { peer, addresses }.into()];
+            }
             NetEvent::AddressObserved { by, at } => lock(&self.external_addresses).observe(now, by, at),
             NetEvent::Listening(addresses) => {
                 self.listen_addresses.send_replace(addresses.clone());
@@ -162,6 +171,39 @@ impl Connections {
             mapper.update(now, membership, external);
         }
         external.addresses()
+    }
+
+    /// Makes the next [`Connections::update_routing`] compare the members with the contacts.
+    pub(super) fn mark_contacts_stale(&mut self) {
+        self.are_contacts_stale = true;
+    }
+
+    /// Passes changed contacts to the network, and records whether requests to the DHT need a lookup.
+    pub(super) fn update_routing(&mut self, membership: &chinwag_membership::Membership) {
+        if std::mem::take(&mut self.are_contacts_stale) {
+            let records = membership.alive_peers().filter_map(|peer| membership.record_of(&peer));
+            // A reader owns no records, so a lookup must not end at one. It is a client of Kademlia, in libp2p's terms.
+            let owners =
+                records.filter(|record| membership.role(record.grant()).is_some_and(Role::may_write));
+            let contacts: Contacts =
+                owners.map(|record| (record.id(), record.statement().addresses.to_vec())).collect();
+            if contacts != self.contacts
+                && self.network().is_some_and(|network| network.set_contacts(contacts.clone()))
+            {
+                self.contacts = contacts;
+            }
+        }
+        lock(&self.gauges).has_exchanged_views = membership.has_exchanged_views();
+    }
+
+    /// Lets a lookup continue at once if membership has decided not to dial `peer` for it.
+    pub(super) fn answer_lookup_dial(&self, peer: NodeId, membership: &chinwag_membership::Membership) {
+        if let Some(network) = self.network()
+            && !membership.is_dialling(&peer)
+            && !membership.is_connected(&peer)
+        {
+            network.refuse_lookup_dial(peer);
+        }
     }
 
     /// Wakes the subscribers of the listen addresses, so that `--invite-to` writes a new invite.

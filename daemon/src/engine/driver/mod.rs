@@ -193,6 +193,7 @@ impl Driver {
             if self.node.next_deadline().is_some_and(|deadline| deadline <= now) {
                 self.handle(now, Input::Tick);
             }
+            self.connections.update_routing(self.node.membership());
             self.reporter.track_replication(clock::wall, self.node.gossip());
             self.reporter.flush(now, clock::wall, &self.node);
             if self.exit.has_left {
@@ -216,6 +217,9 @@ impl Driver {
         self.reporter.check_silence(now, clock::wall(), &self.node);
         self.cancel_abandoned_requests(now);
         self.advertise_addresses(now);
+        // A member's addresses can change without an event.
+        self.connections.mark_contacts_stale();
+        self.connections.update_routing(self.node.membership());
         self.disks.store_if_due(now, &mut self.node).await;
     }
 
@@ -350,10 +354,14 @@ impl Driver {
                 | NetEvent::AddressObserved { .. }
                 | NetEvent::Listening(_)
         );
+        let lookup_peer = if let NetEvent::LookupDial { peer, .. } = &event { Some(*peer) } else { None };
         for input in self.connections.on_event(now, event, &self.reporter) {
             self.handle(now, input);
         }
         self.services.invalidate_catalog();
+        if let Some(peer) = lookup_peer {
+            self.connections.answer_lookup_dial(peer, self.node.membership());
+        }
         if affects_addresses {
             self.advertise_addresses(now);
         }
@@ -494,6 +502,18 @@ impl Driver {
         use chinwag_gossip::{AbandonReason, Event as Gossip};
         use chinwag_membership::Event as Membership;
         use chinwag_node::Event;
+        if let Event::Membership(
+            Membership::Alive { .. }
+            | Membership::Down { .. }
+            | Membership::Stopped { .. }
+            | Membership::Left { .. }
+            | Membership::Expired { .. }
+            | Membership::Granted { .. }
+            | Membership::Evicted { .. },
+        ) = event
+        {
+            self.connections.mark_contacts_stale();
+        }
         match event {
             Event::Gossip(Gossip::ExchangeDone { peer, .. }) => {
                 let mut gauges = lock(&self.gauges);

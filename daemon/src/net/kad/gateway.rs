@@ -126,7 +126,7 @@ fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, St
         limits: ConnectionLimits::default(),
         identify: identify::Behaviour::new(identify),
         ping: ping::Behaviour::default(),
-        kad: NoDialKad::new(me, store),
+        kad: NoDialKad::for_gateway(me, store),
     };
     let config = swarm::Config::with_tokio_executor()
         .with_idle_connection_timeout(Duration::from_millis(GATEWAY_IDLE_MS_MAX))

@@ -1,37 +1,36 @@
-//! Read-only access to the DHT's blobs through libp2p's Kademlia (Maymounkov and Mazières, IPTPS 2002).
-//!
-//! The overlay's own operations don't use Kademlia: the member list gives the owners of a record, so a request takes
-//! one hop. Kademlia serves peers that don't have the member list:
+//! libp2p's Kademlia (Maymounkov and Mazières, IPTPS 2002): iterative lookups among members, and blobs for other programs.
 //!
 //! ```text
-//!  members ────────── admission ────────── members' swarm ──┐
-//!                                                           ├── NoDialKad ── ReadOnlyStore ── BlobStore
-//!  external clients ─ connection limits ── gateway's swarm ─┘
+//!  members ────────── admission ────────── members' swarm ── NoDialKad ── RoutingTable, Lookups
+//!  external clients ─ connection limits ── gateway's swarm ─ NoDialKad ── ReadOnlyStore ── BlobStore
 //! ```
 //!
-//! - **Members** look up blobs while their member list is incomplete. The routing table holds the connected members,
-//!   and a lookup queries only those: membership decides about dials.
+//! - **Members** send each other only `FIND_NODE`. The k-buckets hold live members, connected or not (`routing_table`). A lookup
+//!   (`lookups`) asks membership for each connection that it needs, so its dials are bounded and pass admission. Records then
+//!   travel on the DHT's own lane; `ops::dht` decides when a lookup runs.
 //! - **The gateway** (`--open`) is a second swarm with its own key. It serves identify, ping and Kademlia to any libp2p
 //!   program, within limits.
-//! - **Only blobs are served**, as raw bytes under `/chinwag/blob/<BLAKE3 in hexadecimal>`, because the receiver can
+//! - **The gateway serves only blobs**, as raw bytes under `/chinwag/blob/<BLAKE3 in hexadecimal>`, because the receiver can
 //!   verify them by their hash.
 //! - **Puts and provider records are refused.** Writes go through the API, which replicates them.
 
 pub(crate) mod blob_store;
 mod connection_limits;
 pub(crate) mod gateway;
-pub(crate) mod members;
+mod lookups;
 mod no_dial;
 mod rate_limit;
 mod refusals;
+mod routing_table;
 mod store;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 pub(crate) use blob_store::BlobStore;
 pub(crate) use gateway::KadGateway;
-pub(crate) use members::{Lookups, members};
-pub(crate) use no_dial::NoDialKad;
+pub(crate) use lookups::{KadStats, Lookup, LookupRequest, Lookups};
+pub(crate) use no_dial::{KBucket, NoDialKad};
+pub(crate) use routing_table::{Contacts, RoutingTable};
 
 use chinwag_base::limits::KAD_MESSAGE_BYTES_MAX;
 use libp2p::StreamProtocol;
@@ -43,8 +42,8 @@ use std::time::Duration;
 const PROTOCOL: StreamProtocol = StreamProtocol::new("/chinwag/kad/1.0.0");
 /// Timeout of one request, far above a member's round trip.
 const REQUEST_MS_MAX: u64 = 1_000;
-/// Timeout of a whole lookup.
-const LOOKUP_MS_MAX: u64 = 5_000;
+/// The paper's k: the number of members in a full k-bucket.
+pub(crate) const BUCKET_SIZE: NonZeroUsize = kad::K_VALUE;
 /// The number of owners of a record, and so of the peers that a lookup searches for.
 const REPLICATION: NonZeroUsize =
     NonZeroUsize::new(chinwag_dht::OWNERS_DEFAULT).expect("a record has owners");
@@ -55,7 +54,6 @@ fn config() -> kad::Config {
     let mut config = kad::Config::new(PROTOCOL);
     config
         .set_replication_factor(REPLICATION)
-        .set_query_timeout(Duration::from_millis(LOOKUP_MS_MAX))
         .set_substreams_timeout(Duration::from_millis(REQUEST_MS_MAX))
         .set_max_packet_size(KAD_MESSAGE_BYTES_MAX)
         .set_kbucket_inserts(kad::BucketInserts::Manual)

@@ -13,30 +13,30 @@ use std::iter::Empty;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-/// Serves the blobs of a [`BlobStore`] to the peers of one swarm.
+/// Serves the blobs of a [`BlobStore`] to the gateway's clients.
 pub(crate) struct ReadOnlyStore {
-    blobs: Arc<dyn BlobStore>,
-    /// `None` in the members' swarm, which has no rate limits.
+    /// `None` in the members' swarm, which serves no records by Kademlia.
     external: Option<ExternalClients>,
     /// The sender of the request that is being handled.
     requester: Option<PeerId>,
 }
 
-/// Rate limits and refusal counters for peers that aren't members.
+/// The blobs, rate limits and refusal counters for peers that aren't members.
 struct ExternalClients {
+    blobs: Arc<dyn BlobStore>,
     /// Behind a lock because `RecordStore::get` takes `&self`.
     limiter: Mutex<RateLimiter>,
     refusals: Refusals,
 }
 
 impl ReadOnlyStore {
-    pub(super) fn for_members(blobs: Arc<dyn BlobStore>) -> Self {
-        ReadOnlyStore { blobs, external: None, requester: None }
+    pub(super) fn for_members() -> Self {
+        ReadOnlyStore { external: None, requester: None }
     }
 
     pub(super) fn for_external_clients(blobs: Arc<dyn BlobStore>, refusals: Refusals) -> Self {
         let limiter = Mutex::new(RateLimiter::new(Instant::now()));
-        ReadOnlyStore { blobs, external: Some(ExternalClients { limiter, refusals }), requester: None }
+        ReadOnlyStore { external: Some(ExternalClients { blobs, limiter, refusals }), requester: None }
     }
 
     /// Sets `peer` as the sender of the request that the following store calls serve.
@@ -45,7 +45,7 @@ impl ReadOnlyStore {
     }
 
     fn blob(&self, hash: BlobHash) -> Option<Blob> {
-        match self.blobs.get(&DhtKey::Blob(hash))?.content {
+        match self.external.as_ref()?.blobs.get(&DhtKey::Blob(hash))?.content {
             Content::Blob(bytes) => Some(bytes),
             _ => None,
         }
@@ -63,7 +63,7 @@ impl ReadOnlyStore {
         let found = self.blob(hash);
         match &found {
             Some(bytes) => limiter.count_sent(peer, bytes.len()),
-            None if limiter.allow_fetch(peer, now) => self.blobs.fetch(hash),
+            None if limiter.allow_fetch(peer, now) => external.blobs.fetch(hash),
             None => {}
         }
         found
@@ -82,10 +82,7 @@ impl RecordStore for ReadOnlyStore {
 
     fn get(&self, key: &RecordKey) -> Option<Cow<'_, Record>> {
         let DhtKey::Blob(hash) = DhtKey::from_bytes(key.as_ref())? else { return None };
-        let bytes = match &self.external {
-            Some(external) => self.blob_for_client(external, hash),
-            None => self.blob(hash),
-        }?;
+        let bytes = self.blob_for_client(self.external.as_ref()?, hash)?;
         Some(Cow::Owned(Record::new(key.clone(), bytes.to_vec())))
     }
 

@@ -26,13 +26,13 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An in-memory blob store that records the requested fetches.
 #[derive(Default)]
-pub(crate) struct MemoryBlobStore {
+struct MemoryBlobStore {
     records: Mutex<BTreeMap<RecordKey, DhtRecord>>,
     fetched: Mutex<Vec<BlobHash>>,
 }
 
 impl MemoryBlobStore {
-    pub(crate) fn with_blobs(contents: &[&[u8]]) -> Arc<Self> {
+    fn with_blobs(contents: &[&[u8]]) -> Arc<Self> {
         let blobs = Arc::new(MemoryBlobStore::default());
         contents.iter().for_each(|bytes| blobs.insert(bytes));
         blobs

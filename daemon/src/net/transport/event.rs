@@ -128,6 +128,13 @@ pub enum NetEvent {
         /// The most informative failure.
         why: DialFailure,
     },
+    /// A Kademlia lookup wants to ask a node that isn't connected.
+    LookupDial {
+        /// The node.
+        peer: NodeId,
+        /// The node's addresses according to the k-buckets and to other members, unverified.
+        addresses: Vec<Address>,
+    },
     /// A frame arrived.
     Frame {
         /// The sender.

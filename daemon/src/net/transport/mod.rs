@@ -49,12 +49,12 @@ pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
 pub use inbox::Inbox;
 pub use redeem::{RedeemError, Redeemed, identify, redeem};
 
-pub(crate) use address::{from_multiaddr, source_for, to_peer};
+pub(crate) use address::{from_multiaddr, source_for, to_multiaddr, to_node, to_peer};
 pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
 pub(crate) use host::Host;
 pub(crate) use listening::Listening;
 
-use crate::net::kad::BlobStore;
+use crate::net::kad::{Contacts, KBucket, KadStats, Lookup, LookupRequest};
 use admission::Admission;
 use auth::Shared;
 use chinwag_base::limits::{CONNECTIONS_INBOUND_MAX, KAD_LOOKUPS_MAX};
@@ -64,9 +64,11 @@ use chinwag_os::Progress;
 use chinwag_os::lock;
 use connection::Peer;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use task::{Command, Task};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// Timeout for binding the listeners.
 const LISTEN_MS_MAX: u64 = 3_000;
@@ -94,8 +96,8 @@ const QUIC_KEEP_ALIVE_MS: u64 = 2_500;
 const QUIC_STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// QUIC's receive window per connection: the maximum amount of data that a peer, admitted or not, can make this node buffer.
 const QUIC_CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for a
-/// bootstrap in either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256
+/// Maximum substreams of one connection: three lanes, identify both ways, one Kademlia request for each lookup and for an
+/// abandoned one in either direction, and some that are closing. Yamux closes a connection that has more, and buffers up to 256
 /// KiB for each, also before admission: with those for circuits, 320 MiB at worst for 32 unauthenticated peers.
 const STREAMS_MAX: usize = 14 + 2 * (KAD_LOOKUPS_MAX + 1);
 /// Minimum time before a connection can be evicted from a full admission queue.
@@ -114,8 +116,8 @@ pub struct NetworkConfig {
     pub listen: Vec<Address>,
     /// Decides which peers may connect.
     pub admission: Arc<dyn Admission>,
-    /// The blobs that Kademlia serves to members.
-    pub(crate) blobs: Arc<dyn BlobStore>,
+    /// The number of members in a full k-bucket.
+    pub bucket_size: NonZeroUsize,
     /// The node's signature verifier. Connection tasks use it to verify frames before the driver gets them.
     pub verifier: Verifier,
     /// Whether this node relays for other members.
@@ -162,6 +164,9 @@ pub struct Network {
     shared: Arc<Shared>,
     commands: mpsc::Sender<Command>,
     progress: Progress,
+    /// One permit for each Kademlia lookup that may run.
+    lookup_permits: Arc<Semaphore>,
+    kad_stats: Arc<Mutex<KadStats>>,
 }
 
 impl Network {
@@ -213,12 +218,41 @@ impl Network {
         self.shared.set_cut(peers);
     }
 
-    /// Searches for a blob with a Kademlia lookup: on this node, then on the connected members nearest to its hash. `None` if none
-    /// of them has it, or if too many lookups are running. The returned bytes match the hash.
-    pub async fn find_blob(&self, hash: chinwag_dht::BlobHash) -> Option<Vec<u8>> {
-        let (found, answer) = oneshot::channel();
-        self.commands.try_send(Command::FindBlob(hash, found)).ok()?;
-        answer.await.ok().flatten()
+    /// Sets the members from which the k-buckets are filled. Returns false if too many requests are queued.
+    pub(crate) fn set_contacts(&self, contacts: Contacts) -> bool {
+        self.commands.try_send(Command::SetContacts(contacts)).is_ok()
+    }
+
+    /// The k-buckets that aren't empty, the nearest first; `None` if the network has ended.
+    pub(crate) async fn buckets(&self) -> Option<Vec<KBucket>> {
+        let (reply, buckets) = oneshot::channel();
+        self.commands.send(Command::Buckets(reply)).await.ok()?;
+        buckets.await.ok()
+    }
+
+    /// Finds the members nearest to a Kademlia key by an iterative lookup, after the lookups that are queued. It reports
+    /// [`NetEvent::LookupDial`] for each connection that it needs. `cause` labels it in the metrics. `None` if it doesn't finish
+    /// within `timeout` or its limit of steps.
+    pub(crate) async fn lookup(&self, key: Vec<u8>, cause: String, timeout: Duration) -> Option<Lookup> {
+        *lock(&self.kad_stats).lookups.entry(cause).or_default() += 1;
+        let run = async {
+            let permit = self.lookup_permits.clone().acquire_owned().await.ok()?;
+            let (reply, result) = oneshot::channel();
+            self.commands.send(Command::Lookup(LookupRequest { key, reply, permit })).await.ok()?;
+            result.await.ok()
+        };
+        let lookup = tokio::time::timeout(timeout, run).await.ok().flatten();
+        lock(&self.kad_stats).unfinished_lookups += u64::from(lookup.is_none());
+        lookup
+    }
+
+    /// Answers a [`NetEvent::LookupDial`] whose peer won't be dialled, so that the lookup doesn't wait for it.
+    pub(crate) fn refuse_lookup_dial(&self, peer: NodeId) {
+        let _full = self.commands.try_send(Command::RefuseLookupDial(peer));
+    }
+
+    pub(crate) fn kad_stats(&self) -> KadStats {
+        lock(&self.kad_stats).clone()
     }
 
     /// The live readings of other members' clocks. They stay available after the network has ended.
@@ -243,11 +277,15 @@ pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkErr
     let (events, frames, inbox) = inbox::inbox(config.verifier.clone(), config.admission.overlay());
     let connected_peers = ConnectedPeers::default();
     let shared = Shared::new(config.admission.clone(), rand::random(), &events);
-    let task = Task::bind(&config, shared.clone(), connected_peers.clone(), events, frames).await?;
+    let kad_stats = Arc::<Mutex<KadStats>>::default();
+    let task =
+        Task::bind(&config, shared.clone(), connected_peers.clone(), events, frames, kad_stats.clone())
+            .await?;
     let (commands, commands_out) = mpsc::channel(COMMANDS_MAX);
     let progress = Progress::default();
     tokio::spawn(task.run(commands_out, progress.clone()));
-    Ok((Network { connected_peers, shared, commands, progress }, inbox))
+    let lookup_permits = Arc::new(Semaphore::new(KAD_LOOKUPS_MAX));
+    Ok((Network { connected_peers, shared, commands, progress, lookup_permits, kad_stats }, inbox))
 }
 
 /// A port of this address that is currently free for both TCP and UDP.

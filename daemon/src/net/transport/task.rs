@@ -1,6 +1,6 @@
 //! The task that owns the swarm.
 
-use super::address::{circuit_multiaddr, from_multiaddr, to_multiaddr, to_node};
+use super::address::{from_multiaddr, to_node};
 use super::auth::{AuthTransport, Shared};
 use super::base::{libp2p_keypair, transport_with_circuits};
 use super::connection_manager::ConnectionManager;
@@ -16,10 +16,10 @@ use chinwag_membership::Route;
 use chinwag_os::{Progress, lock};
 use futures::StreamExt;
 use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
-use libp2p::{Transport, identify, swarm};
+use libp2p::{PeerId, Transport, identify, swarm};
 use std::collections::BTreeSet;
 use std::num::NonZeroU8;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
@@ -33,7 +33,10 @@ const ROUTE_DELAY: Duration = Duration::from_millis(200);
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
-    FindBlob(chinwag_dht::BlobHash, kad::members::LookupReply),
+    SetContacts(kad::Contacts),
+    Buckets(oneshot::Sender<Vec<kad::KBucket>>),
+    Lookup(kad::LookupRequest),
+    RefuseLookupDial(NodeId),
     Shutdown(oneshot::Sender<()>),
 }
 
@@ -51,7 +54,9 @@ pub(super) struct Task {
     events: EventSender,
     listening: Listening,
     host: Host,
+    routing_table: kad::RoutingTable,
     lookups: kad::Lookups,
+    kad_stats: Arc<Mutex<kad::KadStats>>,
     /// The end of start-up. Until then listeners report interface addresses one by one, which must not be reported as
     /// `NetEvent::Moved`.
     starting_until: Instant,
@@ -67,6 +72,7 @@ impl Task {
         connected_peers: ConnectedPeers,
         events: EventSender,
         frames: FrameSender,
+        kad_stats: Arc<Mutex<kad::KadStats>>,
     ) -> Result<Self, NetworkError> {
         let keypair = libp2p_keypair(&config.keypair)?;
         let (relay, circuits) = relay::new(&connected_peers, config.relays);
@@ -80,7 +86,9 @@ impl Task {
         let identify = identify::Config::new("/chinwag/1".to_owned(), keypair.public())
             .with_agent_version(AGENT.to_owned())
             .with_cache_size(0);
-        let kad = kad::members(keypair.public().to_peer_id(), config.blobs.clone());
+        let (me, cuts) = (keypair.public().to_peer_id(), shared.clone());
+        let is_cut = move |peer: &PeerId| to_node(peer).is_some_and(|node| cuts.is_cut(&node));
+        let kad = kad::NoDialKad::for_members(me, config.bucket_size, is_cut);
         let behaviour = Behaviour { connections, identify: identify::Behaviour::new(identify), kad };
         let transport =
             AuthTransport::new(transport_with_circuits(&config.keypair, circuits)?, shared).boxed();
@@ -89,7 +97,7 @@ impl Task {
         let swarm_config = swarm::Config::with_tokio_executor()
             .with_dial_concurrency_factor(dials)
             .with_max_negotiating_inbound_streams(STREAMS_MAX + CIRCUITS_PER_QUIC_MAX);
-        let mut swarm = Swarm::new(transport, behaviour, keypair.public().to_peer_id(), swarm_config);
+        let mut swarm = Swarm::new(transport, behaviour, me, swarm_config);
         let bound = Listening::bind(&mut swarm, &config.listen).await;
         let listening = bound.map_err(|(address, source)| NetworkError::Listen { address, source })?;
         let mut task = Task {
@@ -98,7 +106,9 @@ impl Task {
             events,
             listening,
             host: Host::default(),
-            lookups: kad::Lookups::default(),
+            routing_table: kad::RoutingTable::new(config.bucket_size),
+            lookups: kad::Lookups::new(me, kad_stats.clone()),
+            kad_stats,
             starting_until: Instant::now() + ROUTE_DELAY,
             move_due: None,
         };
@@ -127,6 +137,7 @@ impl Task {
         let mut heartbeat = interval(HEARTBEAT_INTERVAL);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let stopped = loop {
+            let step_deadline = self.lookups.next_deadline();
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event).await,
                 command = commands.recv() => match command {
@@ -134,13 +145,24 @@ impl Task {
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
                     }
-                    Some(Command::FindBlob(hash, reply)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, hash, reply),
+                    Some(Command::SetContacts(contacts)) => {
+                        let members = self.routing_table.update(&mut self.swarm.behaviour_mut().kad, contacts);
+                        lock(&self.kad_stats).bucket_members = members;
+                    }
+                    Some(Command::Buckets(reply)) => drop(reply.send(self.swarm.behaviour_mut().kad.buckets())),
+                    Some(Command::Lookup(request)) => self.lookups.start(&mut self.swarm.behaviour_mut().kad, request),
+                    Some(Command::RefuseLookupDial(peer)) => {
+                        self.lookups.on_dial_failed(&mut self.swarm.behaviour_mut().kad, &peer);
+                    }
                     Some(Command::Shutdown(stopped)) => break Some(stopped),
                     None => break None,
                 },
                 () = sleep_until(self.move_due.unwrap_or(self.starting_until)), if self.move_due.is_some() => {
                     self.move_due = None;
                     self.swarm.behaviour_mut().connections.report_move();
+                }
+                () = sleep_until(step_deadline.unwrap_or(self.starting_until)), if step_deadline.is_some() => {
+                    self.lookups.on_deadline(&mut self.swarm.behaviour_mut().kad);
                 }
                 _ = heartbeat.tick() => progress.begin(TASK_STUCK_MS),
                 () = events.closed() => break None,
@@ -162,20 +184,15 @@ impl Task {
         }
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Kad(event)) => {
-                self.lookups.on_event(&mut self.swarm.behaviour_mut().kad, event);
+                if let Some((peer, addresses)) =
+                    self.lookups.on_event(&mut self.swarm.behaviour_mut().kad, event)
+                {
+                    let _closed = self.events.send((NetEvent::LookupDial { peer, addresses }, None)).await;
+                }
             }
             SwarmEvent::Behaviour(BehaviourEvent::Connections(queued)) => {
-                match &queued.0 {
-                    NetEvent::Connected { peer, path, .. } => {
-                        // Kademlia needs an address for its table, and never dials it.
-                        let address =
-                            path.address.as_ref().map_or_else(|| circuit_multiaddr(peer), to_multiaddr);
-                        self.swarm.behaviour_mut().kad.add_member(*peer, address);
-                    }
-                    NetEvent::Disconnected { peer, .. } => {
-                        self.swarm.behaviour_mut().kad.remove_member(*peer);
-                    }
-                    _ => {}
+                if let NetEvent::DialFailed { peer, .. } = &queued.0 {
+                    self.lookups.on_dial_failed(&mut self.swarm.behaviour_mut().kad, peer);
                 }
                 let _closed = self.events.send(queued).await;
             }

@@ -1,19 +1,16 @@
 //! Sends one request to the owners of a record, and converts their replies.
 
+use super::lookup::Routing;
 use crate::engine::Engine;
 use crate::events::Reporter;
-use chinwag_api::{DhtResponse, DhtTraceEntry, Failure, Kind};
-use chinwag_base::NodeId;
+use chinwag_api::{DhtLookup, DhtResponse, DhtTraceEntry, Failure, Kind};
+use chinwag_base::{Moment, NodeId};
 use chinwag_dht::{
     Attempt, AttemptStatus, CellError, DhtError, Outcome, RecordError, RecordKey, RecordOp, Refusal,
 };
 use chinwag_node::{Node, Reply};
-use chinwag_os::clock;
 use chinwag_os::hints::quote;
 use std::time::Duration;
-
-/// Default time for the owners to reply. It is shorter than the CLI's timeout for the daemon.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a request, with the reply of each member that was asked.
 pub(in crate::ops) struct OwnerReplies {
@@ -24,6 +21,8 @@ pub(in crate::ops) struct OwnerReplies {
     pub(in crate::ops) unasked: Vec<String>,
     pub(super) owners: usize,
     pub(super) took_ms: f64,
+    /// The Kademlia lookup, if one ran and finished.
+    pub(super) lookup: Option<DhtLookup>,
 }
 
 /// Sends `ask` to the owners of `key`, and waits for a quorum or the timeout.
@@ -33,18 +32,46 @@ pub(in crate::ops) async fn ask_owners(
     key: RecordKey,
     timeout_ms: Option<u64>,
 ) -> Result<OwnerReplies, Failure> {
-    let started = clock::now();
-    let until = started + timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
-    let input = move |request| chinwag_dht::Input::Request { request, op: ask, until };
-    let Reply::Dht(reply) = engine.call(input).await? else { unreachable!("the DHT has one reply") };
-    let took_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
+    ask_routed(engine, ask, Routing::start(engine, key, false, timeout_ms).await?).await
+}
+
+/// Like [`ask_owners`], for a caller that may force a lookup, or that counts the owners after it.
+pub(super) async fn ask_routed(
+    engine: &Engine,
+    ask: RecordOp,
+    mut routing: Routing,
+) -> Result<OwnerReplies, Failure> {
+    let mut reply = send(engine, ask.clone(), routing.deadline()).await?;
+    // A removal that misses has written nothing, so it can be repeated like a get.
+    if is_miss(&reply) && routing.look_up_after_miss(engine).await? {
+        reply = send(engine, ask, routing.deadline()).await?;
+    }
+    let took_ms = routing.elapsed().as_secs_f64() * 1_000.0;
+    let (key, lookup) = routing.into_parts();
     let replies = engine.query(move |node, reporter, _| {
         let owners = node.dht().owners_of(&key).len();
         let trace = reply.trace.iter().map(|asked| trace_entry(asked, owners, reporter)).collect();
         let unasked = unasked_names(node, reporter, reply.unasked.into_iter());
-        OwnerReplies { key, result: reply.result, trace, unasked, owners, took_ms }
+        OwnerReplies { key, result: reply.result, trace, unasked, owners, took_ms, lookup }
     });
     Ok(replies.await?)
+}
+
+async fn send(engine: &Engine, op: RecordOp, until: Moment) -> Result<chinwag_dht::Reply, Failure> {
+    let input = move |request| chinwag_dht::Input::Request { request, op, until };
+    let Reply::Dht(reply) = engine.call(input).await? else { unreachable!("the DHT has one reply") };
+    Ok(reply)
+}
+
+/// Whether the record was not found, or a find has met a member that isn't connected.
+fn is_miss(reply: &chinwag_dht::Reply) -> bool {
+    let has = |status: AttemptStatus| reply.trace.iter().any(|attempt| attempt.status == status);
+    match &reply.result {
+        Ok(Outcome::Found(found)) => found.is_none(),
+        Ok(Outcome::Traced) => !has(AttemptStatus::HasRecord) || has(AttemptStatus::Unreachable),
+        Err(DhtError::Cell(CellError::NoSuchRecord | CellError::NoSuchElement)) => true,
+        _ => false,
+    }
 }
 
 impl OwnerReplies {

@@ -1,6 +1,6 @@
 //! Test nodes, an in-memory `Admission`, and a raw peer that can violate the protocol.
 
-use crate::net::kad::tests::MemoryBlobStore;
+use crate::net::kad;
 use crate::net::transport::address::to_multiaddr;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::net::transport::base::base_transport;
@@ -138,7 +138,7 @@ pub(super) fn config(seed: u8, admission: Arc<FakeAdmission>, listen: &[&str]) -
         keypair: key(seed),
         listen: listen.iter().map(|text| text.parse().unwrap()).collect(),
         admission,
-        blobs: Arc::new(MemoryBlobStore::default()),
+        bucket_size: kad::BUCKET_SIZE,
         relays: true,
         verifier: Verifier::default(),
     }

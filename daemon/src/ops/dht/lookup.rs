@@ -1,0 +1,202 @@
+//! Decides when a request needs a Kademlia lookup, and lists the k-buckets.
+//!
+//! With a current member list, the owners of a record are computed, and a request takes one hop. A lookup runs
+//!
+//! - before a request, if the client asks for one;
+//! - before a request, while no exchange of views has finished since the start;
+//! - before a miss is reported, if not all members are connected. The request is then repeated.
+//!
+//! A lookup connects to the members nearest to the key, and a connection adds a member to the list. The request then goes to the
+//! nearest members of that list. So a lookup can only add owners: if it fails to reach one, the quorum still counts that owner.
+
+use crate::engine::{Engine, State, stopping};
+use crate::events::{LogEvent, Reporter};
+use crate::net::kad::Lookup;
+use chinwag_api::event::Level;
+use chinwag_api::{
+    DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, Failure, Kind, LookupCause,
+};
+use chinwag_base::{Moment, NodeId};
+use chinwag_dht::{OWNERS_DEFAULT, RecordKey};
+use chinwag_node::Node;
+use chinwag_os::clock;
+use std::time::Duration;
+
+/// Default time for a request, with its lookup. It is shorter than the CLI's timeout for the daemon.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for the members that a lookup has found to send their member records, which they do as soon as they connect.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+const HELLO_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How one request finds the owners of its record: its deadline, and at most one lookup.
+pub(crate) struct Routing {
+    key: RecordKey,
+    started: Moment,
+    deadline: Moment,
+    has_looked_up: bool,
+    /// `None` if no lookup ran, or it didn't finish.
+    lookup: Option<DhtLookup>,
+}
+
+impl Routing {
+    /// Starts a request's clock, and runs a lookup if one is requested or the member list is incomplete.
+    ///
+    /// # Errors
+    /// `timeout` if a requested lookup doesn't finish. After any other unfinished lookup, the request uses the list as it is.
+    pub(crate) async fn start(
+        engine: &Engine,
+        key: RecordKey,
+        is_requested: bool,
+        timeout_ms: Option<u64>,
+    ) -> Result<Self, Failure> {
+        let started = clock::now();
+        let deadline = started + timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
+        let mut routing = Routing { key, started, deadline, has_looked_up: false, lookup: None };
+        if is_requested {
+            routing.look_up(engine, LookupCause::Requested).await?;
+            if routing.lookup.is_none() {
+                return Err(Failure::new(Kind::Timeout, "the lookup did not finish")
+                    .because("members answer slowly or can't be reached; no owner was asked")
+                    .hint("a longer --timeout, of which a lookup may use half")
+                    .hint("chinwag members"));
+            }
+        } else if !engine.has_exchanged_views() {
+            routing.look_up(engine, LookupCause::IncompleteList).await?;
+        }
+        Ok(routing)
+    }
+
+    /// Runs a lookup, unless one has run or all members are connected. Returns whether the request should be repeated.
+    pub(super) async fn look_up_after_miss(&mut self, engine: &Engine) -> Result<bool, Failure> {
+        if self.has_looked_up || engine.query(|node, _, _| are_all_members_connected(node)).await? {
+            return Ok(false);
+        }
+        self.look_up(engine, LookupCause::Miss).await?;
+        Ok(self.lookup.as_ref().is_none_or(|lookup| lookup.steps.iter().any(|step| step.answered)))
+    }
+
+    pub(super) fn deadline(&self) -> Moment {
+        self.deadline
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        clock::now().since(self.started)
+    }
+
+    pub(super) fn into_parts(self) -> (RecordKey, Option<DhtLookup>) {
+        (self.key, self.lookup)
+    }
+
+    /// Half of the remaining time, so that the owners have the other half.
+    fn time_for_lookup(&self) -> Duration {
+        self.deadline.since(clock::now()) / 2
+    }
+
+    async fn look_up(&mut self, engine: &Engine, cause: LookupCause) -> Result<(), Failure> {
+        self.has_looked_up = true;
+        let key = self.key.clone();
+        let list_owners = engine.query(move |node, _, _| node.dht().owners_of(&key)).await?;
+        let lookup = match engine.network() {
+            Some(network) => {
+                network.lookup(self.key.to_bytes(), cause.to_string(), self.time_for_lookup()).await
+            }
+            None => Some(Lookup { steps: Vec::new(), nearest: vec![engine.id()] }),
+        };
+        if let Some(lookup) = &lookup {
+            self.wait_until_listed(engine, &lookup.nearest).await?;
+        }
+        let took_ms = self.elapsed().as_millis() as u64;
+        let report = engine.query(move |node, reporter, now| {
+            let lookup = lookup.map(|lookup| describe(node, reporter, now, cause, &lookup, &list_owners));
+            let event = LogEvent::new(Level::Debug, "record.lookup").with("cause", cause.to_string());
+            let asked = lookup.as_ref().map(|lookup| lookup.steps.len());
+            reporter.emit(
+                event.with("finished", lookup.is_some()).with_some("asked", asked).with("after_ms", took_ms),
+            );
+            lookup
+        });
+        self.lookup = report.await?;
+        Ok(())
+    }
+
+    /// Waits until these nodes are connected members. An answer to `FIND_NODE` can overtake its sender's member record.
+    async fn wait_until_listed(&self, engine: &Engine, nodes: &[NodeId]) -> Result<(), Failure> {
+        let until = clock::now() + self.time_for_lookup().min(HELLO_TIMEOUT);
+        loop {
+            let nodes = nodes.to_vec();
+            let are_listed = engine.query(move |node, _, _| {
+                let membership = node.membership();
+                let is_listed = |id: &NodeId| membership.is_member(id) && membership.is_connected(id);
+                nodes.iter().all(|id| *id == membership.me() || is_listed(id))
+            });
+            if are_listed.await? || clock::now() >= until {
+                return Ok(());
+            }
+            tokio::time::sleep(HELLO_POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn are_all_members_connected(node: &Node) -> bool {
+    let membership = node.membership();
+    membership
+        .records()
+        .map(|record| record.id())
+        .all(|id| id == membership.me() || membership.is_connected(&id))
+}
+
+fn describe(
+    node: &Node,
+    reporter: &Reporter,
+    now: Moment,
+    cause: LookupCause,
+    lookup: &Lookup,
+    list_owners: &[NodeId],
+) -> DhtLookup {
+    // This node is among the nearest even if it is a reader.
+    let may_own =
+        |id: &&NodeId| node.membership().member(now, id).is_none_or(|member| member.role.may_write());
+    let steps = lookup.steps.iter().map(|step| DhtLookupStep {
+        name: reporter.name(&step.node),
+        id: step.node,
+        distance_log2: step.distance_log2,
+        after_us: step.after.as_micros() as u64,
+        dialled: step.needed_dial,
+        answered: step.has_answered,
+    });
+    DhtLookup {
+        cause,
+        steps: steps.collect(),
+        owners: lookup
+            .nearest
+            .iter()
+            .filter(may_own)
+            .take(OWNERS_DEFAULT)
+            .map(|id| reporter.name(id))
+            .collect(),
+        list_owners: list_owners.iter().map(|id| reporter.name(id)).collect(),
+    }
+}
+
+/// Lists the members in this node's k-buckets.
+pub(crate) async fn buckets(state: &State) -> Result<DhtBuckets, Failure> {
+    let engine = state.member_engine().await?;
+    let buckets = match engine.network() {
+        Some(network) => network.buckets().await.ok_or_else(stopping)?,
+        None => Vec::new(),
+    };
+    let reply = engine.query(move |node, reporter, _| {
+        let member = |id: &NodeId| DhtBucketMember {
+            name: reporter.name(id),
+            id: *id,
+            connected: node.membership().is_connected(id),
+        };
+        let buckets = buckets.iter().rev().map(|bucket| {
+            let mut members: Vec<DhtBucketMember> = bucket.members.iter().map(member).collect();
+            members.sort_by(|a, b| a.name.cmp(&b.name));
+            DhtBucket { index: bucket.index, members }
+        });
+        DhtBuckets { buckets: buckets.collect() }
+    });
+    Ok(reply.await?)
+}
