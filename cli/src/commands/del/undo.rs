@@ -5,6 +5,7 @@
 
 use crate::render::output::Output;
 use chinwag_api::{Cell, CellKind, CellQuery, Client, Condition, Content, Failure, Kind, export};
+use chinwag_base::ReservedPrefix;
 use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::hints::quote;
 use jiff::Timestamp;
@@ -53,7 +54,8 @@ impl Undo {
     /// # Errors
     /// `storage` if the file can't be written. It keeps its earlier content then.
     pub(super) async fn save(&mut self, client: &Client, keys: &[&str]) -> Result<(), Failure> {
-        for &key in keys {
+        // An import can't write reserved keys.
+        for &key in keys.iter().filter(|key| ReservedPrefix::of(key).is_none()) {
             // A field is saved without its map, so that the undo leaves the other fields alone.
             match client.field(key, &self.field, &CellQuery::default()).await {
                 Ok(cell) => drop(self.cells.insert(key.to_owned(), cell)),
@@ -94,7 +96,8 @@ impl Undo {
 
     /// The condition that `key` is as it was saved.
     pub(super) fn condition(&self, key: &str) -> Option<Condition> {
-        self.cells.get(key).map_or(Some(Condition::Absent), |cell| cell.version.map(Condition::Version))
+        let unsaved = ReservedPrefix::of(key).is_none().then_some(Condition::Absent);
+        self.cells.get(key).map_or(unsaved, |cell| cell.version.map(Condition::Version))
     }
 
     /// Returns the command that undoes the delete. If nothing has changed, removes the file instead.
