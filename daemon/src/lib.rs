@@ -15,7 +15,7 @@
 //! | `engine` | the driver task that owns the node, and the `State` that outlives it |
 //! | `ops` | the operations, with their rules: membership, role and limits |
 //! | `doctor` | the checks of `chinwag doctor` and `chinwag doctor --store` |
-//! | `tasks` | supervised background tasks: discovery, health, snapshots, hooks |
+//! | `tasks` | supervised background tasks: discovery, health, checks of services, snapshots, hooks |
 //! | `dns` | the DNS server of `--dns` |
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with Consul's API |
 //! | `handle` | starting and stopping a daemon |

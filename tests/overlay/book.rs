@@ -99,6 +99,7 @@ pages! {
     several_laptops => "docs/src/several-laptops.md",
     working => "docs/src/working.md",
     sharing_files => "docs/src/files.md",
+    services => "docs/src/services.md",
     running => "docs/src/operating/running.md",
     watching => "docs/src/operating/watching.md",
     live => "docs/src/operating/live.md",
