@@ -24,6 +24,7 @@ mod autostart;
 mod backup;
 mod book;
 mod browser;
+mod catalog;
 mod clocks;
 mod configuration;
 mod consul;

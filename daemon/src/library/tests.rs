@@ -1,5 +1,7 @@
 //! Tests the library, and that it refuses the same requests as the HTTP API.
 
+mod services;
+
 use super::*;
 use crate::config::{Config, InviteSource, parse_invite};
 use crate::handle::Handle;

@@ -5,8 +5,8 @@
 mod driver;
 
 use crate::support::{Daemon, TIMEOUT, TestEnv, set};
-use chinwag_api::paths;
 use chinwag_api::runtime::Runtime;
+use chinwag_api::{Registration, paths};
 use chinwag_base::limits::{KEY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use chinwag_fake::{Fake, FakeRequest, FakeResponse};
 use driver::Browser;
@@ -223,6 +223,8 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
         let (status, body) = forward(&socket, request);
         FakeResponse::Reply(status, body.replace(r#""beta""#, &escaped))
     });
+    let service = Registration { name: "web".into(), tags: vec![name.clone()], ..Registration::default() };
+    daemon.client.register_service(&name, &service).await.unwrap();
     let web = WebServer::start(env, &format!("web --socket {}", relay.socket().display())).await;
     browser.open(web.url()).await;
     browser.wait_for_heading("^All 2 members agree").await;
@@ -231,9 +233,14 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     for width in [1440, 320] {
         browser.resize(width, 900).await;
         let key = paths::escape(&hostile_text(KEY_BYTES_MAX));
-        for screen in
-            ["", "keys", &format!("keys/{key}"), &format!("member/{}", paths::escape(&name)), "reach"]
-        {
+        for screen in [
+            "",
+            "keys",
+            &format!("keys/{key}"),
+            &format!("member/{}", paths::escape(&name)),
+            "reach",
+            "services",
+        ] {
             browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
             browser.wait_until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(500)).await;
@@ -243,6 +250,8 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
             browser.assert_no_overflow(screen).await;
         }
     }
+    browser.wait_for_heading("^1 service is available").await;
+    browser.wait_until("document.querySelector('.services').textContent.includes('<img src=x')").await;
 }
 
 /// Forwards a `GET` to a daemon, and returns the status and the body.
