@@ -283,7 +283,7 @@ fn invalid_requests_are_refused() {
     let quorum = |quorum| RecordOp::Get { key: cell("k"), quorum: Some(quorum) };
     assert_eq!(world.execute_op(1, quorum(4)).0.result, Err(DhtError::Quorum { asked: 4, owners: 3 }));
     assert_eq!(world.execute_op(1, quorum(0)).0.result, Err(DhtError::Quorum { asked: 0, owners: 3 }));
-    let (reply, _) = world.execute_op(1, blob(&vec![0; 300_000]));
+    let (reply, _) = world.execute_op(1, blob(&vec![0; chinwag_base::limits::BLOB_BYTES_MAX + 1]));
     assert!(matches!(reply.result, Err(DhtError::Record(_))));
     world.put(1, "k", "register");
     let (reply, _) = world.execute_op(1, edit("k", Edit::Add(value("x"))));

@@ -59,7 +59,7 @@ async fn a_persistent_read_error_is_reported_until_the_disk_recovers() {
     let dir = tempfile::tempdir().unwrap();
     let large = blob_of(&[7; 200_000]);
     let (store, faults) = faulty_store(dir.path(), vec![large.clone()]).await;
-    let mut harness = Harness::start(store);
+    let harness = Harness::start(store);
     fail_reads(&faults, usize::MAX);
     let why = harness.storage.reader().get(&large.0).unwrap_err();
     assert!(why.contains("cannot be read"), "{why}");
