@@ -1,12 +1,12 @@
 //! Programs that were written for Consul, against real daemons: Prometheus, HAProxy, dig and py-consul.
 //!
 //! Each machine is a network namespace, so the configurations in `examples/services/` run unchanged, with their fixed ports.
-//! The tests need root and the programs, which `.ci/run` installs. `.ci/consul` covers Traefik and Consul's own command.
+//! The slow tests need root and the programs, which `.ci/run` installs. `.ci/consul` covers Traefik and Consul's own command.
 
 use crate::lan::Lan;
 use crate::support::machine::MachineLock;
 use crate::support::settings::{PROGRAM_DIRS, has_programs, is_ci, skip};
-use crate::support::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, wait_converged};
+use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, wait_converged};
 use chinwag_api::MemberState;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -157,6 +157,25 @@ impl Machines {
             .await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_daemon_serves_dns_at_the_address_in_its_status() {
+    let env = TestEnv::new();
+    let [ada] = env.overlay_with(["ada"], &["--listen", "127.0.0.1:0", "--dns", "0"]).await;
+    let address = ada.status().await.dns.unwrap();
+    env.run("-n ada services add web --port 80 --address 10.1.2.3").await.exits(0);
+    let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    socket
+        .send_to(&chinwag_daemon::fuzzing::dns_query("web.service.consul", 1, None), address)
+        .await
+        .unwrap();
+    let mut reply = [0; 512];
+    let length = tokio::time::timeout(TIMEOUT, socket.recv(&mut reply)).await.unwrap().unwrap();
+    assert!(reply[..length].ends_with(&[10, 1, 2, 3]), "{:?}", &reply[..length]);
+
+    let second = env.run_daemon("bob", &["--dns", &address.to_string()]).await;
+    second.exits(4).assert_stderr("cannot listen for DNS").assert_stderr("the port is in use");
 }
 
 #[tokio::test]

@@ -3,9 +3,11 @@
 #
 #     tests/interop/consul/run.sh WORK-DIR PROGRAMS [ARGUMENT OF PYTEST...]
 #
-# PROGRAMS is a directory with chinwag and chinwagd. Without further arguments it runs the tests in tests.txt, which need only
-# the served subset of the API; `tests` runs all. py-consul and its test tools are installed into WORK-DIR, never into the tree.
+# PROGRAMS is a directory with chinwag and chinwagd. py-consul and its test tools are installed into WORK-DIR, never into the tree.
 # The tests run in a network namespace, because they use a fixed port.
+#
+# Without further arguments it runs tests.txt: the 29 of py-consul's 114 server tests that need nothing which chinwag refuses.
+# Five of them only expect an error (test_operator.py, force_leave, invalid_type). The argument `tests` runs all.
 set -euo pipefail
 work=$(realpath -m "$1/interop-consul")
 PATH=$(realpath "$2"):$PATH:/usr/sbin:/sbin
