@@ -147,7 +147,7 @@ impl fmt::Display for HealthStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckKind {
-    /// `serfHealth`: whether the answering daemon sees the member as alive or suspect.
+    /// `serfHealth`: whether the answering daemon reaches the member, directly or through another.
     Member,
     /// `chinwagRoute`: present, and critical, if no known address leads from the answering daemon to the instance.
     Route,

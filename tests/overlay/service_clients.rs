@@ -178,6 +178,31 @@ async fn a_daemon_serves_dns_at_the_address_in_its_status() {
     second.exits(4).assert_stderr("cannot listen for DNS").assert_stderr("the port is in use");
 }
 
+/// Waits until ada lists the service `web` with this text.
+async fn wait_for_listing(env: &TestEnv, text: &str) {
+    // A member that has advertised stalls gets more time.
+    eventually_with_timeout(4 * TIMEOUT, text, async || {
+        let listing = env.run("-n ada services web").await.out;
+        ensure(listing.contains(text), || listing)
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn of_two_members_a_failed_one_is_critical_before_it_is_declared_down() {
+    let env = TestEnv::new();
+    let [_ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    env.run("-n bob services add web --port 80").await.exits(0);
+    wait_for_listing(&env, "passing").await;
+    bob.pause();
+    wait_for_listing(&env, "bob is unreachable").await;
+    bob.resume();
+    wait_for_listing(&env, "passing").await;
+    bob.kill_9();
+    wait_for_listing(&env, "bob refuses connections").await;
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn prometheus_discovers_and_scrapes_and_keeps_the_target_of_a_member_that_is_shut_down() {

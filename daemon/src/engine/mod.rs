@@ -45,7 +45,7 @@ use chinwag_membership::StoredMembers;
 use chinwag_node::{Input, Node, Reply};
 use chinwag_os::{Progress, clock, lock};
 use driver::{Connections, Disks, DriverResources};
-use gauges::Gauges;
+pub(crate) use gauges::Gauges;
 use health::{Problem, ProblemKind, RESTART_HINT, check_disk_hint};
 use recovery::{quarantine_events, thread_start_failure};
 use std::collections::BTreeSet;

@@ -7,18 +7,16 @@ mod address;
 
 use super::members::member_state;
 use super::services::keys;
-use crate::engine::State;
+use crate::engine::{Gauges, State};
 use crate::events::Reporter;
-use crate::net::transport::Path;
 use address::MemberAddress;
 use chinwag_api::{
     Catalog, CatalogMember, CheckKind, Failure, HealthCheck, HealthStatus, Instance, Kind, MemberState,
     Service,
 };
 use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
-use chinwag_base::{Key, Moment, NodeId, Role, Value, tag};
+use chinwag_base::{Key, Moment, Role, Value, tag};
 use chinwag_node::Node;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -52,11 +50,11 @@ struct Publisher {
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
     let engine = state.member_engine().await?;
-    let connections = engine.gauges().connections;
+    let gauges = engine.gauges();
     let read = engine.query(move |node, reporter, now| {
         let is_loading =
             !node.membership().knows_all_members() || node.gossip().replica().session().is_some();
-        (publishers(node, reporter, now, &connections), is_loading)
+        (publishers(node, reporter, now, &gauges), is_loading)
     });
     let (mut publishers, is_loading) = read.await?;
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
@@ -76,12 +74,7 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
 }
 
 /// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.
-fn publishers(
-    node: &Node,
-    reporter: &Reporter,
-    now: Moment,
-    connections: &BTreeMap<NodeId, Path>,
-) -> Vec<Publisher> {
+fn publishers(node: &Node, reporter: &Reporter, now: Moment, gauges: &Gauges) -> Vec<Publisher> {
     let membership = node.membership();
     let own = &membership.record().statement().addresses;
     let publisher = |mut member: chinwag_membership::Member| {
@@ -90,7 +83,7 @@ fn publishers(
         let address = if is_self {
             MemberAddress::of_self(own)
         } else {
-            MemberAddress::of_peer(&member.addresses, own, connections.get(&id))
+            MemberAddress::of_peer(&member.addresses, own, gauges.connections.get(&id))
         };
         member.tags.remove(tag::HEALTH);
         // A member that has become a reader can't update the status of its checks.
@@ -99,7 +92,8 @@ fn publishers(
         } else {
             keys::published_by(node.gossip().replica(), id)
         };
-        let (health, socket) = (member_check(&name, state), address.socket());
+        let health = member_check(&name, absence(state, member.refuses, gauges.unreachable.contains(&id)));
+        let socket = address.socket();
         let member = CatalogMember {
             name,
             id,
@@ -142,13 +136,25 @@ impl Publisher {
     }
 }
 
+/// Why clients should avoid a member, if they should.
+///
+/// Without a third member to ask, the failure detector waits for half a minute, because its verdict has lasting effects. The catalog
+/// is only this daemon's view, and needn't wait: a client on this machine wouldn't reach the member either.
+fn absence(state: MemberState, refuses: bool, is_unreachable: bool) -> Option<&'static str> {
+    match state {
+        MemberState::Down => Some("is down"),
+        MemberState::Stopped => Some("is stopped"),
+        _ if refuses => Some("refuses connections"),
+        _ if is_unreachable => Some("is unreachable"),
+        MemberState::Alive | MemberState::Suspect => None,
+    }
+}
+
 /// The check `serfHealth`. Its id and name are Consul's, because clients look for them.
-fn member_check(name: &str, state: MemberState) -> HealthCheck {
-    let (status, output) = match state {
-        // One output for both, so that a refuted suspicion wakes no client.
-        MemberState::Alive | MemberState::Suspect => (HealthStatus::Passing, format!("{name} is online")),
-        MemberState::Down | MemberState::Stopped => (HealthStatus::Critical, format!("{name} is {state}")),
-    };
+fn member_check(name: &str, absence: Option<&str>) -> HealthCheck {
+    let status = if absence.is_some() { HealthStatus::Critical } else { HealthStatus::Passing };
+    // One output for alive and suspect, so that a refuted suspicion wakes no client.
+    let output = format!("{name} {}", absence.unwrap_or("is online"));
     HealthCheck {
         id: "serfHealth".into(),
         name: "Serf Health Status".into(),

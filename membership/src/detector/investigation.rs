@@ -375,6 +375,11 @@ impl Investigations {
         Some((since + silent).since(now))
     }
 
+    /// Whether `subject` is being investigated, and no other member can probe it.
+    pub(super) fn lacks_probers(&self, cx: &Context, view: &View, subject: &NodeId) -> bool {
+        self.contains(subject) && self.nacks_needed(cx, view, subject) == 0
+    }
+
     fn can_probe(&self, cx: &Context, view: &View, id: &NodeId, subject: &NodeId) -> bool {
         id != subject && *id != cx.me() && view.is_online(id) && !self.contains(id)
     }

@@ -80,6 +80,9 @@ impl<'a> Status<'a> {
             incarnation: entry.version().incarnation,
             phi,
             overdue: entry.state() == State::Alive && !entry.is_down() && phi >= cx.config().phi_down,
+            refuses: !connected
+                && self.links.is_refused(&id)
+                && self.investigations.lacks_probers(cx, view, &id),
             rtt: self.links.round_trip(&id),
             heard,
             addresses: entry.addresses().to_vec(),

@@ -163,6 +163,23 @@ fn with_two_members_a_crash_is_detected_by_the_silence_timeout() {
 }
 
 #[test]
+fn a_lone_survivor_knows_at_once_which_members_refuse_connections() {
+    for count in [2, 3] {
+        let mut network = Network::converged(Profile::Lan, 0, count, s(10));
+        let refuses = |network: &Network, n: usize| network.belief(0, n).unwrap().refuses;
+        network.pause(1);
+        network.run(s(2));
+        assert!(!refuses(&network, 1), "a paused process is only silent");
+        network.resume(1);
+        network.run(s(5));
+        (1..count).for_each(|n| network.kill(n));
+        network.wait_for(s(1), |network| (1..count).all(|n| refuses(network, n)));
+        network.restart(1, 1);
+        network.wait_for(s(3), |network| !refuses(network, 1));
+    }
+}
+
+#[test]
 fn the_death_of_most_members_is_detected_by_the_rest() {
     for (count, dead) in [(3, vec![1, 2]), (5, vec![1, 2, 4])] {
         for seed in 0..5 {

@@ -50,6 +50,8 @@ pub struct Member {
     /// Whether the member has been silent for long enough to be declared down, but too few indirect probers exist to
     /// confirm that.
     pub overdue: bool,
+    /// Whether the member's host refuses this node's connections, and no indirect prober exists to confirm the crash.
+    pub refuses: bool,
     /// Smoothed round-trip time.
     pub rtt: Option<Duration>,
     /// Time since the member's last frame arrived here.

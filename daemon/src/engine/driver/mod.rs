@@ -214,13 +214,22 @@ impl Driver {
         self.handle(now, Input::Wall(clock::wall()));
         self.update_gauges(now);
         self.recorder.sample(now, clock::wall(), &self.node);
-        self.reporter.check_silence(now, clock::wall(), &self.node);
+        self.check_silence(now);
         self.cancel_abandoned_requests(now);
         self.advertise_addresses(now);
         // A member's addresses can change without an event.
         self.connections.mark_contacts_stale();
         self.connections.update_routing(self.node.membership());
         self.disks.store_if_due(now, &mut self.node).await;
+    }
+
+    fn check_silence(&mut self, now: Moment) {
+        self.reporter.check_silence(now, clock::wall(), &self.node);
+        let unreachable = self.reporter.unreachable();
+        let previous = std::mem::replace(&mut lock(&self.gauges).unreachable, unreachable.clone());
+        if previous != unreachable {
+            self.services.invalidate_catalog();
+        }
     }
 
     fn update_gauges(&mut self, now: Moment) {

@@ -144,6 +144,11 @@ impl Absences {
         lines
     }
 
+    /// The members that were logged as unreachable, and have neither answered nor been accused since.
+    pub(super) fn unreachable(&self) -> BTreeSet<NodeId> {
+        self.unreachable.keys().copied().collect()
+    }
+
     /// Returns a line for each unreachable member that has answered since. Its state hasn't changed, so the core has no
     /// event.
     pub(super) fn reachable_again(

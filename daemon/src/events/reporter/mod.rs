@@ -24,6 +24,7 @@ use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
 use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
+use std::collections::BTreeSet;
 use writes::WriteLog;
 
 /// Converts the node's events to log events and changes, and publishes them. Also stores the members' display names, and
@@ -141,6 +142,11 @@ impl Reporter {
         self.log_reachable_again(now, at, node);
         let lines = self.absences.newly_unreachable(now, node.membership(), &self.names);
         lines.into_iter().for_each(|line| self.events.emit_at(at, line));
+    }
+
+    /// The members that have been silent for long enough to be down, while no other member can confirm that.
+    pub(crate) fn unreachable(&self) -> BTreeSet<NodeId> {
+        self.absences.unreachable()
     }
 
     fn log_reachable_again(&mut self, now: Moment, at: WallTime, node: &Node) {
