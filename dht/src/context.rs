@@ -7,7 +7,7 @@ use crate::message::{Message, RpcId};
 use chinwag_base::limits::BLOB_READS_MAX;
 use chinwag_base::{Moment, NodeId, ReplicaId, Uptime, UptimeClock, WallTime};
 use chinwag_crdt::Signer;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// Identifies one request of an operation to one member.
@@ -43,6 +43,8 @@ pub(crate) struct Context {
     last_load: u64,
     /// Blob reads that the disk hasn't answered yet. All components of the DHT share one limit.
     loads: BTreeMap<LoadId, (Id, LoadPurpose)>,
+    /// The reads of blobs that were deleted while the read was open.
+    outdated_loads: BTreeSet<LoadId>,
     outputs: VecDeque<Output>,
 }
 
@@ -65,6 +67,7 @@ impl Context {
             last_rpc: 0,
             last_load: 0,
             loads: BTreeMap::new(),
+            outdated_loads: BTreeSet::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -138,6 +141,17 @@ impl Context {
         let load = LoadId(self.last_load);
         self.loads.insert(load, (id, purpose));
         self.output(Output::Load { load, id });
+    }
+
+    /// Marks the open reads of deleted blobs. Such a read may find no bytes, although the blob is stored again by then.
+    pub(crate) fn outdate_loads(&mut self, is_deleted: impl Fn(&Id) -> bool) {
+        let outdated = self.loads.iter().filter(|(_, (id, _))| is_deleted(id));
+        self.outdated_loads.extend(outdated.map(|(load, _)| *load));
+    }
+
+    /// Whether [`Context::outdate_loads`] has marked the read. Removes the mark.
+    pub(crate) fn take_outdated(&mut self, load: LoadId) -> bool {
+        self.outdated_loads.remove(&load)
     }
 
     pub(crate) fn finish_load(&mut self, load: LoadId) -> Option<(Id, LoadPurpose)> {

@@ -6,7 +6,7 @@ use crate::handoff::{Comparison, Handoff};
 use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
-use crate::message::{Message, PutResult, RpcId};
+use crate::message::{GetResult, Message, PutResult, RpcId};
 use crate::owner::{Ages, Completion, Owner, Store};
 use crate::record::RecordKey;
 use crate::space::{Space, SpaceAnnouncer};
@@ -184,6 +184,8 @@ impl Core for Dht {
             Input::Cancel { request } => coordinator.cancel(request),
             Input::Persisted { batch } => {
                 let (changes, completions) = owner.on_persisted(batch);
+                let wall = cx.wall();
+                cx.outdate_loads(|id| owner.store().get(id, wall).is_none());
                 changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
                 self.acknowledge(completions);
             }
@@ -348,7 +350,11 @@ impl Dht {
 
     fn on_loaded(&mut self, load: LoadId, blob: Result<Option<Blob>, String>) {
         let Some((id, purpose)) = self.cx.finish_load(load) else { return };
-        let (result, damage) = self.owner.on_loaded(&mut self.cx, id, blob);
+        let (result, damage) = if self.cx.take_outdated(load) {
+            (GetResult::Absent, None)
+        } else {
+            self.owner.on_loaded(&mut self.cx, id, blob)
+        };
         if let Some(damage) = damage {
             let Dht { cx, members, coordinator, owner, handoff, .. } = self;
             handoff.on_digest_changed(members, damage.change);

@@ -252,10 +252,14 @@ impl Owner {
     ) -> (GetResult, Option<DamagedBlob>) {
         // The record may have expired meanwhile, or another read found it damaged.
         let Some(entry) = self.store.get(&id, cx.wall()).cloned() else { return (GetResult::Absent, None) };
+        // The disk removes a blob's bytes before it reports the batch. A staged write with bytes may follow such a deletion.
+        let is_being_replaced =
+            matches!(self.store.staged(&id), Some(Change::Delete | Change::Write { blob: Some(_), .. }));
         match blob.map(|blob| verify_blob(&entry, blob)) {
             // A read error says nothing about the bytes: the next read may succeed.
             Err(why) => (GetResult::Refused(Refusal::Disk(Text::new(why))), None),
             Ok(Ok(record)) => (GetResult::Record(record), None),
+            Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
             Ok(Err(why)) => {
                 // A put that waits for the disk may have added a pin, and the repair acknowledges that put.
                 let entry = self.store.newest(&id, cx.wall()).cloned().unwrap_or(entry);

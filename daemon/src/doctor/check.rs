@@ -109,7 +109,7 @@ fn records_finding(dht: &RecordsResult) -> Finding {
                 list_first(&examined.bad, 0)
             );
             Finding::bad("records", message, REFETCH_HINT)
-                .hint("a blob with the wrong hash is fetched again when it is read: chinwag file get NAME")
+                .hint("chinwag file get NAME    repairs the chunks with a wrong hash as it reads them")
         }
         Ok(ExaminedRecords { counts: CheckedRecords { rows, blobs, blobs_read, .. }, .. }) => {
             let read = match (blobs, blobs_read) {

@@ -119,6 +119,42 @@ fn a_disk_read_error_does_not_remove_the_blob_from_the_store() {
 }
 
 #[test]
+fn a_read_that_races_with_the_deletion_of_its_blob_reports_no_damage() {
+    for is_stored_again in [false, true] {
+        let (mut dht, later) = (dht(true), Moment::ZERO + ms(5_000));
+        let put = |expires| Record::blob(*b"hello", node(2), NOW).until(expires, NOW);
+        let key = put(None).key;
+        outputs(&mut dht, put_by(node(2), 1, put(Some(NOW.plus_ms(1_000))), false));
+        let get = Message::Get { rpc: RpcId(2), key: key.clone(), want: Want::Record };
+        let [Output::Load { load, .. }] =
+            outputs(&mut dht, Input::Message { from: node(2), message: get })[..]
+        else {
+            panic!("one read")
+        };
+        // The blob expires, and its deletion is being written when the clock is set back.
+        dht.handle(later, Input::Tick);
+        dht.handle(later, Input::Wall(NOW));
+        let persist_next = |dht: &mut Dht| {
+            let batch = std::iter::from_fn(|| dht.poll_output()).find_map(|output| match output {
+                Output::Persist { batch, .. } => Some(batch),
+                _ => None,
+            });
+            dht.handle(later, Input::Persisted { batch: batch.unwrap() });
+        };
+        assert_eq!(dht.store().staged(&key.id()), Some(&Change::Delete));
+        if is_stored_again {
+            persist_next(&mut dht);
+            dht.handle(later, put_by(node(2), 3, put(None), false));
+            persist_next(&mut dht);
+        }
+        dht.handle(later, Input::Loaded { load, blob: Ok(None) });
+        let is_damage = |output: Output| matches!(output, Output::Event(Event::Damaged { .. }));
+        assert!(!std::iter::from_fn(|| dht.poll_output()).any(is_damage), "{is_stored_again}");
+        assert!(dht.store().get(&key.id(), NOW).is_some());
+    }
+}
+
+#[test]
 fn a_member_with_a_slow_clock_reads_a_deleted_key_as_not_found() {
     let mut world = World::with_nodes(3);
     world.put(1, "k", "x");
