@@ -230,7 +230,6 @@ async fn a_watch_ends_only_for_its_own_keys_and_continues_after_a_restart_and_at
     let [mut alpha, beta] = env.overlay_with(["alpha", "beta"], &FLAGS).await;
     let (at_alpha, at_beta) =
         (HttpClient::with_write_token(&env, &alpha).await, HttpClient::with_write_token(&env, &beta).await);
-    at_beta.wait_ready().await;
     let (key, prefix) = ("/v1/kv/app/colour?raw", "/v1/kv/app/?recurse");
     let missing = at_alpha.get(key).await;
     assert_eq!((missing.status, missing.body.as_str()), (404, ""));
@@ -274,7 +273,6 @@ async fn a_service_is_found_at_another_member_until_its_member_dies() {
         env.overlay_with(["alpha", "beta"], &[&FLAGS[..], &["--tags", "zone=a"]].concat()).await;
     let (at_alpha, at_beta) =
         (HttpClient::without_token(&alpha).await, HttpClient::with_write_token(&env, &beta).await);
-    at_beta.wait_ready().await;
     let passing = "/v1/health/service/web?passing";
     let none = at_alpha.get(passing).await;
     assert_eq!(none.json(), json!([]));
@@ -330,6 +328,7 @@ async fn a_service_is_found_at_another_member_until_its_member_dies() {
 async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
     let env = TestEnv::new();
     let [alpha] = env.overlay_with(["alpha"], &FLAGS).await;
+    alpha.write(vec![set("k", "v")]).await.unwrap();
     let invite = env.path().join("invite");
     // Only the warning about a listener beyond loopback shows its port before the daemon has started.
     let flags = ["--listen", "127.0.0.1:0", "--http", "0.0.0.0:0"];
@@ -342,12 +341,16 @@ async fn a_daemon_answers_503_while_it_starts_and_after_its_eviction() {
         assert_eq!(stranger.get(target).await.status, 503, "{target}");
     }
 
+    let client = stranger.with_header(&format!("X-Consul-Token: {}", token(&env, &beta, "--write").await));
     chinwag_os::fs::replace(&invite, alpha.invite().await.as_bytes()).unwrap();
+    let first = eventually("beta has joined", async || {
+        let response = client.get("/v1/kv/k?raw").await;
+        ensure(response.status != 503, || response.body.clone()).map(|()| response)
+    });
+    assert_eq!(first.await.body, "v", "a newcomer never reports a key as missing");
     beta.expect_ready().await;
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(stranger.get("/metrics").await.status, 403);
-    let client = HttpClient::with_write_token(&env, &beta).await;
-    client.wait_ready().await;
     let watch = client.watch("/v1/kv/k?raw", client.get("/v1/kv/k").await.index()).await;
     env.run("-n alpha evict beta --yes").await.exits(0);
     assert_eq!(Response::read(watch).await.status, 503);

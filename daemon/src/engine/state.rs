@@ -310,6 +310,7 @@ impl State {
 
     async fn start_engine(&self, seed: Option<Seed>) -> Result<Arc<Engine>, Failure> {
         let config = Config { tags: self.all_tags(), ..self.config.clone() };
+        self.services().set_newcomer(seed.is_some());
         Engine::start(self, &config, seed, self.addresses.clone()).await.map(Arc::new)
     }
 

@@ -16,6 +16,7 @@ use chinwag_api::{
 };
 use chinwag_base::limits::{CATALOG_INSTANCES_MAX, MEMBER_SERVICES_MAX};
 use chinwag_base::{Key, Moment, Role, Value, tag};
+use chinwag_gossip::Convergence;
 use chinwag_node::Node;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -50,11 +51,9 @@ struct Publisher {
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
     let engine = state.member_engine().await?;
-    let gauges = engine.gauges();
+    let (gauges, is_newcomer) = (engine.gauges(), state.services().is_newcomer());
     let read = engine.query(move |node, reporter, now| {
-        let is_loading =
-            !node.membership().knows_all_members() || node.gossip().replica().session().is_some();
-        (publishers(node, reporter, now, &gauges), is_loading)
+        (publishers(node, reporter, now, &gauges), is_loading(node, is_newcomer))
     });
     let (mut publishers, is_loading) = read.await?;
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
@@ -64,6 +63,7 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
         return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
             .hint("chinwag status"));
     }
+    state.services().set_newcomer(false);
     // The sort is stable, and keeps the order of members and ids.
     instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
     Ok(Catalog {
@@ -71,6 +71,17 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
         members: publishers.into_iter().map(|publisher| publisher.member).collect(),
         instances,
     })
+}
+
+/// Whether the members or the keys of the overlay are still arriving.
+fn is_loading(node: &Node, is_newcomer: bool) -> bool {
+    let gossip = node.gossip();
+    // A newcomer can learn the members a round trip before its state transfer begins.
+    let awaits_first_sync = is_newcomer
+        && gossip.replica().clock().is_empty()
+        && !gossip.peers().any(|peer| peer.in_sync)
+        && matches!(gossip.convergence(), Convergence::Differing { .. });
+    awaits_first_sync || !node.membership().knows_all_members() || gossip.replica().session().is_some()
 }
 
 /// Copies what the catalog needs from the node. Values are parsed later, because this blocks the driver.

@@ -269,6 +269,11 @@ impl TestEnv {
             daemons.push(self.start_with(name, flags, &["--join", &token]).await);
         }
         wait_converged(&daemons.iter().collect::<Vec<_>>()).await;
+        // Empty replicas have equal digests before a newcomer has compared them, and until then it has no catalog.
+        for daemon in &daemons {
+            let has_catalog = async || daemon.client.services().await.map(drop).map_err(|e| e.to_string());
+            eventually("a newcomer has the overlay's state", has_catalog).await;
+        }
         daemons.try_into().unwrap()
     }
 }

@@ -12,7 +12,7 @@ use chinwag_os::fs::{replace, sync_dir};
 use chinwag_os::hints::quote;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
@@ -27,6 +27,8 @@ pub(crate) struct Services {
     wakeup: Notify,
     /// The number of running leaves, during which no service is published.
     withdrawals: AtomicUsize,
+    /// Whether this daemon has joined an overlay, and has derived no catalog since.
+    is_newcomer: AtomicBool,
     /// Counts the events that may have changed the catalog.
     version: watch::Sender<u64>,
     catalog: Mutex<Option<(u64, Arc<Catalog>)>>,
@@ -59,6 +61,7 @@ impl Services {
             registry: Arc::new(Mutex::new(registry)),
             wakeup: Notify::new(),
             withdrawals: AtomicUsize::new(0),
+            is_newcomer: AtomicBool::new(false),
             version: watch::Sender::new(0),
             catalog: Mutex::default(),
         })
@@ -134,6 +137,15 @@ impl Services {
         let catalog = Arc::new(derive.await?);
         *cached = Some((version, catalog.clone()));
         Ok(catalog)
+    }
+
+    /// Whether an empty replica may only mean that the overlay's state hasn't arrived yet.
+    pub(crate) fn is_newcomer(&self) -> bool {
+        self.is_newcomer.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_newcomer(&self, is_newcomer: bool) {
+        self.is_newcomer.store(is_newcomer, Ordering::SeqCst);
     }
 
     /// Subscribes to the calls of [`Services::invalidate_catalog`].
