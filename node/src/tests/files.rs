@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::files::{self, FileVersion, Upload};
-use chinwag_base::{Blob, FileName};
-use chinwag_dht::RecordOp;
+use chinwag_base::{Blob, FileName, ReplicaId};
+use chinwag_crdt::Clock;
+use chinwag_dht::{IndexEntry, Record, RecordOp};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
@@ -121,4 +122,24 @@ fn nothing_is_collected_while_a_value_is_unreadable() {
     assert_eq!(world.collect(a, 0), 10);
     world.write_batch(a, vec![Op::Delete { key, kind: None }]).unwrap();
     assert_eq!(world.collect(a, 0), 0);
+}
+
+#[test]
+fn nothing_is_collected_while_cells_and_clock_may_disagree() {
+    let writer = ReplicaId { node: keypair(2).id(), generation: Generation::new(1) };
+    let pin = Dot::new(writer, 1);
+    let chunk = Record::blob(*b"chunk", writer.node, WALL).pinned(pin).validate(WALL).unwrap();
+    let key = Upload::begin(&name(), 1)[0].key().clone();
+    for (unsettled, damaged, bytes_left) in [(false, None, 0), (true, None, 5), (false, Some(key), 5)] {
+        // The replica covers the pin and has no value for it. The partial member list keeps the damage from being accepted.
+        let mut recovered =
+            Recovered { records: vec![IndexEntry::of(chunk.clone()).0], ..Recovered::default() };
+        recovered.members.is_partial = true;
+        recovered.state.checkpoint.clock = Clock::up_to(pin);
+        recovered.state.checkpoint.unsettled = unsettled;
+        recovered.state.checkpoint.damaged.extend(damaged);
+        let mut world = World::new();
+        let a = world.join_as(1, Role::Member, recovered);
+        assert_eq!(world.collect(a, 0), bytes_left, "unsettled: {unsettled}");
+    }
 }
