@@ -247,13 +247,10 @@ fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     }
 }
 
-/// Seeds of `--files` that have failed in the past, each with the cause.
-const REGRESSIONS: [(u64, &str); 0] = [];
-
 #[test]
 #[ignore = "slow"]
-fn the_first_seeds_with_files_and_their_regression_seeds_pass() {
-    for seed in (0..3).chain(REGRESSIONS.map(|(seed, _)| seed)) {
+fn the_first_seeds_with_files_pass() {
+    for seed in 0..3 {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
     }

@@ -126,6 +126,10 @@ impl World {
         }
         let wall = self.machines[host.index()].wall(self.now);
         self.feed(host, Input::Wall(wall));
+        if self.plan.files.is_some() {
+            // Makes the node announce its room for chunks, which only the plan limits.
+            self.feed(host, chinwag_dht::Input::DiskSpace { usable_bytes: 1 << 30 });
+        }
         let phase = std::time::Duration::from_micros(self.rng.random_range(0..1_000_000));
         self.queue.put(self.now + phase, SimEvent::Wall(host, process));
         if !knows_members {
