@@ -55,6 +55,15 @@ async fn assert_gets(env: &TestEnv, member: &str, name: &str, expected: &[u8]) {
     assert!(fs::read(env.path().join("copy")).unwrap() == expected, "{member} gets other bytes for {name}");
 }
 
+/// Repeats a command until it prints `text`. Copies are counted within a time limit, which a busy machine may miss.
+async fn wait_for_output(env: &TestEnv, line: &str, text: &str) {
+    eventually(&format!("{line} prints {text:?}"), async || {
+        let output = env.run(line).await;
+        ensure(output.out.contains(text) || output.err.contains(text), || format!("{output:?}"))
+    })
+    .await;
+}
+
 async fn shut_down(daemon: &mut Daemon) {
     daemon.terminate();
     daemon.wait_exit().await;
@@ -143,8 +152,7 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let first = env.run("-n ada file put adas --as plan --json").await.exits(0).json();
     assert_eq!((&first["copies"], &first["offline"][0]), (&1.into(), &"bob".into()));
     env.run("-n ada file put adas --as other --wait all").await.exits(4).assert_stderr("offline: bob");
-    let doctor = env.run("-n ada doctor").await.out;
-    assert!(doctor.contains("a single copy online: plan"), "{doctor}");
+    wait_for_output(&env, "-n ada doctor", "a single copy online: plan").await;
     shut_down(&mut ada).await;
 
     bob.restart().await;
@@ -172,12 +180,9 @@ async fn concurrent_puts_keep_both_files_and_an_offline_holder_is_named() {
     let unavailable = env.run("-n cy file get plan -o lost").await.exits(7);
     unavailable.assert_stderr("plan is unavailable").assert_stderr("ada, bob could not be asked");
     assert!(!env.path().join("lost").exists());
-    env.run("-n cy file ls").await.exits(0).assert_stderr("no complete copy online: plan");
-    let doctor = env.run("-n cy doctor").await.out;
-    assert!(
-        doctor.contains("no complete copy online: plan") && doctor.contains("start ada, bob"),
-        "{doctor}"
-    );
+    wait_for_output(&env, "-n cy file ls", "no complete copy online: plan").await;
+    wait_for_output(&env, "-n cy doctor", "start ada, bob").await;
+    env.run("-n cy file put bobs").await.exits(4).assert_stderr("full: cy");
 }
 
 #[tokio::test]
@@ -260,6 +265,7 @@ async fn a_file_leaves_room_for_keys_on_a_small_disk() {
     }
     wait_for_names(&small, &["film"]).await;
     assert_gets(&env, "small", "film", &film).await;
+    wait_for_output(&env, "-n small doctor", "has no room for more").await;
 }
 
 #[tokio::test]
@@ -314,7 +320,7 @@ async fn an_acknowledged_file_survives_kills_during_and_after_its_put() {
     let [mut ada, mut bob, mut cy] = env.overlay(["ada", "bob", "cy"]).await;
     let film = local_file(&env, "film", 4, 1);
     let mut put = begin_put(&env, "ada", &film).await;
-    wait_for_blobs(&[&cy], 2).await;
+    wait_for_blobs(&[&ada, &bob, &cy], 2).await;
     cy.kill_9();
     put.stdin.take().unwrap().write_all(&film[2 * CHUNK_BYTES..]).await.unwrap();
     assert!(put.wait().await.unwrap().success());

@@ -1,20 +1,39 @@
-//! Checks that each file has more than one copy.
+//! Checks that each file has more than one copy, and that this member has room for more.
 
-use crate::engine::State;
+use crate::engine::{Engine, State};
 use crate::ops::files;
-use chinwag_api::{FileInfo, Files, FilesQuery, Finding};
+use chinwag_api::{FileInfo, Files, FilesQuery, Finding, human};
 
-const CHECK: &str = "files";
+const CHECK: &str = "copies";
 /// The maximum number of files that one finding names.
 const LISTED_FILES_MAX: usize = 5;
 
 /// Returns nothing if there are no files, or if the node doesn't answer, which other checks report.
 pub(super) async fn examine(state: &State) -> Vec<Finding> {
-    if state.try_engine().is_none_or(|engine| engine.check_responsive().is_err()) {
+    let Some(engine) = state.try_engine().filter(|engine| engine.check_responsive().is_ok()) else {
         return Vec::new();
+    };
+    let Ok(listed) = files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await else {
+        return Vec::new();
+    };
+    let mut findings = findings(&listed);
+    if state.config().storage_max != Some(0) && !listed.files.is_empty() {
+        findings.extend(full_finding(&engine).await);
     }
-    let listed = files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await;
-    listed.map_or_else(|_| Vec::new(), |listed| findings(&listed))
+    findings
+}
+
+async fn full_finding(engine: &Engine) -> Option<Finding> {
+    let stored = engine.query(|node, _, _| {
+        let is_full = node.dht().full_members().any(|member| member == node.membership().me());
+        is_full.then(|| node.dht().store().usage().blob_bytes as u64)
+    });
+    let message =
+        format!("this member stores {} of files, and has no room for more", human::size(stored.await.ok()??));
+    Some(
+        Finding::warning("room", message, "chinwag config set storage_max SIZE")
+            .hint("free space on its disk"),
+    )
 }
 
 fn findings(Files { files, offline }: &Files) -> Vec<Finding> {
@@ -36,7 +55,7 @@ fn findings(Files { files, offline }: &Files) -> Vec<Finding> {
         findings.push(Finding::unknown(CHECK, format!("the copies were not counted in time: {names}")));
     }
     if findings.is_empty() && !files.is_empty() {
-        findings.push(Finding::good(CHECK, "each has at least two copies online"));
+        findings.push(Finding::good(CHECK, "each file has at least two copies online"));
     }
     findings
 }

@@ -176,13 +176,7 @@ pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -
     let hash = blob.hash();
     let routing = Routing::start(&engine, RecordKey::Blob(hash), query.lookup, query.timeout_ms).await?;
     let owners = Owners::of(&engine, RecordKey::Blob(hash)).await?;
-    let ask = RecordOp::PutBlob { bytes: blob, expires, quorum: owners.quorum(query.wait)? };
-    // A file has many blobs, so this fails at its first blob instead of after its last.
-    if !owners.can_meet(query.wait) {
-        return Err(Failure::new(Kind::Refused, "too few members are online to meet --wait")
-            .because(format!("offline: {}", owners.into_offline().join(", ")))
-            .hint("--wait online"));
-    }
+    let ask = RecordOp::PutBlob { bytes: blob, expires, quorum: owners.quorum_for_blob(query.wait)? };
     let replies = ask_routed(&engine, ask, routing).await?;
     let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(DhtBlob {

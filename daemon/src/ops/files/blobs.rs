@@ -10,6 +10,7 @@ use chinwag_api::{BlobHash, Failure, FilePutQuery, Kind};
 use chinwag_base::Blob;
 use chinwag_crdt::Dot;
 use chinwag_dht::{Content, DhtError, Outcome, Record, RecordKey, RecordOp, Refusal};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The attempts for one blob while its owners are busy. The delay between them doubles, for three seconds in total.
@@ -21,7 +22,7 @@ pub(super) enum StoreResult {
     /// The blob is durable on `copies` members. The members in `refusing` had no room.
     Stored { copies: usize, refusing: Vec<String> },
     /// Too few members have room. These have none.
-    Full(Vec<String>),
+    Full(BTreeSet<String>),
 }
 
 /// The result of [`fetch`].
@@ -50,9 +51,13 @@ pub(super) async fn store(
         ask(state, &engine, RecordOp::PutChunk { bytes: blob, pin, quorum }, key, query.timeout_ms).await?;
     let full = Refusal::Full.to_string();
     let refusing = replies.trace.iter().filter(|asked| asked.why.as_ref() == Some(&full));
-    let refusing = refusing.map(|asked| asked.name.clone()).collect();
+    let refusing: Vec<String> = refusing.map(|asked| asked.name.clone()).collect();
     if matches!(replies.result, Err(DhtError::Refused { why: Refusal::Full })) {
-        return Ok(StoreResult::Full(refusing));
+        // A member that stores no blobs at all is no owner, and is not in the trace.
+        let announced = engine.query(|node, reporter, _| {
+            node.dht().full_members().map(|member| reporter.name(&member)).collect::<Vec<_>>()
+        });
+        return Ok(StoreResult::Full(announced.await?.into_iter().chain(refusing).collect()));
     }
     let Outcome::Stored { holders, .. } = replies.outcome()? else { unreachable!("a put is stored") };
     Ok(StoreResult::Stored { copies: holders, refusing })

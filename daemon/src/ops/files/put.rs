@@ -129,8 +129,8 @@ impl Put {
                 self.full_members.extend(refusing);
                 Ok(true)
             }
-            Some(StoreResult::Full(mut members)) => {
-                members.sort();
+            Some(StoreResult::Full(members)) => {
+                let members = Vec::from_iter(members);
                 Err(Failure::new(Kind::Storage, format!("{} does not fit", self.name))
                     .because(format!("full: {}", members.join(", ")))
                     .because(format!(
