@@ -168,7 +168,7 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
 async fn check_small_screens(browser: &mut Browser) {
     for (width, height) in [(320, 600), (390, 844), (768, 1024)] {
         browser.resize(width, height).await;
-        for screen in ["", "keys", "keys/greeting", "reach", "lab", "member/beta"] {
+        for screen in ["", "keys", "keys/greeting", "services", "reach", "lab", "member/beta"] {
             browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
             browser.wait_until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(300)).await;
