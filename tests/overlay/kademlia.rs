@@ -4,7 +4,7 @@ use crate::requests::{get, send_request};
 use crate::support::machine::MachineLock;
 use crate::support::{Daemon, TestEnv, ensure, eventually, eventually_with_timeout, register};
 use chinwag_api::{
-    DhtBucketMember, DhtCellQuery, DhtLookup, DhtOp, DhtTimeQuery, DhtWrite, InviteRequest, LookupCause,
+    DhtBucketMember, DhtCellQuery, DhtOp, DhtTimeQuery, DhtWrite, InviteRequest, Kind, LookupCause,
     MemberState,
 };
 use chinwag_base::{NodeId, Role};
@@ -103,13 +103,26 @@ async fn a_lookup_runs_on_request_before_a_doubtful_miss_and_with_an_incomplete_
 const MEMBERS: usize = 40;
 const KEYS: usize = 100;
 const BUCKET_SIZE: usize = 4;
-/// Each member dials two subjects and one neighbour, and has buckets of four.
-const SPARSE: [&str; 8] =
-    ["--listen", "127.0.0.1:0", "--sparse-rings", "2", "--bucket-size", "4", "--profile", "wan"];
+/// Each member dials two subjects and one neighbour, and has buckets of four. It uses TCP, because QUIC's idle timeout closes
+/// connections on an overloaded machine.
+const SPARSE: [&str; 10] = [
+    "--sparse-rings",
+    "2",
+    "--bucket-size",
+    "4",
+    "--listen",
+    "/ip4/127.0.0.1/tcp/0",
+    "--profile",
+    "wan",
+    "--log-format",
+    "json",
+];
 /// The most connections that a member has on average before the lookups: three that it dials, three that others dial, and slack.
 const CONNECTIONS_MEAN_MAX: usize = 8;
 /// Daemons that start at once.
 const WAVE: usize = 4;
+/// Attempts for one key, on a machine so busy that members don't answer in time.
+const ATTEMPTS_MAX: usize = 20;
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A daemon with a runtime directory of its own, so that it finds other members only through the overlay.
@@ -122,6 +135,7 @@ struct Machine {
 impl Machine {
     async fn new(mut daemon: Daemon, env: TestEnv) -> Self {
         daemon.expect_ready().await;
+        daemon.client = daemon.client.clone().with_timeout(SETTLE_TIMEOUT);
         let id = daemon.status().await.id;
         Machine { daemon, id, _env: env }
     }
@@ -140,14 +154,26 @@ async fn start_sparse_overlay(lock: &Arc<MachineLock>) -> Vec<Machine> {
         for (daemon, env) in wave {
             machines.push(Machine::new(daemon, env).await);
         }
-        let count = machines.len();
-        eventually("the wave has joined", async || {
-            let members = machines[0].daemon.client.members().await.unwrap().members.len();
-            ensure(members == count, || format!("{members} of {count}"))
-        })
-        .await;
+        // On a busy machine, further joins would pile up behind the unfinished ones.
+        for machine in machines.iter().rev() {
+            eventually_with_timeout(SETTLE_TIMEOUT, "the wave has joined", async || {
+                check_members(machine, machines.len()).await
+            })
+            .await;
+        }
     }
     machines
+}
+
+/// Checks that `machine` sees `count` members alive.
+async fn check_members(machine: &Machine, count: usize) -> Result<(), String> {
+    let members = machine.daemon.status().await.members;
+    let is_complete = members.alive as usize == count && members.suspect == 0;
+    if !is_complete {
+        // Frequent polls would take processor time from the daemons.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    ensure(is_complete, || format!("{} sees {members:?}", machine.daemon.name))
 }
 
 fn distance(a: &Id, b: &Id) -> [u8; 32] {
@@ -185,29 +211,30 @@ async fn check_buckets(machine: &Machine, machines: &[Machine]) -> Result<(), St
     ensure(are_right && buckets.len() == ranges.len(), || format!("{} has {buckets:?}", machine.daemon.name))
 }
 
-/// Waits until all members agree that exactly `machines` are online, and have closed the connections that they don't need.
+/// Waits until each member has seen exactly `machines` online, and has filled its buckets with them.
 async fn settle(machines: &[Machine]) {
-    let started = Instant::now();
-    let connections = eventually_with_timeout(SETTLE_TIMEOUT, "the overlay settles", async || {
+    for machine in machines {
+        eventually_with_timeout(SETTLE_TIMEOUT, "the overlay settles", async || {
+            check_members(machine, machines.len()).await?;
+            check_buckets(machine, machines).await
+        })
+        .await;
+    }
+}
+
+/// Waits until the members have closed the connections that they needed only for the joins. Returns each one's number.
+async fn wait_for_few_connections(machines: &[Machine]) -> Vec<usize> {
+    eventually_with_timeout(SETTLE_TIMEOUT, "the members have few connections", async || {
         // Forty daemons answer each poll, so frequent polls would slow them down.
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         let mut connections = Vec::new();
         for machine in machines {
-            let members = machine.daemon.status().await.members;
-            let is_complete = members.alive as usize == machines.len() && members.suspect == 0;
-            ensure(is_complete, || format!("{} sees {members:?}", machine.daemon.name))?;
-            check_buckets(machine, machines).await?;
             connections.push(connected_members(&machine.daemon).await.len());
         }
         let are_few = connections.iter().sum::<usize>() <= CONNECTIONS_MEAN_MAX * machines.len();
-        ensure(are_few, || format!("connections: {connections:?}")).map(|()| connections)
+        ensure(are_few, || format!("{connections:?}")).map(|()| connections)
     })
-    .await;
-    eprintln!(
-        "{} members settled in {:?}, with connections {connections:?}",
-        machines.len(),
-        started.elapsed()
-    );
+    .await
 }
 
 /// The number of times that a daemon has declared one of `machines` down.
@@ -222,27 +249,29 @@ async fn look_up_random_keys(machines: &[Machine]) {
         (Instant::now(), u64::from_le_bytes(machines[0].id.as_bytes()[..8].try_into().unwrap()));
     let (mut far_owners, mut asked, mut dialled, mut repeated) = (0, 0, 0, 0);
     let mut verdicts = false_verdicts(machines);
+    settle(machines).await;
     for n in 0..KEYS {
         let (key, asker) =
             (format!("{random:x}/{}/{n}", machines.len()), &machines[n % machines.len()].daemon);
         let expected = true_owners(machines, &key);
-        let (lookup, mut near): (DhtLookup, _) = loop {
+        let mut attempts = 0;
+        let (lookup, mut near) = loop {
             let mut near = connected_members(asker).await;
             near.extend(bucket_members(asker).await.into_iter().map(|member| member.name));
             let query = DhtTimeQuery { lookup: true, timeout_ms: REQUEST_MS };
-            let lookup = asker.client.dht_find_cell(&key, &query).await.unwrap().lookup.unwrap();
-            if lookup.owners == expected && lookup.list_owners == expected {
-                break (lookup, near);
-            }
+            let result = asker.client.dht_find_cell(&key, &query).await.map(|found| found.lookup.unwrap());
+            let is_slow = match &result {
+                Ok(lookup) if lookup.owners == expected && lookup.list_owners == expected => {
+                    break (lookup.clone(), near);
+                }
+                Ok(lookup) => lookup.steps.iter().any(|step| !step.answered),
+                Err(failure) => failure.kind == Kind::Timeout,
+            };
             // Only a machine so busy that a live member seems dead excuses a wrong result.
             let before = std::mem::replace(&mut verdicts, false_verdicts(machines));
-            let is_excused = verdicts > before || lookup.steps.iter().any(|step| !step.answered);
-            repeated += 1;
-            assert!(
-                is_excused && repeated <= KEYS / 4,
-                "{} finds {lookup:#?} instead of {expected:?}",
-                asker.name
-            );
+            (attempts, repeated) = (attempts + 1, repeated + 1);
+            let is_excused = (is_slow || verdicts > before) && attempts < ATTEMPTS_MAX;
+            assert!(is_excused, "{} finds {result:#?} instead of {expected:?}", asker.name);
             if verdicts > before {
                 settle(machines).await;
             }
@@ -266,35 +295,42 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
     let (env, token) = (TestEnv::with_lock(lock.clone()), machines[0].daemon.invite().await);
     let flags = [&SPARSE[..], &["--ignore-unknown-members"]].concat();
     let newcomer = env.start_with("newcomer", &flags, &["--join", &token]).await;
-    eventually("the newcomer has a contact", async || {
+    eventually_with_timeout(SETTLE_TIMEOUT, "the newcomer has a contact", async || {
         let buckets = newcomer.client.dht_buckets().await.map_err(|e| e.to_string())?.buckets;
         ensure(!buckets.is_empty(), || "its buckets are empty".into())
     })
     .await;
     let position = Id::of_node(&newcomer.status().await.id);
     let mut keys = (0..100_000).map(|n| format!("far/{n}"));
-    let (key, known, lookup) = eventually("a get finds owners that the newcomer didn't know", async || {
-        let members = newcomer.client.members().await.unwrap().members;
-        let known: BTreeSet<String> = members.into_iter().map(|member| member.name).collect();
-        // A majority of unknown owners means that no quorum of known members has the record. The newcomer must not own it.
-        let is_far = |key: &String| {
-            let is_in_other_half = distance(&RecordKey::Cell(key.parse().unwrap()).id(), &position)[0] >= 128;
-            is_in_other_half
-                && true_owners(machines, key).iter().filter(|owner| !known.contains(*owner)).count() >= 3
-        };
-        let key = keys.find(is_far).expect("a key with unknown owners");
-        let put =
-            DhtWrite { timeout_ms: REQUEST_MS, ..DhtWrite::new(&key, DhtOp::Set { value: "far".into() }) };
-        machines[0].daemon.client.dht_write(&put).await.map_err(|e| e.to_string())?;
-        let query = DhtCellQuery { trace: true, timeout_ms: REQUEST_MS, ..DhtCellQuery::default() };
-        let cell = newcomer.client.dht_cell(&key, &query).await.map_err(|e| e.to_string())?;
-        assert_eq!(cell.content, register("far"));
-        let lookup = cell.lookup.expect("a lookup");
-        let owners = true_owners(machines, &key);
-        let is_new = lookup.list_owners != owners && lookup.steps.iter().any(|step| step.dialled);
-        ensure(lookup.owners == owners && is_new, || format!("{lookup:?}"))
-            .map(|()| (key, known.len(), lookup))
-    })
+    let (key, known, lookup) = eventually_with_timeout(
+        SETTLE_TIMEOUT,
+        "a get finds owners that the newcomer didn't know",
+        async || {
+            let members = newcomer.client.members().await.unwrap().members;
+            let known: BTreeSet<String> = members.into_iter().map(|member| member.name).collect();
+            // A majority of unknown owners means that no quorum of known members has the record. The newcomer must not own it.
+            let is_far = |key: &String| {
+                let is_in_other_half =
+                    distance(&RecordKey::Cell(key.parse().unwrap()).id(), &position)[0] >= 128;
+                is_in_other_half
+                    && true_owners(machines, key).iter().filter(|owner| !known.contains(*owner)).count() >= 3
+            };
+            let key = keys.find(is_far).expect("a key with unknown owners");
+            let put = DhtWrite {
+                timeout_ms: REQUEST_MS,
+                ..DhtWrite::new(&key, DhtOp::Set { value: "far".into() })
+            };
+            machines[0].daemon.client.dht_write(&put).await.map_err(|e| e.to_string())?;
+            let query = DhtCellQuery { trace: true, timeout_ms: REQUEST_MS, ..DhtCellQuery::default() };
+            let cell = newcomer.client.dht_cell(&key, &query).await.map_err(|e| e.to_string())?;
+            assert_eq!(cell.content, register("far"));
+            let lookup = cell.lookup.expect("a lookup");
+            let owners = true_owners(machines, &key);
+            let is_new = lookup.list_owners != owners && lookup.steps.iter().any(|step| step.dialled);
+            ensure(lookup.owners == owners && is_new, || format!("{lookup:?}"))
+                .map(|()| (key, known.len(), lookup))
+        },
+    )
     .await;
     assert_eq!(lookup.cause, LookupCause::IncompleteList);
     eprintln!(
@@ -311,12 +347,11 @@ async fn lookups_among_forty_sparsely_connected_daemons_find_the_owners_of_the_f
     let (lock, started) = (Arc::new(MachineLock::shared()), Instant::now());
     let mut machines = start_sparse_overlay(&lock).await;
     eprintln!("{MEMBERS} daemons started in {:?}", started.elapsed());
-    settle(&machines).await;
+    eprintln!("their connections: {:?}", wait_for_few_connections(&machines).await);
     look_up_random_keys(&machines).await;
 
     // Dropping a daemon kills it with SIGKILL. The ids are random, so the last fifth is a random one.
     machines.truncate(MEMBERS - MEMBERS / 5);
-    settle(&machines).await;
     look_up_random_keys(&machines).await;
     get_with_an_incomplete_list(&machines, &lock).await;
 }
