@@ -88,7 +88,15 @@ impl Runtime {
     /// # Errors
     /// If the directory is not the user's own, or cannot be read.
     pub fn entry_of(&self, pid: u32) -> Result<Option<Entry>, RuntimeError> {
-        Ok(self.files()?.iter().filter_map(|path| read(path).ok()).find(|entry| entry.pid == pid))
+        Ok(self.entries()?.into_iter().find(|entry| entry.pid == pid))
+    }
+
+    /// All valid entries, also those of daemons that have crashed. Unlike [`list`](Self::list), it wakes no daemon.
+    ///
+    /// # Errors
+    /// If the directory is not the user's own, or cannot be read.
+    pub fn entries(&self) -> Result<Vec<Entry>, RuntimeError> {
+        Ok(self.files()?.iter().filter_map(|path| read(path).ok()).collect())
     }
 
     /// The `*.json` files, sorted.

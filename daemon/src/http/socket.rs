@@ -5,11 +5,11 @@ use crate::events::LogEvent;
 use chinwag_api::event::Level;
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Failure, Kind};
+use chinwag_os::clock;
 use chinwag_os::socket::LocalListener;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
-use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -24,7 +24,7 @@ pub(crate) fn bind(path: &Path) -> Result<LocalListener, Failure> {
 /// Waits until the socket's file is deleted.
 pub(super) async fn wait_until_deleted(state: &State) {
     while state.registration().socket().exists() {
-        sleep(POLL_INTERVAL).await;
+        clock::tick(POLL_INTERVAL).await;
     }
 }
 
@@ -48,6 +48,6 @@ pub(super) async fn claim_again(state: &State) -> LocalListener {
                     .emit(LogEvent::new(Level::Debug, "runtime.unwritable").with("why", why.to_string()));
             }
         }
-        sleep(POLL_INTERVAL).await;
+        clock::tick(POLL_INTERVAL).await;
     }
 }

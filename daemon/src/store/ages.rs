@@ -38,8 +38,10 @@ impl AgesFile {
     }
 
     /// Whether the interval has passed, and [`AgesFile::save`] won't wait for the disk.
-    pub(crate) fn is_due(&self, now: Moment) -> bool {
-        now.since(self.saved) >= self.interval && self.writing.as_ref().is_none_or(JoinHandle::is_finished)
+    pub(crate) fn is_due(&self, now: Moment, has_values: bool) -> bool {
+        // Without values only the `replaced-*.jsonl` files age, and they are kept for weeks.
+        let interval = if has_values { self.interval } else { SAVE_EVERY_MAX };
+        now.since(self.saved) >= interval && self.writing.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
     /// Writes the file a last time.

@@ -9,7 +9,6 @@ use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time that a member may have no listen address: sockets take a moment to open, and to move to another network.
@@ -28,7 +27,7 @@ pub(super) async fn check(state: Arc<State>) {
             }
         }
         state.reported_problems().log_change(&state.problems().await, state.events());
-        sleep(CHECK_INTERVAL).await;
+        clock::tick(CHECK_INTERVAL).await;
     }
 }
 
@@ -36,7 +35,7 @@ pub(super) async fn check(state: Arc<State>) {
 pub(super) async fn update_tag(state: Arc<State>) {
     let mut current = None;
     loop {
-        sleep(CHECK_INTERVAL).await;
+        clock::tick(CHECK_INTERVAL).await;
         let tag = health_tag(&state.problems().await).or_else(|| is_clock_off(&state).then_some("clock_off"));
         if tag != current && state.set_health_tag(tag).await.is_ok() {
             current = tag;

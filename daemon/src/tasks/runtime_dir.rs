@@ -2,10 +2,10 @@
 
 use crate::engine::State;
 use chinwag_api::runtime::Runtime;
+use chinwag_os::{clock, process};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -27,17 +27,20 @@ pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
             state.publish().await;
         }
         let runtime = Runtime::at(&dir);
-        // Listing the runtime directory blocks, because it reads files and connects to sockets.
-        let listing = tokio::task::spawn_blocking(move || runtime.list()).await;
-        if let (Ok(Ok(listing)), Ok(engine)) = (listing, state.engine().await)
+        // No socket is probed: each daemon on this machine would wake each other one in every scan.
+        let entries = tokio::task::spawn_blocking(move || runtime.entries()).await;
+        if let (Ok(Ok(entries)), Ok(engine)) = (entries, state.engine().await)
             && let Some(credentials) = engine.credentials()
         {
-            for entry in listing.live {
-                if entry.overlay == Some(credentials.overlay()) && entry.id != engine.id() {
+            for entry in entries {
+                if entry.overlay == Some(credentials.overlay())
+                    && entry.id != engine.id()
+                    && process::is_running(entry.pid)
+                {
                     engine.seed(entry.id, entry.addresses);
                 }
             }
         }
-        sleep(SCAN_INTERVAL).await;
+        clock::tick(SCAN_INTERVAL).await;
     }
 }

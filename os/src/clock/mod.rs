@@ -7,7 +7,7 @@ mod imp;
 mod timer;
 
 #[cfg(feature = "tokio")]
-pub use timer::Timer;
+pub use timer::{Timer, next_tick, tick};
 
 use chinwag_base::{Moment, WallTime};
 use std::time::SystemTime;

@@ -4,6 +4,18 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
+/// The first multiple of `period` after `now`, at most `period` later. Periodic tasks that run at these moments share their
+/// wake-ups, so that an idle processor sleeps longer. Panics if `period` is zero.
+pub fn next_tick(now: Moment, period: Duration) -> Moment {
+    let period = period.as_nanos() as u64;
+    Moment::from_nanos((now.as_nanos() / period + 1) * period)
+}
+
+/// Waits until the [`next_tick`] of `period`.
+pub async fn tick(period: Duration) {
+    Timer::new().until(next_tick(now(), period)).await;
+}
+
 /// A timer for a loop whose deadline rarely changes. A new `Sleep` in each iteration would wake another runtime thread.
 #[derive(Debug)]
 pub struct Timer {
@@ -27,5 +39,16 @@ impl Timer {
             self.sleep.as_mut().reset(Instant::now() + remaining);
         }
         self.sleep.as_mut().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_that_start_at_different_times_tick_together() {
+        let next = |ms, period_s| next_tick(Moment::from_millis(ms), Duration::from_secs(period_s));
+        assert_eq!([next(5_000, 5), next(7_321, 5), next(9_999, 1)], [Moment::from_millis(10_000); 3]);
     }
 }

@@ -187,7 +187,9 @@ impl Disks {
         if let Some(acknowledged) = &mut self.acknowledged {
             acknowledged.store_if_due(node.gossip(), &self.state, now);
         }
-        if self.ages.is_due(now) {
+        let has_values = *node.gossip().replica().clock() != chinwag_crdt::Clock::default()
+            || node.dht().store().usage().records > 0;
+        if self.ages.is_due(now, has_values) {
             self.ages.save(now, node.ages(now)).await;
         }
     }

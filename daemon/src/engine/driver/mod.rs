@@ -168,7 +168,7 @@ impl Driver {
             if now >= next_housekeeping {
                 progress.begin(TASK_STUCK_MS);
                 self.housekeeping(now).await;
-                next_housekeeping = now + HOUSEKEEPING_INTERVAL;
+                next_housekeeping = clock::next_tick(now, HOUSEKEEPING_INTERVAL);
             }
             let deadlines = [
                 self.node.next_deadline(),

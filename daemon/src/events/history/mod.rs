@@ -6,6 +6,7 @@
 
 mod file;
 mod ring;
+mod schedule;
 
 use crate::events::EventSink;
 use crate::events::LogEvent;
@@ -17,8 +18,8 @@ use chinwag_membership::{Event as Membership, Liveness, State};
 use chinwag_node::{Event, Node};
 use chinwag_os::clock;
 use chinwag_os::lock;
-use file::Update;
 use ring::{Ring, Sample};
+use schedule::WrittenMinutes;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -47,8 +48,8 @@ struct Inner {
     path: PathBuf,
     events: EventSink,
     ring: Mutex<Ring>,
-    /// The ring's `rows_rev` when the file's header was last written; `None` if the file must be rewritten.
-    written: Mutex<Option<u64>>,
+    /// `None` if the file must be rewritten.
+    written: Mutex<Option<WrittenMinutes>>,
 }
 
 impl History {
@@ -83,23 +84,17 @@ impl History {
 
     /// Writes the whole history file.
     pub(crate) fn save(&self) {
-        self.write(None);
+        self.write(true);
     }
 
-    /// Writes only `minute` if the file has the same members, and otherwise the whole file.
-    fn write(&self, minute: Option<u64>) {
+    /// Writes the minutes that are due, or the whole file.
+    fn write(&self, is_whole: bool) {
         let mut written = lock(&self.inner.written);
-        let (page, rows_rev) = {
-            let ring = self.ring();
-            let page = match minute.filter(|_| *written == Some(ring.rows_rev())) {
-                Some(minute) => Update::minute(&ring, minute),
-                None => Update::full(&ring, self.inner.me),
-            };
-            (page, ring.rows_rev())
-        };
+        let (update, after) =
+            WrittenMinutes::plan(written.take().filter(|_| !is_whole), &self.ring(), self.inner.me);
         // Debug level: a full disk is a health problem already, and the next minute retries.
-        *written = match page.write(&self.inner.path) {
-            Ok(()) => Some(rows_rev),
+        *written = match update.map_or(Ok(()), |update| update.write(&self.inner.path)) {
+            Ok(()) => Some(after),
             Err(error) => {
                 self.inner
                     .events
@@ -109,15 +104,14 @@ impl History {
         };
     }
 
-    /// Writes each minute's history to the file when that minute ends. Never returns.
+    /// Updates the file, if that is due, at the end of each minute. Never returns.
     pub(crate) async fn persist(self) {
         loop {
             let into_minute = Duration::from_millis(clock::wall().unix_ms() % 60_000);
             sleep(Duration::from_secs(60) - into_minute + WRITE_DELAY).await;
-            let last = (clock::wall().unix_ms() / 60_000).saturating_sub(1);
             let history = self.clone();
             // The write runs on a blocking thread, because a disk may hang.
-            let _ = tokio::task::spawn_blocking(move || history.write(Some(last))).await;
+            let _ = tokio::task::spawn_blocking(move || history.write(false)).await;
         }
     }
 }

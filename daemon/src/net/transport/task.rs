@@ -13,6 +13,7 @@ use chinwag_base::address::Network;
 use chinwag_base::limits::{ADDRESSES_MAX, CIRCUITS_PER_QUIC_MAX, TASK_STUCK_MS};
 use chinwag_base::{Address, NodeId};
 use chinwag_membership::Route;
+use chinwag_os::clock::{self, Timer};
 use chinwag_os::{Progress, lock};
 use futures::StreamExt;
 use libp2p::swarm::{NetworkBehaviour, Swarm, SwarmEvent};
@@ -22,7 +23,7 @@ use std::num::NonZeroU8;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// Interval at which the task reports progress to the health check.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -134,8 +135,7 @@ impl Task {
     /// Runs until shutdown, or until all handles or the inbox are dropped.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>, progress: Progress) {
         let events = self.events.clone();
-        let mut heartbeat = interval(HEARTBEAT_INTERVAL);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut heartbeat, mut next_heartbeat) = (Timer::new(), clock::now());
         let stopped = loop {
             let step_deadline = self.lookups.next_deadline();
             tokio::select! {
@@ -164,7 +164,10 @@ impl Task {
                 () = sleep_until(step_deadline.unwrap_or(self.starting_until)), if step_deadline.is_some() => {
                     self.lookups.on_deadline(&mut self.swarm.behaviour_mut().kad);
                 }
-                _ = heartbeat.tick() => progress.begin(TASK_STUCK_MS),
+                () = heartbeat.until(next_heartbeat) => {
+                    progress.begin(TASK_STUCK_MS);
+                    next_heartbeat = clock::next_tick(clock::now(), HEARTBEAT_INTERVAL);
+                }
                 () = events.closed() => break None,
             }
         };

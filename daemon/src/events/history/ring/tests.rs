@@ -1,6 +1,6 @@
 //! Tests of the history's ring buffer in virtual time.
 
-use super::super::file::{self, FILE_BYTES, Update};
+use super::super::file::{self, Update};
 use super::*;
 use chinwag_base::HealthKind;
 use proptest::prelude::*;
@@ -175,11 +175,11 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
             Update::full(&ring, id(0)).write(&path).unwrap();
         }
         if second > 300 && second % 60 == 0 {
-            Update::minute(&ring, ring.minute() - 1).write(&path).unwrap();
+            Update::minutes(&ring, ring.minute() - 1..ring.minute()).write(&path).unwrap();
         }
     }
-    (0..2).for_each(|ago| Update::minute(&ring, ring.minute() - ago).write(&path).unwrap());
-    assert_eq!(std::fs::metadata(&path).unwrap().len(), FILE_BYTES as u64);
+    Update::minutes(&ring, ring.minute() - 1..ring.minute() + 1).write(&path).unwrap();
+    assert!(std::fs::metadata(&path).unwrap().len() < 4_096, "a new daemon's file fits a page");
     let restored = |path| {
         let recorded = file::read(path, id(0)).unwrap();
         let mut restored = Ring::new(id(0), 8, wall_time(620.0));
@@ -201,11 +201,13 @@ fn the_per_minute_history_is_restored_from_its_file_except_damaged_minutes() {
     bytes[last] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
     assert_eq!(restored(&path).1, 1);
+    std::fs::write(&path, &bytes[..last]).unwrap();
+    assert_eq!(restored(&path).1, 1, "a torn column loses only its minute");
     bytes[60] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
     assert!(file::read(&path, id(0)).unwrap_err().contains("checksum"));
-    std::fs::write(&path, &bytes[..last]).unwrap();
-    assert!(file::read(&path, id(0)).unwrap_err().contains("size"));
+    std::fs::write(&path, &bytes[..60]).unwrap();
+    assert!(file::read(&path, id(0)).unwrap_err().contains("truncated"));
     assert_eq!(file::read(&dir.path().join("none"), id(0)), Ok(file::HistoryFileContent::default()));
 }
 
@@ -272,10 +274,10 @@ proptest! {
     }
 
     #[test]
-    fn a_corrupt_history_file_never_causes_a_panic(at in 0..FILE_BYTES, byte in any::<u8>()) {
+    fn a_corrupt_history_file_never_causes_a_panic(at in 0..WRITTEN.len(), byte in any::<u8>()) {
         let mut bytes = WRITTEN.clone();
         bytes[at] = byte;
-        if let Ok(recorded) = file::parse(&*bytes, id(0)) {
+        if let Ok(recorded) = file::parse(&bytes, id(0)) {
             ring().restore(&recorded.members, recorded.minutes);
         }
     }
@@ -284,6 +286,8 @@ proptest! {
 static WRITTEN: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history");
-    Update::full(&ring(), id(0)).write(&path).unwrap();
+    let mut ring = ring();
+    ring.sample(wall_time(0.0), [sample(1, MemberHealth::DOWN)]);
+    Update::full(&ring, id(0)).write(&path).unwrap();
     std::fs::read(path).unwrap()
 });
