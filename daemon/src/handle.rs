@@ -7,6 +7,7 @@ use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent};
 use crate::http;
 use crate::ops;
+use crate::ops::join::StartupJoin;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::tasks::{self, unattended};
 use chinwag_api::event::Level;
@@ -15,6 +16,7 @@ use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays within the ten
 /// seconds after which Docker kills a container.
@@ -24,6 +26,8 @@ const TERM_HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Handle {
     state: Arc<State>,
     tasks: Supervisor,
+    /// The error of a `--join` that has failed for good after the start.
+    refusal: watch::Receiver<Option<Failure>>,
 }
 
 impl Handle {
@@ -59,12 +63,12 @@ impl Handle {
         if let Some(overlay) = &config.init {
             unattended::init_overlay(&data_dir, overlay)?;
         }
-        let seed = match &config.join {
+        let joined = match &config.join {
             Some(join) => ops::join::join_at_startup(&data_dir, join, &events).await?,
-            None => None,
+            None => StartupJoin::WasMember,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
-        let state = State::start(config, data_dir, claim, events, seed).await?;
+        let state = State::start(config, data_dir, claim, events, joined.seed()).await?;
         let mut listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,
             Err(failure) => {
@@ -72,7 +76,8 @@ impl Handle {
                 return Err(failure);
             }
         };
-        let tasks = tasks::spawn_all(&state, hook);
+        let (refused, refusal) = watch::channel(None);
+        let tasks = tasks::spawn_all(&state, hook, joined, refused);
         if let Some(server) = tcp_server {
             server.serve(&state, &tasks).await;
         }
@@ -84,7 +89,7 @@ impl Handle {
             let state = state.clone();
             tasks.spawn_restarting("api", move || http::serve(state.clone(), listener.take()));
         }
-        Ok(Handle { state, tasks })
+        Ok(Handle { state, tasks, refusal })
     }
 
     /// The state on which the operations work.
@@ -142,9 +147,17 @@ impl Handle {
     /// Waits until a client requests a stop, restart or leave. Call [`shut_down`](Self::shut_down) afterwards.
     ///
     /// # Errors
-    /// The failure that has stopped the node, such as a disk error.
+    /// The failure that has stopped the node, such as a disk error, or the refusal of a pending `--join`.
     pub(crate) async fn stopped(&self) -> Result<StopMode, Failure> {
-        match self.state.stopped().await {
+        let mut refusal = self.refusal.clone();
+        let refused =
+            async { refusal.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone()) };
+        let reason = tokio::select! {
+            biased;
+            reason = self.state.stopped() => reason,
+            Some(failure) = refused => return Err(failure),
+        };
+        match reason {
             StopReason::Failed(why) => {
                 Err(Failure::new(Kind::Storage, "the daemon has stopped because of a failure")
                     .because(why)

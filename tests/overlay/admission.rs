@@ -2,7 +2,7 @@
 
 use crate::support::{KillOnDrop, TestEnv, ensure, eventually, register, set, wait_converged};
 use chinwag_api::runtime::Entry;
-use chinwag_api::{InviteRequest, JoinRequest, Kind};
+use chinwag_api::{InviteRequest, JoinRequest, Kind, Problem};
 use chinwag_base::auth::invite::OverlayHint;
 use chinwag_base::{Invite, Role};
 use std::os::unix::fs::PermissionsExt;
@@ -223,6 +223,40 @@ async fn daemon_waits_for_its_invite_file() {
     beta.kill_9();
     beta.restart().await;
     wait_converged(&[&alpha, &beta]).await;
+}
+
+#[tokio::test]
+async fn a_pending_join_is_repeated_until_the_inviter_admits_or_refuses_it() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
+    let valid: Invite = alpha.invite().await.parse().unwrap();
+    let unreachable = Invite { addresses: vec!["/ip4/127.0.0.1/tcp/1".parse().unwrap()], ..valid.clone() };
+    let file = env.path().join("invite");
+    let write = |invite: &Invite| std::fs::write(&file, format!("{invite}\n")).unwrap();
+    write(&unreachable);
+    let flags = ["--listen", "127.0.0.1:0", "--join", &format!("@{}", file.display())];
+
+    let beta = env.start_with("beta", &flags, &[]).await;
+    let status = beta.status().await;
+    let says_why =
+        |problem: &Problem| problem.kind == "join" && problem.message.contains("reached at 127.0.0.1:1");
+    assert!(status.overlay.is_none() && status.problems.iter().any(says_why), "{status:?}");
+    assert_eq!(beta.write(vec![set("early", "1")]).await.unwrap_err().kind, Kind::NotMember);
+    write(&valid);
+    eventually("beta joins", async || {
+        let status = beta.client.status().await.map_err(|failure| failure.to_string())?;
+        ensure(status.members.alive == 2 && !status.problems.iter().any(says_why), || format!("{status:?}"))
+    })
+    .await;
+    beta.write_everywhere(vec![set("late", "1")]).await;
+    assert_eq!(beta.wait_for_events("join.retrying", 1).await.len(), 1);
+
+    // The invite's only use is taken now.
+    write(&unreachable);
+    let mut gamma = env.start_with("gamma", &flags, &[]).await;
+    write(&valid);
+    assert_eq!(gamma.wait_exit().await.code(), Some(4));
+    assert!(gamma.log().contains("the invite has already been used"), "{}", gamma.log());
 }
 
 /// A member that is started with another overlay's invite keeps running and logs a warning.

@@ -3,7 +3,7 @@ use crate::context::Context;
 use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::start;
-use chinwag_api::{Exit, Failure, Kind, Schema};
+use chinwag_api::{Exit, Failure, Kind, Schema, Status};
 use chinwag_base::{Name, OverlayName};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -58,6 +58,25 @@ impl Schema for Up {
     const SCHEMA: &'static str = "chinwag.up/1";
 }
 
+/// The error of `up --join` if the daemon runs, but has not reached the inviter.
+fn not_joined_failure(status: &Status) -> Failure {
+    let failure = Failure::new(
+        Kind::InviterUnreachable,
+        format!("{} runs, but belongs to no overlay yet", status.name),
+    );
+    match status.problems.iter().find(|problem| problem.kind == "join") {
+        Some(problem) => {
+            let failure = problem
+                .hint
+                .iter()
+                .fold(failure.because(problem.message.clone()), |f, hint| f.hint(hint.clone()));
+            failure.hint(format!("chinwag -n {} status", status.name))
+        }
+        // With autostart, the service manager has started the daemon again, without the invite.
+        None => failure.because("the inviter could not be reached").hint("chinwag join TOKEN"),
+    }
+}
+
 impl UpArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         if context.global.invocation.selects_daemon() {
@@ -95,6 +114,12 @@ impl UpArgs {
             let why = format!("{}, but --join does not admit it again", started.summary());
             return Err(failure.because(why).into());
         }
+        if args.join.is_some() && started.entry.overlay.is_none() {
+            let status = started.client().status().await?;
+            if status.overlay.is_none() {
+                return Err(not_joined_failure(&status).into());
+            }
+        }
         let (entry, was_running) = (&started.entry, started.was_running);
         let synced = match !was_running && entry.overlay.is_some() && started.exclusion.is_none() {
             true => Some(start::wait_for_first_sync(&started.client()).await),
@@ -104,7 +129,7 @@ impl UpArgs {
             return Ok(Exit::Yes);
         }
         started.print(context)?;
-        if entry.overlay.is_none() {
+        if entry.overlay.is_none() && args.join.is_none() {
             context
                 .out
                 .line("It belongs to no overlay yet. Next: chinwag init NAME, or chinwag join TOKEN")?;

@@ -148,24 +148,40 @@ impl Join<'_> {
     }
 }
 
-/// Handles `--join` before the engine starts, and returns the inviter and its addresses.
-///
-/// Returns `None` if the data directory already belongs to an overlay, so that the same command line can restart the daemon.
+/// The result of `--join` at the daemon's start.
+pub(crate) enum StartupJoin {
+    /// The data directory already belongs to an overlay, so that the same command line can restart the daemon.
+    WasMember,
+    /// The invite was redeemed at this inviter and address.
+    Joined(Box<Invite>, NodeId, Address),
+    /// The inviter is unreachable or busy. The daemon starts without an overlay, and tries again in the background.
+    Pending(Failure),
+}
+
+impl StartupJoin {
+    /// The inviter that has just admitted this node, and its addresses.
+    pub(crate) fn seed(&self) -> Option<(NodeId, Vec<Address>)> {
+        let StartupJoin::Joined(invite, inviter, address) = self else { return None };
+        Some((*inviter, invite.addresses_with(*address)))
+    }
+}
+
+/// Handles `--join` before the engine starts.
 ///
 /// # Errors
-/// If the invite is for another overlay or can't be redeemed, or if the node's store has keys but no overlay. A member's invite
+/// If the invite is for another overlay or is refused, or if the node's store has keys but no overlay. A member's invite
 /// file isn't checked here, because it may still change.
 pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
     join: &InviteSource,
     events: &EventSink,
-) -> Result<Option<(NodeId, Vec<Address>)>, Failure> {
+) -> Result<StartupJoin, Failure> {
     if let Some(credentials) = data_dir.credentials()? {
         return match join {
             InviteSource::Invite(invite) if !invite.is_to(credentials.overlay()) => {
                 Err(wrong_overlay_failure(data_dir, &credentials, invite))
             }
-            _ => Ok(None),
+            _ => Ok(StartupJoin::WasMember),
         };
     }
     let invite = match join {
@@ -177,9 +193,24 @@ pub(crate) async fn join_at_startup(
         return Err(has_keys_failure(data_dir, keys));
     }
     let Redeemed { grant, inviter, address } =
-        redeem(&data_dir.keypair(clock::entropy)?, &invite, REDEEM_TIMEOUT).await?;
+        match redeem(&data_dir.keypair(clock::entropy)?, &invite, REDEEM_TIMEOUT).await {
+            Err(failure) if failure.kind == Kind::InviterUnreachable => {
+                return Ok(StartupJoin::Pending(failure));
+            }
+            redeemed => redeemed?,
+        };
     data_dir.save_credentials(&Credentials { name: invite.overlay_name.clone(), grant })?;
-    Ok(Some((inviter, invite.addresses_with(address))))
+    Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
+}
+
+/// Refuses a write while `--join` is pending: a daemon with keys of its own could no longer join unattended.
+pub(crate) async fn check_not_pending(state: &State) -> Result<(), Failure> {
+    if state.config().join.is_none() || state.engine().await?.credentials().is_some() {
+        return Ok(());
+    }
+    Err(Failure::new(Kind::NotMember, "this daemon has not joined its overlay yet")
+        .because("it was started with --join, and is still trying to reach the inviter")
+        .hint("chinwag status"))
 }
 
 async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {

@@ -28,6 +28,7 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         failure.op = failure.op.and_then(|op| requested.index_of(op));
         failure
     };
+    super::join::check_not_pending(state).await?;
     check_not_reserved(&ops).map_err(with_requested_index)?;
     let written = commit(state, ops, wait, timeout).await.map_err(with_requested_index)?;
     Ok(WriteReply {

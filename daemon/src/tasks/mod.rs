@@ -4,6 +4,7 @@ mod discovery;
 mod engine_exit;
 mod health;
 mod hook;
+mod pending_join;
 #[cfg(feature = "rendezvous")]
 mod rendezvous;
 mod runtime_dir;
@@ -13,10 +14,19 @@ pub(crate) mod unattended;
 
 use crate::engine::{State, Supervisor};
 use crate::events::bus::Subscription;
+use crate::ops::join::StartupJoin;
+use chinwag_api::Failure;
 use std::sync::Arc;
+use tokio::sync::watch;
 
-/// Spawns the tasks that the daemon's settings ask for. `hook` is the command of `--on-member`, with its events.
-pub(crate) fn spawn_all(state: &Arc<State>, hook: Option<(String, Subscription)>) -> Supervisor {
+/// Spawns the tasks that the daemon's settings ask for. `hook` is the command of `--on-member`, with its events. `refusal`
+/// receives the error of a `--join` that fails for good after the start.
+pub(crate) fn spawn_all(
+    state: &Arc<State>,
+    hook: Option<(String, Subscription)>,
+    joined: StartupJoin,
+    refusal: watch::Sender<Option<Failure>>,
+) -> Supervisor {
     let (config, tasks) = (state.config(), state.new_supervisor());
     tasks.spawn("engine-exit", engine_exit::watch(state.clone()));
     tasks.spawn("mdns", discovery::run(state.clone()));
@@ -36,7 +46,20 @@ pub(crate) fn spawn_all(state: &Arc<State>, hook: Option<(String, Subscription)>
         tasks.spawn("invite-file", unattended::maintain_invite_file(state.clone(), path));
     }
     if let Some(join) = config.join.clone() {
-        tasks.spawn("follow-invite", unattended::follow_invite(state.clone(), join));
+        // Reported before the API is served, so that the first client sees it.
+        if let StartupJoin::Pending(failure) = &joined {
+            pending_join::report(state, failure);
+        }
+        let state = state.clone();
+        tasks.spawn("follow-invite", async move {
+            if let StartupJoin::Pending(first) = &joined
+                && let Err(failure) = pending_join::retry(&state, &join, first.clone()).await
+            {
+                refusal.send_replace(Some(failure));
+                return;
+            }
+            unattended::follow_invite(state, join, joined).await;
+        });
     }
     #[cfg(feature = "rendezvous")]
     if let Some(place) = config.rendezvous.clone() {

@@ -12,7 +12,7 @@ use crate::events::EventSink;
 use crate::events::LogEvent;
 use crate::net::transport::identify;
 use crate::ops::invite;
-use crate::ops::join::has_overlay_failure;
+use crate::ops::join::{StartupJoin, has_overlay_failure};
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::state::Offer;
 use chinwag_api::event::Level;
@@ -134,13 +134,18 @@ async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
 }
 
 /// Keeps dialling the inviter of `--join`, and follows changes of the invite's file. Never returns.
-pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource) {
+pub(crate) async fn follow_invite(state: Arc<State>, join: InviteSource, joined: StartupJoin) {
     let mut follower = InviteFollower::new(join);
+    if let StartupJoin::Joined(invite, inviter, address) = joined {
+        // Identifying the inviter again would cost it one more handshake, just when many may be joining.
+        follower.text = format!("{invite}\n");
+        (follower.invite, follower.inviter) = (Some(*invite), Some((inviter, address)));
+    }
     loop {
         if let Ok(engine) = state.engine().await {
             follower.poll(&engine, state.reported_problems(), state.events()).await;
         }
-        sleep(POLL_INTERVAL).await;
+        clock::tick(POLL_INTERVAL).await;
     }
 }
 

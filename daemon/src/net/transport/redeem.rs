@@ -9,6 +9,7 @@ use super::base::base_transport;
 use super::dialling::{dial_order, most_informative_failure};
 use super::exchange::{self, Hello};
 use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
+use crate::net::backoff::Backoff;
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
 use chinwag_base::{Address, Grant, GrantError, HostAddress, HostName, Invite, Keypair, NodeId, OverlayId};
@@ -24,8 +25,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Delays before further attempts. An inviter resets connections while its admission queue is full.
-const RETRY_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
+/// Delays before further lookups of the invite's DNS name.
+const RESOLVE_AGAIN_AFTER_MS: [u64; 3] = [250, 1_000, 2_000];
+/// The first and the longest delay before a busy inviter is tried again.
+const BUSY_DELAY_MIN: Duration = Duration::from_millis(200);
+const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same key gets its
 /// grant on the next attempt, as long as the invite hasn't expired.
@@ -62,7 +66,8 @@ pub struct Redeemed {
     pub address: Address,
 }
 
-/// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`.
+/// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`. A busy
+/// inviter is tried again until `limit` has passed.
 ///
 /// # Errors
 /// See [`RedeemError`].
@@ -77,19 +82,24 @@ async fn redeem_at(
     limit: Duration,
 ) -> Result<Redeemed, RedeemError> {
     let request = |inviter, muxer| present_invite(keypair, invite, inviter, muxer).boxed();
-    let attempts = async {
-        let mut delays = RETRY_AFTER_MS.into_iter();
-        loop {
-            match (first_answer_from_addresses(keypair, &addresses, limit, request).await, delays.next()) {
-                (Err(RedeemError::Failed(DialFailure::Reset)), Some(ms)) => {
-                    sleep(Duration::from_millis(ms)).await
-                }
-                (answer, _) => return answer,
+    let (started, mut backoff) = (Instant::now(), Backoff::new(BUSY_DELAY_MIN, BUSY_DELAY_MAX));
+    let remaining = || limit.saturating_sub(started.elapsed());
+    loop {
+        let delay = backoff.next_delay();
+        match first_answer_from_addresses(keypair, &addresses, remaining(), request).await {
+            Ok(((grant, inviter), address)) => return Ok(Redeemed { grant, inviter, address }),
+            Err(RedeemError::Failed(failure)) if may_be_busy(&failure) && delay < remaining() => {
+                sleep(delay).await
             }
+            Err(error) => return Err(error),
         }
-    };
-    let ((grant, inviter), address) = timeout(limit, attempts).await.map_err(|_| DialFailure::TimedOut)??;
-    Ok(Redeemed { grant, inviter, address })
+    }
+}
+
+/// Whether an overloaded inviter fails in this way. It resets connections while its admission queue is full, because an answer
+/// would need the handshake that the queue limits.
+fn may_be_busy(failure: &DialFailure) -> bool {
+    matches!(failure, DialFailure::Reset | DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow))
 }
 
 /// Runs `attempt` at the invite's IP addresses, and meanwhile at those of its DNS name, so that neither a slow resolver nor an old
@@ -123,7 +133,7 @@ async fn at_addresses_or_host<T, F: Future<Output = Result<T, RedeemError>>>(
 
 async fn resolve_with_retries(host: &HostAddress, deadline: Instant) -> Result<Vec<Address>, RedeemError> {
     let remaining = || deadline.saturating_duration_since(Instant::now());
-    let mut delays = RETRY_AFTER_MS.into_iter().map(Duration::from_millis);
+    let mut delays = RESOLVE_AGAIN_AFTER_MS.into_iter().map(Duration::from_millis);
     loop {
         match (dns::resolve(host, remaining().min(LOOKUP_TIMEOUT)).await, delays.next()) {
             (Ok(addresses), _) => return Ok(addresses),

@@ -47,6 +47,11 @@ fn redeem_failure(error: &RedeemError, tried: &[Address], host: Option<&HostAddr
                 .because("it was created by another daemon, expired long ago, or was revoked by an eviction")
                 .hint(new_invite)
         }
+        RedeemError::Failed(DialFailure::Denied(RefusalReason::Busy | RefusalReason::TooSlow)) => {
+            Failure::new(Kind::InviterUnreachable, format!("the inviter at {places} is busy"))
+                .because(error.to_string())
+                .hint("join again in a minute, with the same invite")
+        }
         RedeemError::Failed(DialFailure::Denied(reason)) => {
             Failure::new(Kind::InviteUnknown, "the inviter refused").because(reason.to_string())
         }
@@ -107,5 +112,12 @@ mod tests {
         assert_eq!(failure.kind, Kind::InviterUnreachable);
         assert!(failure.message.ends_with("reached at 10.0.0.1:7171 and [fd00::2]:9"), "{failure}");
         assert!(failure.to_string().contains("no answer in time"), "{failure}");
+    }
+
+    #[test]
+    fn a_busy_inviter_has_not_refused_the_invite() {
+        let kind = |why| redeem_failure(&DialFailure::Denied(why).into(), &[], None).kind;
+        assert_eq!([RefusalReason::Busy, RefusalReason::TooSlow].map(kind), [Kind::InviterUnreachable; 2]);
+        assert_eq!(kind(RefusalReason::Revoked), Kind::InviteUnknown);
     }
 }

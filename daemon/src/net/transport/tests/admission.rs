@@ -170,3 +170,24 @@ async fn a_joiner_tries_again_while_the_admission_queue_is_full() {
     let _others: Vec<_> = (0..chinwag_base::limits::ADMISSIONS_MAX).map(connect).collect();
     assert_eq!(redeem(&key(2), &invite(&inviter, 5), TIMEOUT).await.unwrap().inviter, inviter.id);
 }
+
+#[tokio::test]
+async fn a_joiner_tries_again_after_repeated_resets() {
+    let inviter = Node::start(1, &[TCP]).await;
+    inviter.admission.invite(secret(5), NOW.plus_ms(HOUR_MS));
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("/ip4/127.0.0.1/tcp/{}", proxy.local_addr().unwrap().port()).parse().unwrap();
+    let target = inviter.addresses[0].socket;
+    tokio::spawn(async move {
+        for _ in 0..4 {
+            // Closing a socket with unread bytes resets the connection.
+            proxy.accept().await.unwrap().0.peek(&mut [0]).await.unwrap();
+        }
+        while let Ok((mut joiner, _)) = proxy.accept().await {
+            let mut inviter = tokio::net::TcpStream::connect(target).await.unwrap();
+            let _closed = tokio::io::copy_bidirectional(&mut joiner, &mut inviter).await;
+        }
+    });
+    let through_proxy = Invite { addresses: vec![address], ..invite(&inviter, 5) };
+    assert_eq!(redeem(&key(2), &through_proxy, 4 * TIMEOUT).await.unwrap().inviter, inviter.id);
+}
