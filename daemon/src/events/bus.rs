@@ -72,15 +72,22 @@ impl EncodedEvent {
 #[derive(Debug, Clone)]
 enum BufferedEvent {
     Encoded(EncodedEvent),
-    /// A change that had no subscriber. It is encoded only if a client resumes.
-    Unencoded(Arc<Change>),
+    /// A change that had no subscriber, with the parts of its position. It is encoded only if a client resumes.
+    Unencoded {
+        change: Arc<Change>,
+        run_id: u64,
+        count: u64,
+    },
 }
 
 impl BufferedEvent {
     fn into_encoded(self) -> EncodedEvent {
         match self {
             BufferedEvent::Encoded(item) => item,
-            BufferedEvent::Unencoded(change) => EncodedEvent::from_change(&change),
+            BufferedEvent::Unencoded { change, run_id, count } => EncodedEvent::from_change(&Change {
+                position: Some(position(run_id, count)),
+                ..Arc::unwrap_or_clone(change)
+            }),
         }
     }
 
@@ -88,7 +95,7 @@ impl BufferedEvent {
     fn bytes(&self) -> usize {
         match self {
             BufferedEvent::Encoded(item) => size_of::<EncodedEvent>() + item.subject.len() + item.frame.len(),
-            BufferedEvent::Unencoded(change) => {
+            BufferedEvent::Unencoded { change, .. } => {
                 let names = change.field.iter().chain([&change.key]).map(String::len);
                 let values = change.was.iter().chain(change.what.value()).map(|value| value.as_bytes().len());
                 size_of::<Change>() + names.chain(values).map(|len| size_of::<String>() + len).sum::<usize>()
@@ -150,7 +157,8 @@ impl Ring {
             buffer.bytes -= oldest.bytes();
         }
         drop(buffer);
-        self.wakeup.send_replace(());
+        // Unlike `send_replace`, this does no work without subscribers.
+        let _unsubscribed = self.wakeup.send(());
     }
 
     fn subscribe_at(&self, offset: u64) -> Subscription {
@@ -254,11 +262,11 @@ impl EventBus {
     pub(crate) fn publish_changes(&self, changes: impl IntoIterator<Item = Change>) {
         for mut change in changes {
             self.changes.push(|count| {
-                change.position = Some(self.position(count));
                 if self.changes.has_subscribers() {
+                    change.position = Some(self.position(count));
                     BufferedEvent::Encoded(EncodedEvent::from_change(&change))
                 } else {
-                    BufferedEvent::Unencoded(Arc::new(change))
+                    BufferedEvent::Unencoded { change: Arc::new(change), run_id: self.run_id, count }
                 }
             });
         }
@@ -306,8 +314,12 @@ impl EventBus {
 
     /// The watch position, from which a client can resume, after `count` changes.
     pub(crate) fn position(&self, count: u64) -> Position {
-        Position(format!("{:016x}.{count}", self.run_id))
+        position(self.run_id, count)
     }
+}
+
+fn position(run_id: u64, count: u64) -> Position {
+    Position(format!("{run_id:016x}.{count}"))
 }
 
 #[cfg(test)]
