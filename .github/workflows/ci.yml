@@ -18,6 +18,13 @@ jobs:
         # Root: some tests make network namespaces and mount small disks.
         run: sudo --preserve-env=PATH,HOME env CI=true bash .ci/run
 
+  bench:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - run: bash .ci/bench
+
   systems:
     strategy:
       fail-fast: false

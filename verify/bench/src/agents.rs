@@ -4,8 +4,8 @@
 use crate::processes::Binaries;
 use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Client, InviteRequest};
-use serde_json::Value;
+use chinwag_api::{Client, InviteRequest, WriteRequest};
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, PipeReader};
 use std::net::{TcpListener, UdpSocket};
@@ -163,6 +163,10 @@ pub struct Agents {
     killed: BTreeMap<String, Instant>,
     /// Time from the start of all but the first until every agent knew every other.
     pub joined: Duration,
+    /// The start of all but the first.
+    begun: Instant,
+    /// A client of the first agent; `None` for serf.
+    first: Option<Client>,
     /// Must be dropped last.
     _dir: TempDir,
 }
@@ -176,12 +180,20 @@ impl Agents {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
         let dir = dir.context("cannot make a directory in /tmp")?;
-        let mut agents =
-            Agents { system, agents: Vec::new(), killed: BTreeMap::new(), joined: Duration::ZERO, _dir: dir };
+        let mut agents = Agents {
+            system,
+            agents: Vec::new(),
+            killed: BTreeMap::new(),
+            joined: Duration::ZERO,
+            begun: Instant::now(),
+            first: None,
+            _dir: dir,
+        };
         let begun = match system {
             System::Chinwag => agents.start_chinwag(binaries, count).await?,
             System::Serf => agents.start_serf(count).await?,
         };
+        agents.begun = begun;
         let all: BTreeSet<String> = agents.agents.iter().map(|agent| agent.name.clone()).collect();
         let met = agents.when_all_agents_believe(&all, Belief::Alive, begun, limit).await?;
         agents.joined = met.context("they have not met within the limit")?.duration_since(begun);
@@ -219,7 +231,7 @@ impl Agents {
         };
         let uses = Some(u32::try_from(count)?);
         let request = InviteRequest { uses, ..InviteRequest::default() };
-        let token = Client::new(entry.socket).invite(&request).await?.token;
+        let token = self.first.insert(Client::new(entry.socket)).invite(&request).await?.token;
         let commands: Vec<Command> = (1..count).map(|n| command(n, &["--join", &token])).collect();
         self.start_others(commands)
     }
@@ -280,6 +292,26 @@ impl Agents {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Writes at the first daemon with `wait: all`, and returns the time since the start of the others. `None` for serf, which
+    /// stores nothing.
+    ///
+    /// # Errors
+    /// If the write fails, or hasn't reached all members within `limit`.
+    pub async fn write_to_all(&self, limit: Duration) -> Result<Option<Duration>> {
+        let Some(client) = &self.first else { return Ok(None) };
+        let ops = json!([{"op": "set", "key": "first", "value": "1"}]);
+        let request: WriteRequest = serde_json::from_value(
+            json!({"ops": ops, "wait": "all", "timeout_ms": limit.as_millis() as u64}),
+        )?;
+        let reply = client.write(&request).await?;
+        ensure!(
+            reply.met && reply.holders == self.agents.len() as u64,
+            "a write has reached only {} members",
+            reply.holders
+        );
+        Ok(Some(self.begun.elapsed()))
     }
 
     /// The running processes.

@@ -51,6 +51,20 @@ pub fn written_by(pid: u32) -> Result<u64> {
     number_in(&format!("/proc/{pid}/io"), "write_bytes:")
 }
 
+/// How often the current threads of another process have gone to sleep, and so have been woken.
+///
+/// # Errors
+/// If there is no such process.
+pub fn wakeups_of(pid: u32) -> Result<u64> {
+    let threads =
+        fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("there is no process {pid}"))?;
+    let of_thread = |thread: fs::DirEntry| {
+        number_in(&format!("{}/status", thread.path().display()), "voluntary_ctxt_switches:").ok()
+    };
+    // A thread may end meanwhile.
+    Ok(threads.flatten().filter_map(of_thread).sum())
+}
+
 /// The most resident memory that another process has had, in bytes.
 ///
 /// # Errors

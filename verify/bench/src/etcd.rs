@@ -109,15 +109,25 @@ impl Drop for Etcd {
 }
 
 fn spawn(data: &Path, clients: SocketAddr, peers: SocketAddr) -> Result<Child> {
-    let (clients, peers) = (format!("http://{clients}"), format!("http://{peers}"));
-    let mut command = Command::new(PROGRAM);
-    command.args(["--name", "bench", "--log-level", "error", "--logger", "zap", "--data-dir"]).arg(data);
-    command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
-    command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
-    command.args(["--initial-cluster", &format!("bench={peers}")]);
-    command.args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()]);
+    let mut command = command(data, clients, 0, &[peers]);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().context(NOT_INSTALLED)
+}
+
+/// The command of server number `member` in a cluster whose servers have the peer addresses `peers`.
+pub fn command(data: &Path, clients: SocketAddr, member: usize, peers: &[SocketAddr]) -> Command {
+    let (clients, own) = (format!("http://{clients}"), format!("http://{}", peers[member]));
+    let cluster: Vec<String> =
+        peers.iter().enumerate().map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
+    let mut command = Command::new(PROGRAM);
+    command
+        .args(["--name", &format!("n{member}"), "--log-level", "error", "--logger", "zap", "--data-dir"])
+        .arg(data);
+    command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
+    command.args(["--listen-peer-urls", &own, "--initial-advertise-peer-urls", &own]);
+    command.args(["--initial-cluster", &cluster.join(",")]);
+    command.args(["--quota-backend-bytes", &QUOTA_BYTES.to_string()]);
+    command
 }
 
 fn put_request(key: &str, value: &[u8]) -> Value {
@@ -153,6 +163,18 @@ pub async fn get(connections: &Connections, key: &str) -> Result<Vec<u8>> {
     let answer: Value = serde_json::from_slice(&answer)?;
     let value = answer["kvs"][0]["value"].as_str().with_context(|| format!("etcd has no {key}"))?;
     Ok(STANDARD.decode(value)?)
+}
+
+/// The number of keys that this server has, without asking the others.
+///
+/// # Errors
+/// If etcd doesn't answer.
+pub async fn count(connections: &Connections) -> Result<u64> {
+    let request = json!({ "key": "AA==", "range_end": "AA==", "count_only": true, "serializable": true });
+    let answer: Value =
+        serde_json::from_slice(&connections.post("/v3/kv/range", request.to_string().into_bytes()).await?)?;
+    // The gateway sends 64-bit numbers as text, and leaves out zero.
+    Ok(answer["count"].as_str().map_or(Ok(0), str::parse)?)
 }
 
 /// Checks that the server has no other members.

@@ -8,7 +8,7 @@
 //! - [`latency`], [`load`], [`cost`]: basic measurements.
 //! - [`wire`]: a network with a delay, using the kernel's own TCP.
 //! - [`kad`], [`ours`], [`hung`]: the two systems of `dht`, and hanging members of either.
-//! - [`processes`]: real daemons as processes, for `idle` and `cli`; [`agents`]: daemons and serf's agents, for `agents`.
+//! - [`processes`]: real daemons as processes, for `cli`; [`agents`]: daemons and serf's agents, for `daily`.
 //! - [`membership`]: overlays of three systems in virtual time, on one network.
 //! - [`standalone`], [`etcd`], [`sqlite`], [`disk`]: targets of durable writes; [`http`]: client for servers; [`metrics`],
 //!   [`fsyncs`]: counters of a daemon.

@@ -5,7 +5,7 @@
 //! in its own simulator, and as for chinwag here, each link has a constant latency.
 
 use super::figures::SystemFigures;
-use super::spread::{DELIVERY_TIMEOUT, Options, Spread, VALUE_BYTES, WRITE_GAP};
+use super::spread::{DELIVERY_TIMEOUT, Options, Spread, VALUE_BYTES, WARM_UP_BROADCASTS, WRITE_GAP};
 use crate::membership::network::Network;
 use anyhow::{Result, ensure};
 use chinwag_base::Moment;
@@ -26,8 +26,6 @@ type Peer = [u8; 32];
 const START_EVERY: Duration = Duration::from_millis(50);
 /// Waiting time after the last start; members exchange neighbours once a minute.
 const SETTLE_TIME: Duration = Duration::from_secs(120);
-/// Unmeasured broadcasts at the start; each prunes redundant links.
-pub(super) const WARM_UP_BROADCASTS: usize = 20;
 /// Number of members whose address a newcomer has.
 const BOOTSTRAP_PEERS: usize = 3;
 

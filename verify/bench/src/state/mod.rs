@@ -1,7 +1,7 @@
 //! Benchmarks of the replicated state, compared with systems that do the same work.
 //!
 //! chinwag's replicas are driven by their inputs and outputs only, in virtual time ([`world`]); chitchat through its
-//! own server and transport ([`chitchat`]), iroh-gossip through its protocol core ([`iroh`]). All write the same keys
+//! own server and transport ([`chitchat`]), iroh-gossip through its protocol core (`iroh`). All write the same keys
 //! and values ([`workload`]). Computing times are processor time of one thread.
 //!
 //! Experiments that involve a disk ([`writes`], [`open`], [`churn`], [`large`]) use real processes and wall-clock time.
@@ -13,6 +13,7 @@ pub mod churn;
 pub mod delta;
 pub mod figures;
 pub mod idle;
+#[cfg(feature = "iroh-gossip")]
 pub mod iroh;
 pub mod join;
 pub mod large;

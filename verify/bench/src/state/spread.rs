@@ -5,7 +5,6 @@
 //! the network is measured. The first writes form the tree and aren't counted.
 
 use super::figures::{Bound, ExperimentResults, Statistic, SystemFigures};
-use super::iroh;
 use super::workload;
 use super::world::{NetworkAndDiskModel, World};
 use anyhow::{Context as _, Result};
@@ -27,6 +26,8 @@ const DIALS_PER_MEMBER: usize = 12;
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two writes, in which announcements and summaries are exchanged.
 pub(super) const WRITE_GAP: Duration = Duration::from_secs(3);
+/// Unmeasured broadcasts at the start; each prunes redundant links.
+pub(super) const WARM_UP_BROADCASTS: usize = 20;
 /// Size of the value in bytes.
 pub(super) const VALUE_BYTES: usize = 64;
 
@@ -39,7 +40,7 @@ pub struct Options {
     pub writes: usize,
     /// Share of lost packets. They are sent again, and delay the frames behind them.
     pub loss: f64,
-    /// Whether iroh-gossip is measured too.
+    /// Whether iroh-gossip is measured too, if the feature `iroh-gossip` is on.
     pub iroh_gossip: bool,
 }
 
@@ -58,8 +59,9 @@ pub fn run(options: &Options) -> Result<ExperimentResults> {
         ..ExperimentResults::default()
     };
     sheet.columns.push(("chinwag", measure_chinwag(options)?));
+    #[cfg(feature = "iroh-gossip")]
     if options.iroh_gossip {
-        sheet.columns.push(("iroh_gossip", iroh::column(options)?));
+        sheet.columns.push(("iroh_gossip", super::iroh::column(options)?));
     }
     sheet.target("delivered_ratio", Statistic::Median, Bound::AtLeast, 1.0);
     if options.loss == 0.0 {
@@ -138,7 +140,7 @@ fn measure_chinwag(options: &Options) -> Result<SystemFigures> {
     world.run(WRITE_GAP);
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     let mut spread = Spread::default();
-    for number in 0..iroh::WARM_UP_BROADCASTS + options.writes {
+    for number in 0..WARM_UP_BROADCASTS + options.writes {
         let writer = rng.random_range(0..options.nodes);
         let value = workload::as_value(&workload::value(number, 1, VALUE_BYTES))?;
         world.take_cost_counters();
@@ -147,10 +149,10 @@ fn measure_chinwag(options: &Options) -> Result<SystemFigures> {
         world.write(writer, vec![Op::Set { key: workload::key(1, number)?, value }]);
         let has_all = |world: &World| world.applied.values().any(|at| at.len() == options.nodes);
         let has_come = world.try_run_until(DELIVERY_TIMEOUT, has_all).is_some();
-        if number < iroh::WARM_UP_BROADCASTS {
+        if number < WARM_UP_BROADCASTS {
             world.run(WRITE_GAP);
         }
-        if !has_come || number < iroh::WARM_UP_BROADCASTS {
+        if !has_come || number < WARM_UP_BROADCASTS {
             continue;
         }
         let arrivals =

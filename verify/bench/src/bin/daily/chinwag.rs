@@ -34,7 +34,7 @@ impl Chinwag {
                 0 => command.args(["--init", "bench", "--invite-to"]).arg(&invite),
                 _ => command.arg("--join").arg(format!("@{}", invite.display())),
             };
-            overlay.cluster.spawn(&mut command)?;
+            overlay.cluster.spawn(command)?;
         }
         for member in 0..size {
             let client = Client::new(overlay.socket(member));

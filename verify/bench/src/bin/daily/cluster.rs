@@ -16,6 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// One process for each member. They are killed, and their data is deleted, when this is dropped.
 pub struct Cluster {
     members: Vec<Child>,
+    commands: Vec<Command>,
     /// Must be dropped last.
     dir: TempDir,
 }
@@ -25,11 +26,30 @@ pub struct Cluster {
 pub struct Usage {
     pub cpu: Duration,
     pub written_bytes: u64,
+    pub wakeups: u64,
+}
+
+impl Usage {
+    /// What the processes `pids` have used since `earlier`.
+    pub fn since(pids: &[u32], earlier: Usage) -> Result<Usage> {
+        let mut usage = Usage::default();
+        for pid in pids {
+            usage.cpu += cost::cpu_of(*pid)?;
+            usage.written_bytes += cost::written_by(*pid)?;
+            usage.wakeups += cost::wakeups_of(*pid)?;
+        }
+        Ok(Usage {
+            cpu: usage.cpu - earlier.cpu,
+            written_bytes: usage.written_bytes - earlier.written_bytes,
+            // The count of a thread ends with it.
+            wakeups: usage.wakeups.saturating_sub(earlier.wakeups),
+        })
+    }
 }
 
 impl Cluster {
     pub fn new(dir: TempDir) -> Self {
-        Cluster { members: Vec::new(), dir }
+        Cluster { members: Vec::new(), commands: Vec::new(), dir }
     }
 
     /// A directory that is deleted with the cluster.
@@ -43,11 +63,29 @@ impl Cluster {
     }
 
     /// Starts the next member.
-    pub fn spawn(&mut self, command: &mut Command) -> Result<()> {
+    pub fn spawn(&mut self, mut command: Command) -> Result<()> {
         let log = File::create(self.log(self.members.len()))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.members.push(command.spawn().with_context(|| format!("cannot run {command:?}"))?);
+        self.commands.push(command);
         Ok(())
+    }
+
+    /// Kills a member with `SIGKILL`.
+    pub fn kill(&mut self, member: usize) -> Result<()> {
+        self.members[member].kill()?;
+        self.members[member].wait()?;
+        Ok(())
+    }
+
+    /// Starts a killed member again, without waiting until it is ready.
+    pub fn restart(&mut self, member: usize) -> Result<()> {
+        self.members[member] = self.commands[member].spawn()?;
+        Ok(())
+    }
+
+    pub fn pids(&self) -> Vec<u32> {
+        self.members.iter().map(Child::id).collect()
     }
 
     fn log(&self, member: usize) -> PathBuf {
@@ -66,12 +104,7 @@ impl Cluster {
 
     /// What the members have used since `earlier`.
     pub fn usage_since(&self, earlier: Usage) -> Result<Usage> {
-        let mut usage = Usage::default();
-        for member in &self.members {
-            usage.cpu += cost::cpu_of(member.id())?;
-            usage.written_bytes += cost::written_by(member.id())?;
-        }
-        Ok(Usage { cpu: usage.cpu - earlier.cpu, written_bytes: usage.written_bytes - earlier.written_bytes })
+        Usage::since(&self.pids(), earlier)
     }
 
     /// The most resident memory that any member has had.

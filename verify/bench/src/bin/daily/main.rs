@@ -7,6 +7,10 @@
 mod chinwag;
 mod cluster;
 mod file;
+mod idle;
+mod keys;
+mod meet;
+mod store;
 mod syncthing;
 
 use anyhow::{Context as _, Result};
@@ -19,6 +23,8 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tempfile::TempDir;
+
+const MIB: f64 = 1_048_576.0;
 
 /// Measure everyday tasks on real processes, compared with other programs
 #[derive(Debug, Parser)]
@@ -39,6 +45,27 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Task {
+    /// Leave three members alone, compared with serf and Syncthing
+    Idle {
+        /// Duration of the measurement
+        #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        seconds: u64,
+    },
+    /// Write to a majority of three members, compared with etcd
+    Writes,
+    /// Restart one of three members that has missed writes, compared with etcd
+    Catchup {
+        /// The number of missed writes
+        #[arg(long, value_name = "N", default_value_t = 20_000)]
+        writes: usize,
+    },
+    /// Load many keys into one member and restart it, compared with etcd
+    Memory {
+        /// The number of keys
+        #[arg(long, value_name = "N", default_value_t = 300_000)]
+        keys: usize,
+    },
+    Meet(meet::MeetArgs),
     File(file::FileArgs),
 }
 
@@ -60,6 +87,24 @@ struct Figures {
     text: String,
 }
 
+impl Figures {
+    /// A table with one row for each system. The names of the columns are also those of the JSON fields.
+    fn table<const N: usize>(task: &str, title: &str, columns: [&str; N], rows: &[(&str, [f64; N])]) -> Self {
+        let (mut lines, mut objects) = (Vec::new(), Vec::new());
+        for (system, figures) in rows {
+            lines.push([system.to_string()].into_iter().chain(figures.map(report::number)).collect());
+            let mut object = json!({"system": system});
+            columns.iter().zip(figures).for_each(|(column, figure)| object[*column] = json!(figure));
+            objects.push(object);
+        }
+        let head: Vec<&str> = [""].into_iter().chain(columns).collect();
+        Figures {
+            json: json!({"bench": format!("daily {task}"), "title": title, "rows": objects}),
+            text: format!("{title}\n\n{}", report::table(&head, &lines)),
+        }
+    }
+}
+
 fn main() -> ExitCode {
     report::end(run())
 }
@@ -70,6 +115,11 @@ async fn run() -> Result<ExitCode> {
     let machine = Machine::here();
     let setup = Setup { binaries: Binaries::find(args.bin_dir.as_deref())?, dir: args.dir };
     let Figures { mut json, text } = match args.task {
+        Task::Idle { seconds } => idle::run(&setup, seconds).await?,
+        Task::Writes => keys::writes(&setup).await?,
+        Task::Catchup { writes } => keys::catch_up(&setup, writes).await?,
+        Task::Memory { keys } => keys::memory(&setup, keys).await?,
+        Task::Meet(task) => meet::run(task, &setup).await?,
         Task::File(task) => task.run(&setup).await?,
     };
     json["machine"] = json!(machine);

@@ -45,7 +45,8 @@ impl Syncthing {
             let mut command = Command::new("syncthing");
             command.args(["serve", "--no-browser", "--no-restart", "--no-upgrade", "--home"]).arg(home);
             // Otherwise the process only supervises a child that does the work.
-            cluster.spawn(command.env("STMONITORED", "1"))?;
+            command.env("STMONITORED", "1");
+            cluster.spawn(command)?;
         }
         let connect = |device: &Device| Connections::to(Endpoint::Tcp(device.api)).with_api_key(API_KEY);
         let apis: Vec<Connections> = devices.iter().map(connect).collect();

@@ -1,34 +1,24 @@
-//! Compares chinwag's daemons with serf's agents, as processes on loopback: time to converge, time to detect killed
-//! members, and idle cost.
-//!
-//! ```console
-//! $ cargo run --release --bin agents -- --nodes 3,10,30
-//! ```
+//! Many members start at once, and some are killed: chinwag's daemons compared with serf's agents.
 
+use crate::{Figures, MIB, Setup};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::agents::{Agents, System};
 use chinwag_bench::cost::{cpu_of, memory_of};
-use chinwag_bench::machine::Machine;
 use chinwag_bench::processes::Binaries;
 use chinwag_bench::report::{self, note, number, us};
-use clap::{Parser, ValueEnum};
+use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, json};
-use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-const MIB: f64 = 1_048_576.0;
-
-/// Compare chinwag's daemons with serf's agents, as processes on this machine
-#[derive(Debug, Parser)]
-#[command(name = "agents")]
-struct Args {
+/// Start many members at once, then kill some, compared with serf
+#[derive(Debug, clap::Args)]
+pub struct MeetArgs {
     /// Number of agents
-    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "3,10,30", value_parser = clap::value_parser!(u16).range(2..=100))]
+    #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "10,30,100", value_parser = clap::value_parser!(u16).range(2..=250))]
     nodes: Vec<u16>,
     /// Number of rounds, each with a fresh start and some agents killed
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=100))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100))]
     rounds: u8,
     /// Number of agents killed at once [default: a tenth, at least one]
     #[arg(long, value_name = "N")]
@@ -45,12 +35,6 @@ struct Args {
     /// Measure only one of the systems
     #[arg(long)]
     only: Option<SystemChoice>,
-    /// Directory of chinwagd
-    #[arg(long, value_name = "DIR")]
-    bin_dir: Option<PathBuf>,
-    /// Print one JSON object
-    #[arg(long)]
-    json: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -61,10 +45,12 @@ enum SystemChoice {
 
 /// Results of all rounds.
 #[derive(Debug, Default, Serialize)]
-struct Figures {
+struct Rounds {
     nodes: u16,
     gone: u16,
     join_ms: Vec<f64>,
+    /// The time from the start until a write is on all members. Empty for serf.
+    first_write_ms: Vec<f64>,
     all_down_ms: Vec<f64>,
     /// Rounds in which an agent didn't detect the deaths within the limit.
     incomplete: u32,
@@ -75,15 +61,8 @@ struct Figures {
     private_mib_median: f64,
 }
 
-fn main() -> ExitCode {
-    report::end(run())
-}
-
-#[tokio::main]
-async fn run() -> Result<ExitCode> {
-    let args = Args::parse();
-    let machine = Machine::here();
-    let binaries = Binaries::find(args.bin_dir.as_deref())?;
+pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
+    let binaries = &setup.binaries;
     let built_s_ago = binaries.age().unwrap_or_default().as_secs();
     let mut results = Vec::new();
     for &nodes in &args.nodes {
@@ -94,7 +73,7 @@ async fn run() -> Result<ExitCode> {
             );
             if !left_out {
                 note(&format!("{nodes} of {} ...", system.name()));
-                results.push((system, measure(&args, &binaries, system, nodes).await?));
+                results.push((system, measure(&args, binaries, system, nodes).await?));
             }
         }
     }
@@ -104,12 +83,13 @@ async fn run() -> Result<ExitCode> {
         of.as_array_mut().context("an array, because it was made one")?.push(serde_json::to_value(figures)?);
     }
     let result = json!({
-        "bench": "agents", "rounds": args.rounds, "settle_s": args.settle, "idle_s": args.seconds, "limit_s": args.limit,
-        "systems": systems, "built_s_ago": built_s_ago, "machine": machine,
+        "bench": "daily meet", "rounds": args.rounds, "settle_s": args.settle, "idle_s": args.seconds, "limit_s": args.limit,
+        "systems": systems, "built_s_ago": built_s_ago,
     });
     let head = [
         "",
         "join",
+        "write on all",
         "killed",
         "all down",
         "false deaths",
@@ -121,24 +101,23 @@ async fn run() -> Result<ExitCode> {
     let lines: Vec<Vec<String>> =
         results.iter().map(|(system, figures)| table_row(*system, figures)).collect();
     let text = format!(
-        "median (most) of {} rounds, chinwagd built {} min ago\n\n{}\n{}\n",
+        "median (most) of {} rounds, chinwagd built {} min ago\n\n{}",
         args.rounds,
         built_s_ago / 60,
         report::table(&head, &lines),
-        machine.line()
     );
-    report::print(args.json, &result, &text).context("standard output is closed")?;
-    Ok(ExitCode::SUCCESS)
+    Ok(Figures { json: result, text })
 }
 
-async fn measure(args: &Args, binaries: &Binaries, system: System, nodes: u16) -> Result<Figures> {
+async fn measure(args: &MeetArgs, binaries: &Binaries, system: System, nodes: u16) -> Result<Rounds> {
     let gone = args.gone.unwrap_or((nodes / 10).max(1));
     ensure!(gone < nodes, "--gone must be less than each of --nodes");
     let (settle, limit) = (Duration::from_secs(args.settle), Duration::from_secs(args.limit));
-    let mut figures = Figures { nodes, gone, ..Figures::default() };
+    let mut figures = Rounds { nodes, gone, ..Rounds::default() };
     for round in 0..args.rounds {
         let mut agents = Agents::start(system, binaries, usize::from(nodes), limit).await?;
         figures.join_ms.push(to_millis(agents.joined));
+        figures.first_write_ms.extend(agents.write_to_all(limit).await?.map(to_millis));
         tokio::time::sleep(settle).await;
         if round == 0 {
             measure_idle_cost(&agents, Duration::from_secs(args.seconds), &mut figures).await?;
@@ -152,7 +131,7 @@ async fn measure(args: &Args, binaries: &Binaries, system: System, nodes: u16) -
     Ok(figures)
 }
 
-async fn measure_idle_cost(agents: &Agents, during: Duration, figures: &mut Figures) -> Result<()> {
+async fn measure_idle_cost(agents: &Agents, during: Duration, figures: &mut Rounds) -> Result<()> {
     let read = || agents.running().iter().map(|agent| cpu_of(agent.pid())).collect::<Result<Vec<_>>>();
     let (begun, before) = (Instant::now(), read()?);
     tokio::time::sleep(during).await;
@@ -170,7 +149,7 @@ async fn measure_idle_cost(agents: &Agents, during: Duration, figures: &mut Figu
     Ok(())
 }
 
-fn table_row(system: System, figures: &Figures) -> Vec<String> {
+fn table_row(system: System, figures: &Rounds) -> Vec<String> {
     let times = |of: &[f64]| match of {
         [] => "-".to_owned(),
         of => format!("{} ({})", us(median(of) * 1e3), us(maximum(of) * 1e3)),
@@ -179,6 +158,7 @@ fn table_row(system: System, figures: &Figures) -> Vec<String> {
     vec![
         format!("{} {}", figures.nodes, system.name()),
         times(&figures.join_ms),
+        times(&figures.first_write_ms),
         figures.gone.to_string(),
         if figures.incomplete > 0 { format!("{down}, {} never", figures.incomplete) } else { down },
         figures.false_deaths.to_string(),
