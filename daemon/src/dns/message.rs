@@ -1,19 +1,23 @@
 //! Decodes a query, and encodes its reply within the size that the client accepts (RFC 1035, section 4; RFC 6891).
+//!
+//! simple-dns only encodes here. Its decoder refuses a question of a type that it doesn't know, which must get an empty answer,
+//! and would decode records of any type in a query.
 
 use chinwag_base::limits::DNS_DATAGRAM_BYTES_MAX;
 use simple_dns::rdata::OPT;
-use simple_dns::{
-    CLASS, Name, OPCODE, Packet, PacketFlag, Question, RCODE, ResourceRecord, TYPE, header_buffer,
-};
+use simple_dns::{CLASS, Label, Name, Packet, PacketFlag, Question, RCODE, ResourceRecord, TYPE};
 
 const HEADER_BYTES: usize = 12;
 /// The size of a datagram that every client accepts.
 const PLAIN_DATAGRAM_BYTES: u16 = 512;
 /// The size of the shortest record: A, with a compressed name.
 const RECORD_BYTES_MIN: usize = 16;
-/// The type A and the class IN. simple-dns refuses a question of a type that it doesn't know, so it sees these instead of the
-/// real ones.
-const PLACEHOLDER: [u8; 4] = [0, 1, 0, 1];
+/// The longest name, as encoded.
+const NAME_BYTES_MAX: usize = 255;
+/// Bits in the third byte of the header.
+const RESPONSE: u8 = 0x80;
+const OPCODE: u8 = 0x78;
+const RECURSION_DESIRED: u8 = 0x01;
 
 /// How a query has arrived, which bounds the size of its reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,29 +55,32 @@ impl From<RCODE> for Answer {
 impl Query {
     /// Decodes a query. The error is the code for [`encode_error`].
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RCODE> {
-        if header_buffer::opcode(bytes).is_ok_and(|opcode| opcode != OPCODE::StandardQuery) {
+        if bytes.get(2).is_some_and(|flags| flags & OPCODE != 0) {
             return Err(RCODE::NotImplemented);
         }
         Self::decode_standard(bytes).ok_or(RCODE::FormatError)
     }
 
     fn decode_standard(bytes: &[u8]) -> Option<Self> {
-        // One question; no answers or authority; at most an OPT record and a signature.
-        if !matches!(bytes.get(4..HEADER_BYTES)?, [0, 1, 0, 0, 0, 0, 0, 0..=2]) {
+        // One question; no answers or authority; at most an OPT record and a signature, which is ignored.
+        let &[id_high, id_low, flags, _, 0, 1, 0, 0, 0, 0, 0, additional @ 0..=2, ..] = bytes else {
             return None;
-        }
-        let name_end = question_name_end(bytes)?;
-        let type_and_class = bytes.get(name_end..name_end + 4)?.try_into().ok()?;
-        let mut bytes = bytes.to_vec();
-        bytes[name_end..name_end + 4].copy_from_slice(&PLACEHOLDER);
-        let packet = Packet::parse(&bytes).ok().filter(|packet| !packet.has_flags(PacketFlag::RESPONSE))?;
+        };
+        let (name, name_end) = decode_name(bytes).filter(|_| flags & RESPONSE == 0)?;
+        let (type_and_class, rest) = bytes[name_end..].split_first_chunk::<4>()?;
+        let edns_bytes = match *rest {
+            [0, 0, 41, high, low, _, _, _, _, _, _, ..] if additional > 0 => {
+                Some(u16::from_be_bytes([high, low]))
+            }
+            _ => None,
+        };
         Some(Query {
-            id: packet.id(),
-            wants_recursion: packet.has_flags(PacketFlag::RECURSION_DESIRED),
-            name: packet.questions.first()?.qname.clone().into_owned(),
-            type_and_class,
+            id: u16::from_be_bytes([id_high, id_low]),
+            wants_recursion: flags & RECURSION_DESIRED != 0,
+            name,
+            type_and_class: *type_and_class,
             name_end,
-            edns_bytes: packet.opt().map(|opt| opt.udp_packet_size),
+            edns_bytes,
         })
     }
 
@@ -137,6 +144,7 @@ impl Query {
             let opt = OPT { opt_codes: Vec::new(), udp_packet_size: DNS_DATAGRAM_BYTES_MAX, version: 0 };
             *packet.opt_mut() = Some(opt);
         }
+        // `encode_reply` overwrites the type and the class.
         packet.questions.push(Question::new(self.name.clone(), TYPE::A.into(), CLASS::IN.into(), false));
         packet.answers = answer.records;
         packet.name_servers = answer.authority;
@@ -145,25 +153,27 @@ impl Query {
     }
 }
 
-/// The position after the first name. `None` if it is cut off, or compressed: no earlier name exists to point to.
-fn question_name_end(bytes: &[u8]) -> Option<usize> {
-    let mut at = HEADER_BYTES;
-    loop {
-        match *bytes.get(at)? {
-            0 => return Some(at + 1),
-            length @ 1..=63 => at += 1 + usize::from(length),
-            _ => return None,
+/// The question's name, and the position after it. `None` if it is cut off, too long, or compressed: no earlier name exists to
+/// point to.
+fn decode_name(bytes: &[u8]) -> Option<(Name<'static>, usize)> {
+    let (mut labels, mut at) = (Vec::new(), HEADER_BYTES);
+    while at < HEADER_BYTES + NAME_BYTES_MAX {
+        let length = usize::from(*bytes.get(at).filter(|length| **length <= 63)?);
+        if length == 0 {
+            return Some((Name::new_with_labels(&labels), at + 1));
         }
+        labels.push(Label::new_unchecked(bytes.get(at + 1..=at + length)?.to_vec()));
+        at += 1 + length;
     }
+    None
 }
 
 /// A header with this error, for `bytes` that can't be decoded. `None` if they have no header, or are a reply: two servers
 /// could answer each other for ever.
 pub(super) fn encode_error(bytes: &[u8], code: RCODE) -> Option<Vec<u8>> {
-    const RESPONSE: u8 = 0x80;
-    const OPCODE_AND_RECURSION: u8 = 0x79;
     let header = bytes.get(..HEADER_BYTES).filter(|header| header[2] & RESPONSE == 0)?;
-    let mut reply = vec![header[0], header[1], RESPONSE | (header[2] & OPCODE_AND_RECURSION), code as u8];
+    let mut reply =
+        vec![header[0], header[1], RESPONSE | (header[2] & (OPCODE | RECURSION_DESIRED)), code as u8];
     reply.resize(HEADER_BYTES, 0);
     Some(reply)
 }

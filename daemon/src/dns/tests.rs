@@ -155,6 +155,8 @@ fn malformed_queries_get_an_error_and_replies_get_nothing() {
     assert_eq!(code(|bytes| bytes[12] = 0xc0), Some(RCODE::FormatError as u8), "a pointer");
     assert_eq!(code(|bytes| bytes[2] = 5 << 3), Some(RCODE::NotImplemented as u8), "an update");
     assert_eq!(code(|bytes| bytes[35] = 3), Some(RCODE::Refused as u8), "the class CH");
+    assert_eq!(code(|bytes| *bytes = query(&"a.".repeat(127), A)), Some(RCODE::Refused as u8), "255 bytes");
+    assert_eq!(code(|bytes| *bytes = query(&"a.".repeat(128), A)), Some(RCODE::FormatError as u8));
     assert_eq!(code(|bytes| bytes[2] |= 0x80), None);
     assert_eq!(code(|bytes| bytes.truncate(11)), None);
 }
