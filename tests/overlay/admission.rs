@@ -242,6 +242,7 @@ async fn a_pending_join_is_repeated_until_the_inviter_admits_or_refuses_it() {
         |problem: &Problem| problem.kind == "join" && problem.message.contains("reached at 127.0.0.1:1");
     assert!(status.overlay.is_none() && status.problems.iter().any(says_why), "{status:?}");
     assert_eq!(beta.write(vec![set("early", "1")]).await.unwrap_err().kind, Kind::NotMember);
+    assert_eq!(beta.client.services().await.unwrap_err().kind, Kind::NotMember, "no empty catalog");
     write(&valid);
     eventually("beta joins", async || {
         let status = beta.client.status().await.map_err(|failure| failure.to_string())?;

@@ -25,10 +25,11 @@ use tokio::sync::watch;
 /// Returns the catalog. It is cached until a service, a member or a connection changes.
 ///
 /// # Errors
-/// `not_member` on a former member, `leaving` during the shutdown, and `busy` while a new member waits for the overlay's state.
-/// None of them may be mistaken for an empty catalog.
+/// `not_member` on a former member and before `--join` has succeeded, `leaving` during the shutdown, and `busy` while a new
+/// member waits for the overlay's state. None of them may be mistaken for an empty catalog.
 pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
     state.member_engine().await?;
+    super::join::check_not_pending(state).await?;
     state.services().catalog(derive(state)).await
 }
 

@@ -203,7 +203,8 @@ pub(crate) async fn join_at_startup(
     Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
 }
 
-/// Refuses a write while `--join` is pending: a daemon with keys of its own could no longer join unattended.
+/// Refuses a request while `--join` is pending. A daemon with keys of its own could no longer join unattended, and its empty catalog
+/// is not the overlay's.
 pub(crate) async fn check_not_pending(state: &State) -> Result<(), Failure> {
     if state.config().join.is_none() || state.engine().await?.credentials().is_some() {
         return Ok(());
