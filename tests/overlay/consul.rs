@@ -167,6 +167,14 @@ async fn keys_need_a_token_and_no_token_can_invite_evict_or_run_a_command() {
     assert_eq!(Response::read(waiting).await.status, 403, "a query that began before the renewal");
     assert_eq!(writer.get("/v1/kv/password").await.status, 403);
     assert_eq!(stranger.get(&format!("/v1/kv/password?raw&token={renewed}")).await.body, "changed");
+
+    let misencoded = stranger.get(&format!("/v1/catalog/nodes?token%3D{renewed}")).await;
+    assert!(misencoded.status == 501 && misencoded.body.starts_with("?token: "), "{misencoded:?}");
+    assert_eq!(stranger.get(&format!("/v1/acl/info/{renewed}")).await.status, 501);
+    eventually("the last request is logged", async || {
+        ensure(alpha.log().contains(r#""call":"GET /v1/acl""#), || "no such api.call".to_owned())
+    })
+    .await;
     assert!(!alpha.log().contains(&read_token) && !alpha.log().contains(&renewed));
 }
 
