@@ -5,7 +5,7 @@ use crate::full_disk::Disk;
 use crate::support::transcript::assert_transcript;
 use crate::support::{Daemon, TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::file::CHUNK_BYTES;
-use chinwag_api::{FilesQuery, MemberState};
+use chinwag_api::{FilePutQuery, FilesQuery, MemberState};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -238,12 +238,14 @@ async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
     let env = TestEnv::new();
     let [ada, bob] =
         env.overlay_with(["ada", "bob"], &["--listen", "127.0.0.1:0", "--storage-max", "1200KiB"]).await;
-    local_file(&env, "film", 8, 1);
-    env.run("-n ada file put film")
-        .await
-        .exits(4)
-        .assert_stderr("film does not fit")
-        .assert_stderr("full: ada, bob");
+    let film = local_file(&env, "film", 8, 1);
+    // Once bob has announced his room, a known length is refused before the first chunk.
+    wait_for_output(&env, "-n ada file put film", "too full for").await;
+    let refused = env.run("-n ada file put film").await.exits(4);
+    refused.assert_stderr("film does not fit").assert_stderr("ada (").assert_stderr("bob (");
+    let (stream, query) = (std::io::Cursor::new(film), FilePutQuery::default());
+    let refused = ada.client.put_file("film", stream, None, &query, |_| {}).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("full: ada, bob"), "{refused:?}");
     for daemon in [&ada, &bob] {
         daemon.write_everywhere(vec![set(&daemon.name, "still writes")]).await;
     }

@@ -6,7 +6,7 @@ use super::response::{ApiResult, json};
 use crate::ops::files::{self, Download, Put};
 use axum::Router;
 use axum::body::{Body, BodyDataStream};
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
 use bytes::Bytes;
@@ -33,10 +33,13 @@ async fn put_file(
     daemon: Daemon,
     Segment(name): Segment,
     Query(query): Query<FilePutQuery>,
+    headers: HeaderMap,
     body: Body,
 ) -> ApiResult {
+    let len: Option<u64> =
+        headers.get(header::CONTENT_LENGTH).and_then(|len| len.to_str().ok()?.parse().ok());
     let mut body = body.into_data_stream();
-    let stored = store(&daemon, &name, query, &mut body).await;
+    let stored = store(&daemon, &name, query, len, &mut body).await;
     if stored.is_err() {
         // Closing the connection while the client sends would hide the reply from it.
         tokio::spawn(tokio::time::timeout(Duration::from_millis(API_RECEIVE_MS_MAX), body.count()));
@@ -49,9 +52,13 @@ async fn store(
     daemon: &Daemon,
     name: &str,
     query: FilePutQuery,
+    len: Option<u64>,
     body: &mut BodyDataStream,
 ) -> Result<FileStored, Failure> {
     let mut put = Put::begin(daemon, name, query).await?;
+    if let Some(len) = len {
+        put.check_room(len).await?;
+    }
     while let Some(bytes) = body.next().await {
         let bytes = bytes.map_err(|error| {
             Failure::new(Kind::BadRequest, "the request's body is incomplete").because(error.to_string())

@@ -8,6 +8,7 @@ mod copies;
 mod download;
 mod pipeline;
 mod put;
+mod room;
 
 pub(crate) use download::Download;
 pub(crate) use put::Put;

@@ -2,7 +2,7 @@
 
 use super::blobs::{self, StoreResult};
 use super::pipeline::Pipeline;
-use super::{NAME_TIMEOUT, parse_name};
+use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
 use crate::ops::overlay::require_overlay;
@@ -76,6 +76,17 @@ impl Put {
         })
     }
 
+    /// Checks the length of the file, if that is known before its first byte.
+    ///
+    /// # Errors
+    /// `storage` if the online members plainly lack the room.
+    pub(crate) async fn check_room(&mut self, len: u64) -> Result<(), Failure> {
+        let engine = self.state.member_engine().await?;
+        let name = self.name.clone();
+        let refusal = engine.query(move |node, reporter, now| room::refusal(node, reporter, now, &name, len));
+        refusal.await?.map_or(Ok(()), Err)
+    }
+
     /// Appends bytes to the file. Waits while too many chunks are on their way.
     ///
     /// # Errors
@@ -138,7 +149,7 @@ impl Put {
                         human::size(self.len)
                     ))
                     .hint("chinwag file ls")
-                    .hint("chinwag config set storage_max SIZE    on a member whose disk has room"))
+                    .hint(room::STORAGE_MAX_HINT))
             }
         }
     }

@@ -1,0 +1,77 @@
+//! Refuses a file that plainly can't fit, before its chunks displace those of removed files, which could still be restored.
+//!
+//! The estimate is generous, and a file that passes may still be refused when the room ends.
+
+use crate::events::Reporter;
+use chinwag_api::file::CHUNK_BYTES;
+use chinwag_api::{Failure, Kind, human};
+use chinwag_base::{FileName, Moment, NodeId};
+use chinwag_dht::OWNERS_DEFAULT;
+use chinwag_node::{Node, files};
+use chinwag_os::hints::quote;
+
+pub(super) const STORAGE_MAX_HINT: &str =
+    "chinwag config set storage_max SIZE    on a member whose disk has room";
+
+/// The error for a file of `len` bytes that exceeds the room of the online members; `None` if it may fit.
+pub(super) fn refusal(
+    node: &Node,
+    reporter: &Reporter,
+    now: Moment,
+    name: &FileName,
+    len: u64,
+) -> Option<Failure> {
+    let free = free_bytes_of_online_members(node, now)?;
+    // An earlier version or a copy of the file may have most of its chunks, and those need no room.
+    let named = files::list(node.gossip().replica());
+    let similar = named.iter().filter(|file| file.name == *name || file.size == len);
+    let shared = similar.map(|file| file.size).max().unwrap_or(0);
+    let room: Vec<u64> = free.iter().map(|(_, bytes)| *bytes).collect();
+    if len.saturating_sub(shared) <= largest_file_bytes(&room) {
+        return None;
+    }
+    let mut members: Vec<String> =
+        free.iter().map(|(id, bytes)| format!("{} ({})", reporter.name(id), human::size(*bytes))).collect();
+    members.sort();
+    let piped = format!("chinwag file put - --as {} < PATH", quote(name.as_str()));
+    let failure = Failure::new(Kind::Storage, format!("{name} does not fit"))
+        .because(format!("too full for {}: {}", human::size(len), members.join(", ")))
+        .hint(STORAGE_MAX_HINT)
+        .hint(format!("{piped}    skips this check, if most of its chunks repeat or are stored already"));
+    Some(failure)
+}
+
+/// `None` if the room of one of them is unknown. Only connected members keep announcing theirs.
+fn free_bytes_of_online_members(node: &Node, now: Moment) -> Option<Vec<(NodeId, u64)>> {
+    let membership = node.membership();
+    let mut free = Vec::new();
+    for member in membership.members(now).filter(|member| member.state.is_online() && member.role.may_write())
+    {
+        let is_current = member.id == membership.me() || membership.is_connected(&member.id);
+        free.push((member.id, node.dht().free_bytes(&member.id).filter(|_| is_current)?));
+    }
+    (!free.is_empty()).then_some(free)
+}
+
+/// An upper bound of the file that members with these free bytes can store at least once.
+fn largest_file_bytes(free: &[u64]) -> u64 {
+    // A member announces its room only when that has changed by a chunk.
+    let free = free.iter().map(|bytes| bytes.saturating_add(CHUNK_BYTES as u64));
+    // In a small overlay each member receives every chunk, so their room doesn't add up.
+    if free.len() <= OWNERS_DEFAULT { free.max().unwrap_or(0) } else { free.fold(0, u64::saturating_add) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn room_adds_up_only_if_there_are_more_members_than_owners() {
+        let chunk = CHUNK_BYTES as u64;
+        assert_eq!(largest_file_bytes(&[0, 9 * chunk, 4 * chunk]), 10 * chunk);
+        assert_eq!(
+            largest_file_bytes(&[9 * chunk; OWNERS_DEFAULT + 1]),
+            10 * chunk * (OWNERS_DEFAULT as u64 + 1)
+        );
+    }
+}
