@@ -16,7 +16,8 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
     let Ok(listed) = files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await else {
         return Vec::new();
     };
-    let mut findings = findings(&listed);
+    let is_alone = engine.query(|node, _, _| node.membership().records().count() == 1).await;
+    let mut findings = findings(&listed, is_alone.unwrap_or(false));
     if state.config().storage_max != Some(0) && !listed.files.is_empty() {
         findings.extend(full_finding(&engine).await);
     }
@@ -36,7 +37,8 @@ async fn full_finding(engine: &Engine) -> Option<Finding> {
     )
 }
 
-fn findings(Files { files, offline }: &Files) -> Vec<Finding> {
+/// The only member of an overlay can have no second copy, so a single one is no problem then.
+fn findings(Files { files, offline }: &Files, is_alone: bool) -> Vec<Finding> {
     let (single_hint, missing_hint) = match offline.join(", ") {
         none if none.is_empty() => (
             "add a member, or raise storage_max on a full one".to_owned(),
@@ -48,14 +50,19 @@ fn findings(Files { files, offline }: &Files) -> Vec<Finding> {
     if let Some(names) = names(files, Some(0)) {
         findings.push(Finding::bad(CHECK, format!("no complete copy online: {names}"), missing_hint));
     }
-    if let Some(names) = names(files, Some(1)) {
+    if let Some(names) = names(files, Some(1)).filter(|_| !is_alone) {
         findings.push(Finding::warning(CHECK, format!("a single copy online: {names}"), single_hint));
     }
     if let Some(names) = names(files, None) {
         findings.push(Finding::unknown(CHECK, format!("the copies were not counted in time: {names}")));
     }
     if findings.is_empty() && !files.is_empty() {
-        findings.push(Finding::good(CHECK, "each file has at least two copies online"));
+        let message = if is_alone {
+            "each file has one copy, on the only member"
+        } else {
+            "each file has at least two copies online"
+        };
+        findings.push(Finding::good(CHECK, message));
     }
     findings
 }
