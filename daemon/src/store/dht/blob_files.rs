@@ -12,7 +12,7 @@ use chinwag_dht::{Blob, Id};
 use chinwag_os::fs::{create_private_dir, private_options, rename, sync_dir};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread::{self, Builder};
 
@@ -46,13 +46,15 @@ impl BlobFiles {
         self.dir.join(id.to_string())
     }
 
-    /// Reads and hashes a file; `None` if it is missing.
+    /// Reads and hashes a file; `None` if it is missing, or if reading it fails twice, as on a bad sector. The blob is then
+    /// repaired from another owner. A failure to open the file is an error, because it says nothing about the bytes.
     pub(super) fn read(&self, id: &Id) -> io::Result<Option<Blob>> {
         let Some(mut file) = if_exists(File::open(self.path(id)))? else { return Ok(None) };
         // One byte too many is enough to give an overlong file the wrong hash.
         let mut bytes = vec![0; file.metadata()?.len().min(BLOB_BYTES_MAX as u64 + 1) as usize];
-        file.read_exact(&mut bytes)?;
-        Ok(Some(Blob::new(bytes)))
+        let is_read = file.read_exact(&mut bytes).is_ok()
+            || file.rewind().is_ok() && file.read_exact(&mut bytes).is_ok();
+        Ok(is_read.then(|| Blob::new(bytes)))
     }
 
     /// Makes at most [`CONCURRENT_SYNCS_MAX`] blobs durable. Appends the ids of the files that it creates to `created`, also if
