@@ -105,6 +105,10 @@ impl BlobFiles {
 
     /// The ids of all files. Files with other names are not ours, and are ignored.
     pub(super) fn ids(&self) -> io::Result<BTreeSet<Id>> {
+        // The link's disk may not be mounted. A start without the files would remove their rows, and the next one the files.
+        if self.dir.is_symlink() {
+            fs::metadata(&self.dir)?;
+        }
         let mut ids = BTreeSet::new();
         for entry in if_exists(fs::read_dir(&self.dir))?.into_iter().flatten() {
             let name = entry?.file_name();
@@ -112,6 +116,16 @@ impl BlobFiles {
             ids.extend(bytes.and_then(|bytes| <[u8; 32]>::try_from(bytes).ok()).map(Id::from_bytes));
         }
         Ok(ids)
+    }
+
+    /// `name`, with a number appended if the data directory has an entry of that name.
+    pub(super) fn unused_name(&self, name: &str) -> String {
+        let (mut unused, mut number) = (name.to_owned(), 1);
+        while self.data_dir.join(&unused).symlink_metadata().is_ok() {
+            number += 1;
+            unused = format!("{name}.{number}");
+        }
+        unused
     }
 
     /// Renames the directory to `name`, if it exists. An older directory of that name is removed.

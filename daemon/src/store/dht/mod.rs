@@ -82,7 +82,7 @@ pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let mut orphans = files.ids().map_err(unusable)?;
     // Without their index all files would be orphans. They are kept, because the index may still be restored.
     if is_missing_or_empty(path) && !orphans.is_empty() {
-        files.set_aside("blobs.damaged").map_err(unusable)?;
+        files.set_aside(&files.unused_name("blobs.damaged")).map_err(unusable)?;
         orphans.clear();
     }
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;

@@ -156,6 +156,13 @@ async fn a_start_removes_files_without_rows_and_rows_without_files() {
         20,
         "a lost index deletes nothing"
     );
+
+    files.write(&[(blobs[0].0, &Blob::from([0]))], &mut Vec::new()).unwrap();
+    std::fs::remove_file(&path).unwrap();
+    drop(open(&path).unwrap());
+    let kept =
+        ["blobs.damaged", "blobs.damaged.2"].map(|name| dir.path().join(name).read_dir().unwrap().count());
+    assert_eq!(kept, [20, 1], "nor does a second loss");
 }
 
 #[tokio::test]
