@@ -123,6 +123,14 @@ impl Engine {
             let path = data_dir.path().join("blobs").display().to_string();
             reporter.emit(LogEvent::new(Level::Warn, "store.missing").with("path", path).with("why", why));
         }
+        if record_store.kept_orphans > 0 {
+            let why = format!(
+                "the index lacks {} blobs, which have moved to blobs/orphans; see chinwag doctor",
+                record_store.kept_orphans
+            );
+            let path = data_dir.records_path().display().to_string();
+            reporter.emit(LogEvent::new(Level::Warn, "store.missing").with("path", path).with("why", why));
+        }
         for event in quarantine_events(&record_store.bad_rows) {
             reporter.emit(event);
         }

@@ -55,7 +55,7 @@ impl DataDir {
     }
 
     /// Renames the store and the DHT's records, so that the node restarts without them. Handles to the open files stay valid.
-    /// Previously renamed files are replaced.
+    /// Previously renamed databases are replaced, but blobs never are.
     ///
     /// # Errors
     /// If a file can't be renamed. Another call renames the remaining files.

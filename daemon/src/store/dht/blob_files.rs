@@ -18,6 +18,8 @@ use std::thread::{self, Builder};
 
 /// Files that are synced at a time, each by a thread. A batch of large blobs has fewer.
 pub(super) const CONCURRENT_SYNCS_MAX: usize = 16;
+/// The most orphans that a start takes for the remains of a crash: about one batch.
+const CRASH_ORPHANS_MAX: usize = CONCURRENT_SYNCS_MAX;
 
 /// The directory of the blobs. It is created with the first one.
 #[derive(Debug, Clone)]
@@ -103,9 +105,38 @@ impl BlobFiles {
         let _ = fs::remove_file(self.path(id));
     }
 
+    /// Where orphans are kept. It is inside the directory of the blobs, which may be on another disk.
+    pub(crate) fn orphans_dir(&self) -> PathBuf {
+        self.dir.join("orphans")
+    }
+
+    /// Removes the few orphans that a crash leaves. More of them mean an outdated index, and may be the only copies, so they move
+    /// to [`BlobFiles::orphans_dir`]. Returns how many have moved. A file that can't be moved stays for the next start.
+    pub(super) fn clear_orphans(&self, orphans: &BTreeSet<Id>) -> usize {
+        let aside = self.orphans_dir();
+        // If the directory exists, these may be the rest of an interrupted move.
+        if orphans.len() <= CRASH_ORPHANS_MAX && !aside.exists() {
+            orphans.iter().for_each(|id| self.remove(id));
+            return 0;
+        }
+        let _ = create_private_dir(&aside);
+        let len = |path: &Path| fs::metadata(path).map_or(0, |meta| meta.len());
+        let mut moved = 0;
+        for id in orphans {
+            let (from, to) = (self.path(id), aside.join(id.to_string()));
+            // A half-written file must not replace a whole one.
+            if len(&from) < len(&to) {
+                self.remove(id);
+            } else if rename(&from, &to).is_ok() {
+                moved += 1;
+            }
+        }
+        moved
+    }
+
     /// The ids of all files. Files with other names are not ours, and are ignored.
     pub(super) fn ids(&self) -> io::Result<BTreeSet<Id>> {
-        // The link's disk may not be mounted. A start without the files would remove their rows, and the next one the files.
+        // The link's disk may not be mounted. A start without the files would report them all as lost.
         if self.dir.is_symlink() {
             fs::metadata(&self.dir)?;
         }
@@ -119,7 +150,7 @@ impl BlobFiles {
     }
 
     /// `name`, with a number appended if the data directory has an entry of that name.
-    pub(super) fn unused_name(&self, name: &str) -> String {
+    fn unused_name(&self, name: &str) -> String {
         let (mut unused, mut number) = (name.to_owned(), 1);
         while self.data_dir.join(&unused).symlink_metadata().is_ok() {
             number += 1;
@@ -128,13 +159,12 @@ impl BlobFiles {
         unused
     }
 
-    /// Renames the directory to `name`, if it exists. An older directory of that name is removed.
+    /// Renames the directory to `name`, if it exists. If that name is taken, a number is appended.
     pub(crate) fn set_aside(&self, name: &str) -> io::Result<()> {
         if !self.dir.exists() {
             return Ok(());
         }
-        let aside = self.dir.with_file_name(name);
-        if_exists(fs::remove_dir_all(&aside))?;
+        let aside = self.dir.with_file_name(self.unused_name(name));
         rename(&self.dir, &aside)?;
         sync_dir(&self.data_dir)
     }

@@ -5,11 +5,12 @@
 //! | `meta` | name | `format`: version of the tables; `commits`: the commit counter |
 //! | `index` | a record's id | its row: an [`IndexEntry`], in the form of [`crate::store::state::rows`] |
 //! | `quarantine` | a record's id | an index row that was damaged, as it was found |
+//! | `lost` | a record's id | the index row of a blob whose file was missing at a start |
 //!
 //! The index is loaded into memory at the start; blobs are read on demand. A blob needs no checksum, because its key is its hash,
 //! which the DHT's state machine verifies at each read. A damaged index row is quarantined and reported. The record's other
-//! owners send it again, and its blob is kept until then. A start also removes the files without a row, and the rows without a
-//! file, which the other owners then send again.
+//! owners send it again, and its blob is kept until then. A row without a file moves to `lost`, and returns at a start that finds
+//! the file again, as after a disk was not mounted. [`BlobFiles::clear_orphans`] handles the files without a row.
 //!
 //! Records have a separate file because they are large and replaceable: other owners can restore a damaged `records.redb`,
 //! but a damaged `store.redb` may lose this node's unsent writes.
@@ -34,13 +35,14 @@ use crate::store::state::database::{META, open_database, read_guarded, unusable_
 use crate::store::state::rows::Checksummed as _;
 use chinwag_api::{Failure, Kind};
 use chinwag_dht::{Blob, Id, IndexEntry};
-use redb::{Database, ReadableTable, TableDefinition};
+use redb::{Database, ReadableTable, Table, TableDefinition};
 use shared::{Opener, SharedDatabase};
 use std::collections::BTreeSet;
 use std::path::Path;
 
 const INDEX: TableDefinition<&[u8], &[u8]> = TableDefinition::new("index");
 const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quarantine");
+const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
 
 /// The format version of the tables in `records.redb`.
 const FORMAT: u64 = 4;
@@ -56,8 +58,10 @@ pub(crate) struct Opened {
     pub(crate) records: Vec<IndexEntry>,
     /// Damaged index rows, now in the quarantine.
     pub(crate) bad_rows: Vec<QuarantinedRow>,
-    /// Number of blobs whose file was missing. Their rows have been removed.
+    /// Number of blobs whose file was missing. Their rows have left the index.
     pub(crate) lost_blobs: usize,
+    /// Number of files without a row that this start has moved to [`BlobFiles::orphans_dir`].
+    pub(crate) kept_orphans: usize,
 }
 
 /// The database, its commit counter, and the files of its blobs.
@@ -82,15 +86,15 @@ pub(crate) fn open(path: &Path) -> Result<Opened, Failure> {
     let mut orphans = files.ids().map_err(unusable)?;
     // Without their index all files would be orphans. They are kept, because the index may still be restored.
     if is_missing_or_empty(path) && !orphans.is_empty() {
-        files.set_aside(&files.unused_name("blobs.damaged")).map_err(unusable)?;
+        files.set_aside("blobs.damaged").map_err(unusable)?;
         orphans.clear();
     }
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     let LoadedIndex { records, bad_rows, lost_blobs, commits } =
         read_guarded(path, || Ok(load_index(&db, &mut orphans)?))?;
-    orphans.iter().for_each(|id| files.remove(id));
+    let kept_orphans = files.clear_orphans(&orphans);
     let store = RecordStore { db: SharedDatabase::new(db, opener(path)), commits, files };
-    Ok(Opened { store, records, bad_rows, lost_blobs })
+    Ok(Opened { store, records, bad_rows, lost_blobs, kept_orphans })
 }
 
 fn opener(path: &Path) -> Opener {
@@ -107,8 +111,8 @@ struct LoadedIndex {
     commits: u64,
 }
 
-/// Creates missing tables, reads the index, quarantines its bad rows and removes those of blobs that aren't among `files`, in
-/// one transaction. Leaves only the orphans in `files`.
+/// Creates missing tables, reads the index, quarantines its bad rows and moves rows to and from `lost` according to `files`,
+/// in one transaction. Leaves only the orphans in `files`.
 fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, redb::Error> {
     let mut loaded = LoadedIndex::default();
     let mut txn = db.begin_write()?;
@@ -119,6 +123,8 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, re
         loaded.commits = meta.get("commits")?.map_or(0, |n| n.value());
         let mut quarantine = txn.open_table(QUARANTINE)?;
         let mut index = txn.open_table(INDEX)?;
+        let mut lost = txn.open_table(LOST)?;
+        restore_found_rows(&mut lost, &mut index, files)?;
         let mut unusable = Vec::new();
         for row in index.iter()? {
             let (id, bytes) = row?;
@@ -127,7 +133,10 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, re
                     loaded.records.push(entry);
                     continue;
                 }
-                Ok(_) => loaded.lost_blobs += 1,
+                Ok(_) => {
+                    lost.insert(id.value(), bytes.value())?;
+                    loaded.lost_blobs += 1;
+                }
                 Err(why) => {
                     quarantine.insert(id.value(), bytes.value())?;
                     loaded.bad_rows.push(QuarantinedRow { table: "index", why });
@@ -146,6 +155,30 @@ fn load_index(db: &Database, files: &mut BTreeSet<Id>) -> Result<LoadedIndex, re
     }
     txn.commit()?;
     Ok(loaded)
+}
+
+/// Moves the rows whose files are back from `lost` to `index`, and drops those that `index` has again.
+fn restore_found_rows(
+    lost: &mut Table<'_, &'static [u8], &'static [u8]>,
+    index: &mut Table<'_, &'static [u8], &'static [u8]>,
+    files: &BTreeSet<Id>,
+) -> Result<(), redb::Error> {
+    let mut settled = Vec::new();
+    for row in lost.iter()? {
+        let (id, bytes) = row?;
+        let is_indexed = index.get(id.value())?.is_some();
+        if !is_indexed {
+            if !<[u8; 32]>::try_from(id.value()).is_ok_and(|id| files.contains(&Id::from_bytes(id))) {
+                continue;
+            }
+            index.insert(id.value(), bytes.value())?;
+        }
+        settled.push(id.value().to_vec());
+    }
+    for id in settled {
+        lost.remove(id.as_slice())?;
+    }
+    Ok(())
 }
 
 pub(crate) fn read_row(id: &[u8], row: &[u8]) -> Result<IndexEntry, String> {

@@ -166,6 +166,35 @@ async fn a_start_removes_files_without_rows_and_rows_without_files() {
 }
 
 #[tokio::test]
+async fn blobs_that_were_absent_for_one_start_are_adopted_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let (files, mut harness) = (BlobFiles::beside(&path), Harness::start(open(&path).unwrap().store));
+    harness.commit(vec![blob_of(b"only copy")]).await;
+    harness.close();
+    files.set_aside("unmounted").unwrap();
+    assert_eq!(open(&path).unwrap().lost_blobs, 1);
+    std::fs::rename(dir.path().join("unmounted"), files.dir()).unwrap();
+    assert_eq!(open(&path).unwrap().records.len(), 1);
+    assert_eq!(files.ids().unwrap().len(), 1);
+}
+
+#[test]
+fn more_orphans_than_a_crash_leaves_are_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("records.redb");
+    let files = BlobFiles::beside(&path);
+    drop(open(&path).unwrap());
+    std::fs::create_dir(files.dir()).unwrap();
+    for n in 0..20 {
+        std::fs::write(files.path(&blob_of(&[n]).0), [n]).unwrap();
+    }
+    assert_eq!(open(&path).unwrap().kept_orphans, 20);
+    assert_eq!(open(&path).unwrap().kept_orphans, 0, "they are reported once");
+    assert_eq!(files.orphans_dir().read_dir().unwrap().count(), 20);
+}
+
+#[tokio::test]
 async fn a_repeated_write_replaces_a_damaged_file_and_leaves_an_intact_one_alone() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("records.redb");
