@@ -72,11 +72,11 @@ pub(crate) async fn get(
     name_or_hash: &str,
     query: FileGetQuery,
 ) -> Result<Download, Failure> {
-    let hash = match name_or_hash.parse() {
-        Ok(hash) => hash,
-        Err(_) => versions(state, name_or_hash).await?.files[0].hash,
-    };
-    Download::begin(state, hash, query).await
+    if let Ok(hash) = name_or_hash.parse::<BlobHash>() {
+        return Download::by_hash(state, hash, query).await;
+    }
+    let hash = versions(state, name_or_hash).await?.files[0].hash;
+    Download::begin(state, hash, Some(name_or_hash.to_owned()), query).await
 }
 
 /// Removes the files of one name.
@@ -126,7 +126,7 @@ pub(crate) async fn restore(
     };
     let mut put = Put::begin(state, file.name.as_str(), query).await?;
     let from_start = FileGetQuery { offset: None, timeout_ms: query.timeout_ms };
-    let mut download = Download::begin(state, file.hash, from_start).await.map_err(explain_reclaimed)?;
+    let mut download = Download::by_hash(state, file.hash, from_start).await.map_err(explain_reclaimed)?;
     while let Some(chunk) = download.next_chunk().await.map_err(explain_reclaimed)? {
         put.add_chunk(chunk).await?;
     }

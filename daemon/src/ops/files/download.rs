@@ -23,18 +23,29 @@ pub(crate) struct Download {
 }
 
 impl Download {
-    pub(super) async fn begin(
+    /// Starts to read the file with this hash. Errors call it by its name, which takes a search of all files.
+    pub(super) async fn by_hash(
         state: &Arc<State>,
         hash: BlobHash,
         query: FileGetQuery,
     ) -> Result<Self, Failure> {
         let engine = state.member_engine().await?;
-        let fetches = Pipeline::new(state)?;
         let name = engine.query(move |node, _, _| {
             let named = files::list(node.gossip().replica()).into_iter().find(|file| file.hash == hash);
             named.map(|file| String::from(file.name))
         });
-        let tree = Tree::open(state, FileSource::new(hash, name.await?, query.timeout_ms)).await?;
+        Download::begin(state, hash, name.await?, query).await
+    }
+
+    /// Starts to read the file with this hash. Errors call it `name`.
+    pub(super) async fn begin(
+        state: &Arc<State>,
+        hash: BlobHash,
+        name: Option<String>,
+        query: FileGetQuery,
+    ) -> Result<Self, Failure> {
+        let fetches = Pipeline::new(state)?;
+        let tree = Tree::open(state, FileSource::new(hash, name, query.timeout_ms)).await?;
         let offset = query.offset.unwrap_or(0);
         let len = tree.file_bytes().checked_sub(offset).ok_or_else(|| {
             Failure::new(
