@@ -38,9 +38,18 @@ pub(crate) fn changes(state: &State) -> watch::Receiver<u64> {
     state.services().watch_catalog()
 }
 
+/// Like [`current`], but also while the overlay's state is arriving. Only the entries of this member are complete then.
+pub(super) async fn current_or_partial(state: &State) -> Result<Arc<Catalog>, Failure> {
+    match current(state).await {
+        Err(failure) if failure.kind == Kind::Busy => Ok(Arc::new(assemble(state).await?.0)),
+        result => result,
+    }
+}
+
 /// The address of this member's services that have no registered one.
 pub(super) async fn own_address(state: &State) -> Option<IpAddr> {
-    current(state).await.ok()?.members.iter().find(|member| member.is_self).map(|member| member.address)
+    let catalog = current_or_partial(state).await.ok()?;
+    catalog.members.iter().find(|member| member.is_self).map(|member| member.address)
 }
 
 /// A member with its unparsed services.
@@ -51,6 +60,17 @@ struct Publisher {
 }
 
 async fn derive(state: &State) -> Result<Catalog, Failure> {
+    let (catalog, is_partial) = assemble(state).await?;
+    if is_partial {
+        return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
+            .hint("chinwag status"));
+    }
+    state.services().set_newcomer(false);
+    Ok(catalog)
+}
+
+/// Returns the catalog, and whether it lacks the overlay's services.
+async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     let engine = state.member_engine().await?;
     let (gauges, is_newcomer) = (engine.gauges(), state.services().is_newcomer());
     let read = engine.query(move |node, reporter, now| {
@@ -60,26 +80,25 @@ async fn derive(state: &State) -> Result<Catalog, Failure> {
     publishers.sort_by(|a, b| a.member.name.cmp(&b.member.name));
     let mut instances: Vec<Instance> =
         publishers.iter().flat_map(Publisher::instances).take(CATALOG_INSTANCES_MAX).collect();
-    if instances.is_empty() && is_loading {
-        return Err(Failure::new(Kind::Busy, "this daemon hasn't received the overlay's services yet")
-            .hint("chinwag status"));
-    }
-    state.services().set_newcomer(false);
+    // A newcomer may have services of its own. Any other member keeps answering from its state during a transfer.
+    let is_partial = is_loading && (is_newcomer || instances.is_empty());
     // The sort is stable, and keeps the order of members and ids.
     instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
-    Ok(Catalog {
+    let catalog = Catalog {
         overlay: engine.credentials().map(|credentials| credentials.name.to_string()),
         members: publishers.into_iter().map(|publisher| publisher.member).collect(),
         instances,
-    })
+    };
+    Ok((catalog, is_partial))
 }
 
 /// Whether the members or the keys of the overlay are still arriving.
 fn is_loading(node: &Node, is_newcomer: bool) -> bool {
     let gossip = node.gossip();
+    let (clock, me) = (gossip.replica().clock(), node.membership().me());
     // A newcomer can learn the members a round trip before its state transfer begins.
     let awaits_first_sync = is_newcomer
-        && gossip.replica().clock().is_empty()
+        && clock.replicas().all(|replica| replica.node == me || clock.last(replica) == 0)
         && !gossip.peers().any(|peer| peer.in_sync)
         && matches!(gossip.convergence(), Convergence::Differing { .. });
     awaits_first_sync || !node.membership().knows_all_members() || gossip.replica().session().is_some()

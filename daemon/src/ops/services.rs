@@ -52,7 +52,7 @@ pub(crate) async fn probe_and_register(
         .collect();
     let results: Vec<CheckResult> = join_all(probes).await.into_iter().flatten().collect();
     store_registration(state, &id, registration, results).await?;
-    let (me, catalog) = (state.engine().await?.id(), catalog::current(state).await?);
+    let (me, catalog) = (state.engine().await?.id(), catalog::current_or_partial(state).await?);
     let instance =
         catalog.instances.iter().find(|instance| instance.member_id == me && instance.service.id == id);
     instance.cloned().ok_or_else(|| {
