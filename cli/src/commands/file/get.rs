@@ -99,19 +99,24 @@ impl GetArgs {
             Some(dir) => dir.as_path(),
             None => Path::new(""),
         };
-        let hint = |path: &str| format!("chinwag file get {} -o {path}", text::argument(&self.file));
         let first = Path::new(&self.file).components().next();
         if first != Some(Component::Normal(self.file.as_ref())) || chinwag_os::fs::is_device_name(&self.file)
         {
             let message = format!("{} is not a plain file name on this system", self.file);
-            return Err(Failure::new(Kind::BadRequest, message).hint(hint("PATH")));
+            let hint = format!("chinwag file get {} -o PATH", text::argument(&self.file));
+            return Err(Failure::new(Kind::BadRequest, message).hint(hint));
         }
         let path = dir.join(&self.file);
         if path.symlink_metadata().is_ok() {
-            let failure = Failure::new(Kind::Taken, format!("{} exists already", path.display()));
-            return Err(failure.hint(format!("{}    replaces it", hint(&text::argument(&path)))));
+            return Err(self.taken_failure(&path));
         }
         Ok(path)
+    }
+
+    fn taken_failure(&self, path: &Path) -> Failure {
+        let (file, output) = (text::argument(&self.file), text::argument(path));
+        Failure::new(Kind::Taken, format!("{} exists already", path.display()))
+            .hint(format!("chinwag file get {file} -o {output}    replaces it"))
     }
 
     /// Writes the file to `path`. Returns its length, and the number of bytes that an earlier attempt had fetched.
@@ -143,7 +148,12 @@ impl GetArgs {
             destination.write(&bytes).map_err(|error| destination.note_kept_bytes(failed(error)))?;
             bar.inc(bytes.len() as u64);
         }
-        destination.finish().map_err(failed)?;
+        destination.finish(self.output.as_deref() == Some(path)).map_err(|error| match error.kind() {
+            io::ErrorKind::AlreadyExists => {
+                self.taken_failure(path).because("it was created during the transfer")
+            }
+            _ => failed(error),
+        })?;
         Ok((stream.file_bytes(), resumed))
     }
 

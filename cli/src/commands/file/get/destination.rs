@@ -93,10 +93,16 @@ impl Destination {
     }
 
     /// Makes the bytes durable, and gives them the destination's name.
-    pub(super) fn finish(mut self) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// `AlreadyExists` if the name is taken and `may_replace` is false. The part file stays then.
+    pub(super) fn finish(mut self, may_replace: bool) -> io::Result<()> {
         self.join_sync()?;
         let Some((part, path)) = self.rename.take() else { return Ok(()) };
         self.file.sync_all()?;
+        if !may_replace && path.symlink_metadata().is_ok() {
+            return Err(ErrorKind::AlreadyExists.into());
+        }
         chinwag_os::fs::rename(part, path)
     }
 }
@@ -157,7 +163,19 @@ mod tests {
     fn write(path: &Path, text: &str) {
         let mut destination = Destination::open(path).unwrap();
         destination.write(text.as_bytes()).unwrap();
-        destination.finish().unwrap();
+        destination.finish(true).unwrap();
+    }
+
+    #[test]
+    fn a_file_that_appears_during_the_transfer_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("out");
+        let mut destination = Destination::open(&path).unwrap();
+        destination.write(b"fetched").unwrap();
+        fs::write(&path, "mine").unwrap();
+        assert_eq!(destination.finish(false).unwrap_err().kind(), ErrorKind::AlreadyExists);
+        assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
+        assert!(Destination::open(&path).unwrap().earlier_bytes().is_some());
     }
 
     #[test]
