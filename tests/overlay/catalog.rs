@@ -117,7 +117,7 @@ async fn commands_for_keys_leave_services_alone() {
         $ chinwag services
         ! No services yet. Register one: [..]chinwag services add NAME --port PORT
         $ chinwag services add web --id blue --port 80 --address 10.0.0.7
-        web (blue) registered at 10.0.0.7:80 · passing
+        web (blue) registered at 10.0.0.7:80 · passing · no check
         $ chinwag services add my.web --port 80
         ! error: cannot register my.web
         ! a service's name is a DNS label: letters, digits, `-` and `_`

@@ -26,7 +26,9 @@ const AFTER_ROOT_EVICTION: [&str; 5] = [
 /// Only an admin can evict, and it cannot evict an admin with the same or a lower rank number (see `chinwag members -l`).
 /// When an admin is evicted, the members that it invited stay, but lose the admin role.
 ///
-/// An eviction cannot be undone. The machine can only join again as a new member.
+/// Only evicting the admin that made an eviction, with --drop, undoes it.
+///
+/// A machine that is found again can be invited anew, and joins as a new member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag evict bob --dry-run
@@ -138,7 +140,10 @@ fn describe_eviction(plan: &Evicted) -> String {
 /// Asks the user to confirm the eviction. Fails if there is no terminal.
 fn confirm(context: &mut Context, plan: &Evicted) -> Result<bool, Abort> {
     if !context.is_interactive() {
-        let message = format!("nothing was done: the eviction of {} can't be undone", printable(&plan.name));
+        let message = format!(
+            "nothing was done: {} could only return as a new member, by a new invite",
+            printable(&plan.name)
+        );
         return Err(Failure::new(Kind::Refused, message).hint("repeat the command with --yes").into());
     }
     context.out.message(&describe_eviction(plan))?;

@@ -77,16 +77,17 @@ pub(crate) fn print(
     raw: bool,
 ) -> Result<(), Abort> {
     let (named, typed) = (key_path(key, field), key_arguments(key, field));
+    let write = if verb == "get" { "set" } else { "dht put" };
+    let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
+    let replace_hint = format!("To replace them with one value: {one}");
+    // These notes precede a single value, because a raw one may lack a final newline.
     if let Content::Register { siblings, .. } = content
         && siblings.len() > 1
+        && !with_siblings
     {
-        if !with_siblings {
-            let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
-            context.out.note(&format!("{} versions exist: {all}", siblings.len()))?;
-        }
-        let write = if verb == "get" { "set" } else { "dht put" };
-        let one = context.out.localize_hint(&format!("chinwag {write} {typed} VALUE"));
-        context.out.note(&format!("To replace them with one value: {one}"))?;
+        let all = context.out.localize_hint(&format!("chinwag {verb} {typed} --siblings"));
+        context.out.note(&format!("{} versions exist: {all}", siblings.len()))?;
+        context.out.note(&replace_hint)?;
     }
     match content {
         Content::Register { siblings, .. } if with_siblings && !siblings.is_empty() => {
@@ -97,6 +98,9 @@ pub(crate) fn print(
                 ("DOT", Align::Left),
             ];
             context.out.table(&columns, &siblings.iter().map(sibling_row).collect::<Vec<_>>(), |_| None)?;
+            if siblings.len() > 1 {
+                context.out.note(&replace_hint)?;
+            }
         }
         Content::Register { value, .. } if raw || !context.out.is_terminal() => {
             context.out.raw(value.as_bytes())?;

@@ -180,8 +180,9 @@ impl AddArgs {
         let instance = context.client()?.register_service(&id, &registration).await?;
         if !context.out.json(&instance)? {
             let problem = instance.problem().map(|why| format!(": {why}")).unwrap_or_default();
+            let unchecked = if registration.checks.is_empty() { " · no check" } else { "" };
             let line = format!(
-                "{} registered at {} · {}{problem}",
+                "{} registered at {} · {}{problem}{unchecked}",
                 label(&instance),
                 endpoint(&instance),
                 instance.status

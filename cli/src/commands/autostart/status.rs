@@ -4,7 +4,7 @@ use super::switch;
 use crate::context::Context;
 use crate::daemon;
 use crate::exit::Abort;
-use chinwag_api::{Exit, Failure, Schema};
+use chinwag_api::{Exit, Failure, Schema, human};
 use chinwag_os::autostart::{self, Autostart, MANAGER};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -115,7 +115,9 @@ impl Report {
                 Ok(()) => Some("To start the daemon at each login: chinwag autostart on".to_owned()),
                 Err(failure) => {
                     context.out.note(&format!("! {}", failure.message))?;
-                    failure.tries.iter().try_for_each(|hint| context.out.note(&format!("  try: {hint}")))?;
+                    if !failure.tries.is_empty() {
+                        context.out.note(&format!("  try: {}", human::alternatives(&failure.tries, 2)))?;
+                    }
                     None
                 }
             },

@@ -34,7 +34,8 @@ pub(super) async fn evict(
     }
     if !yes && !dry_run {
         if !context.is_interactive() {
-            let failure = Failure::new(Kind::Refused, "nothing was done: an eviction can't be undone");
+            let failure =
+                Failure::new(Kind::Refused, "nothing was done: evicted machines need a new invite to return");
             return Err(failure.hint("repeat the command with --yes").into());
         }
         if !context.confirm(&format!("Evict {}?", text::count(due.len() as u64, "member")))? {

@@ -38,8 +38,10 @@ pub(super) fn print_stored(context: &mut Context, stored: &FileStored) -> Result
     }
     let until =
         stored.expires_unix_ms.map_or_else(String::new, |at| format!(" · until {}", time::timestamp(at)));
+    let is_spreading = stored.copies < stored.owners && stored.offline.is_empty() && stored.full.is_empty();
+    let spreading = if is_spreading { " · more copies follow" } else { "" };
     out.line(&format!(
-        "{}  {} · on {} of {} after {}{until}",
+        "{}  {} · on {} of {} after {}{spreading}{until}",
         printable(&stored.name),
         human::size(stored.bytes),
         stored.copies,
