@@ -12,7 +12,7 @@ const COMMANDS: &Guesses = &[
     (&["settings", "configure"], "chinwag config show"),
     (&["root"], "chinwag config root-code"),
     (&["create", "new"], "chinwag init NAME"),
-    (&["token", "share"], "chinwag invite"),
+    (&["token"], "chinwag invite"),
     (&["connect", "pair", "link", "login"], "chinwag join TOKEN"),
     (&["disconnect", "logout"], "chinwag leave"),
     (&["promote", "admin"], "chinwag grant MEMBER --role admin"),
