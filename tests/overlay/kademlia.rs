@@ -344,7 +344,7 @@ async fn get_with_an_incomplete_list(machines: &[Machine], lock: &Arc<MachineLoc
 #[tokio::test]
 #[ignore = "slow"]
 async fn lookups_among_forty_sparsely_connected_daemons_find_the_owners_of_the_full_list() {
-    let (lock, started) = (Arc::new(MachineLock::shared()), Instant::now());
+    let (lock, started) = (Arc::new(MachineLock::exclusive()), Instant::now());
     let mut machines = start_sparse_overlay(&lock).await;
     eprintln!("{MEMBERS} daemons started in {:?}", started.elapsed());
     eprintln!("their connections: {:?}", wait_for_few_connections(&machines).await);
