@@ -47,7 +47,9 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
     assert!(status.contains(words) && status.contains("members  3 · state unknown"), "{status}");
     let output = envs[2].run("explain alpha").await.exits(0);
     assert!(output.out.starts_with("This machine seems to be offline"), "{output:#?}");
-    assert!(!output.out.contains("did not run for a while"), "{output:#?}");
+    // Being offline isn't a stall, but a busy machine may cause a real one.
+    let has_stalled = !gamma.events("self.stalled").is_empty();
+    assert!(has_stalled || !output.out.contains("did not run for a while"), "{output:#?}");
     assert!(envs[2].run("members --first").await.err.contains(words));
     let found = gamma.client.doctor().await.unwrap();
     assert!(

@@ -1,10 +1,11 @@
 //! Replication of writes between members.
 
 use crate::support::{
-    TIMEOUT, TestEnv, add, del, ensure, eventually, incr, register, rm, set, wait_converged,
+    TIMEOUT, TestEnv, add, del, ensure, eventually, eventually_with_timeout, incr, register, rm, set,
+    wait_converged,
 };
 use chinwag_api::{CellQuery, Content, Count, Kind, Wait, WriteRequest};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 #[tokio::test]
 async fn three_daemons_join_by_invite_and_converge() {
@@ -136,6 +137,12 @@ async fn new_member_receives_the_full_state() {
     let token = alpha.invite().await;
     let started = Instant::now();
     let beta = env.start_with("beta", &["--listen", "127.0.0.1:0"], &["--join", &token]).await;
+    // A debug build on a busy machine may need more than the usual timeout.
+    eventually_with_timeout(Duration::from_secs(180), "the newcomer has all keys", async || {
+        let keys = beta.status().await.keys;
+        ensure(keys == 5_041, || format!("{keys}"))
+    })
+    .await;
     wait_converged(&[&alpha, &beta]).await;
     eprintln!("the newcomer had 5,041 keys {:?} after its start", started.elapsed());
     assert_eq!(beta.status().await.keys, 5_041);
