@@ -104,8 +104,8 @@ impl Handoff {
 
     /// Returns the strays (records held but not owned) that all their owners confirmed at least a grace period ago.
     pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
-        // Until the digest sums are recomputed, a stray may be a record that this node owns again. A departure may be
-        // cancelled.
+        // Until the digest sums are recomputed, a stray may be a record that this node owns again. A leaving node deletes
+        // nothing, because it owns its records again if the leave is cancelled.
         if self.sums.is_ready() && !members.is_leaving() {
             self.strays.deletable_ids(cx.now())
         } else {

@@ -261,7 +261,7 @@ impl Owner {
             Ok(Ok(record)) => (GetResult::Record(record), None),
             Ok(Err(_)) if is_being_replaced => (GetResult::Absent, None),
             Ok(Err(why)) => {
-                // A put that waits for the disk may have added a pin, and the repair acknowledges that put.
+                // Repair the blob with its newest entry, even one that isn't durable yet: a pending put may have added a pin.
                 let entry = self.store.newest(&id, cx.wall()).cloned().unwrap_or(entry);
                 let change = self.store.remove_damaged(id);
                 cx.event(Event::Damaged { key: entry.key.clone(), why });

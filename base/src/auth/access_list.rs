@@ -103,7 +103,8 @@ impl<N: Ord + Copy> Evicted<N> {
         evictions.sort_by_key(|(admins, _)| admins.len());
         let mut evicted = Evicted::default();
         for (admins, node) in evictions {
-            // Only a higher admin voids a signer's grant, and evictions by higher admins were read earlier.
+            // An eviction doesn't count if an admin in its signer's chain is evicted. Only an admin nearer the root can void
+            // that grant, and the sort puts its evictions first.
             if !evicted.has_evicted_admin(&admins) {
                 evicted.0.entry(node).or_insert(admins.len());
             }

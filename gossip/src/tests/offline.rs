@@ -78,7 +78,7 @@ fn a_wait_that_needs_offline_members_fails_at_once_and_names_them() {
 }
 
 #[test]
-fn a_wait_that_cannot_succeed_gives_a_silent_member_one_second_to_confirm() {
+fn a_write_that_waits_for_too_many_members_gives_an_unresponsive_one_a_second_to_acknowledge() {
     let mut world = converged_world(3, 2);
     world.crash(2);
     world.stop(1);

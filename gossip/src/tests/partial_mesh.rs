@@ -24,7 +24,7 @@ fn bitmaps_sent(world: &World) -> usize {
 }
 
 #[test]
-fn each_member_reports_convergence_with_all_members_and_then_sends_no_bitmap() {
+fn each_member_reports_convergence_with_all_members_and_the_agreement_gossip_then_stops() {
     let mut world = ring();
     world.write(0, vec![set("k", "v")]);
     world.run(3 * SECOND);

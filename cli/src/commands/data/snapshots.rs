@@ -35,7 +35,7 @@ struct Snapshots {
     snapshots: Vec<Snapshot>,
     /// The latest deletes on this machine, newest first.
     deletes: Vec<SavedDelete>,
-    /// The number of saved deletes that are not listed.
+    /// The number of older deletes that have an undo file and are not listed.
     older_deletes: usize,
 }
 
