@@ -97,7 +97,7 @@ fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTi
     })
 }
 
-/// Formats who has signed an eviction and when, for the end of a sentence: ` by ada 3m10s ago`. Empty for a leave. `signer` is
+/// Formats an eviction's signer and age, for the end of a sentence: ` by ada 3m10s ago`. Empty for a leave. `signer` is
 /// the signer's name.
 pub(crate) fn format_eviction(removal: &Removal, signer: &str) -> String {
     let ago = Duration::from_millis(clock::wall().unix_ms().saturating_sub(removal.at().unix_ms()));
