@@ -72,6 +72,8 @@ async fn killed_member_is_declared_down_and_restarts_with_acknowledged_writes() 
                 && doctor.out.contains(&format!("try: chinwag -n {name} explain gamma")),
             "{doctor:?}"
         );
+        // A frame that was still queued when the connection broke ends that incident.
+        let output = env.run(&format!("-n {name} explain gamma --all")).await.exits(0);
         for words in ["the connection broke", "suspected by", "declared down by"] {
             assert!(output.out.contains(words), "{words} is missing from {output:?}");
         }
