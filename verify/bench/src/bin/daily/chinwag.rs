@@ -7,6 +7,7 @@ use chinwag_api::Client;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_bench::http::{Connections, Endpoint};
 use chinwag_bench::processes::Binaries;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
@@ -29,6 +30,7 @@ impl Chinwag {
         for member in 0..size {
             let mut command = overlay.isolate(overlay.binaries.chinwagd());
             command.args(["--name", &name(member), "--listen", "127.0.0.1:0", "--mdns=off"]);
+            command.args(["--log-format", "json"]);
             command.arg("--data").arg(overlay.cluster.home(member));
             match member {
                 0 => command.args(["--init", "bench", "--invite-to"]).arg(&invite),
@@ -37,7 +39,7 @@ impl Chinwag {
             overlay.cluster.spawn(command)?;
         }
         for member in 0..size {
-            let client = Client::new(overlay.socket(member));
+            let client = overlay.client(member);
             until("all daemons see each other", async || {
                 overlay.cluster.check_running()?;
                 Ok(client.status().await.is_ok_and(|status| status.members.alive == size as u64))
@@ -55,6 +57,16 @@ impl Chinwag {
 
     fn socket(&self, member: usize) -> PathBuf {
         self.sockets.path().join(format!("run/{}.sock", name(member)))
+    }
+
+    pub fn client(&self, member: usize) -> Client {
+        Client::new(self.socket(member))
+    }
+
+    /// The events that a member has logged since its last start.
+    pub fn events(&self, member: usize) -> Result<Vec<Value>> {
+        let log = self.cluster.read_log(member)?;
+        Ok(log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 
     /// Persistent connections to a member's API.
@@ -79,6 +91,6 @@ impl Chinwag {
     }
 }
 
-fn name(member: usize) -> String {
+pub fn name(member: usize) -> String {
     format!("n{member}")
 }

@@ -2,7 +2,9 @@
 
 use anyhow::{Context as _, Result, bail};
 use chinwag_bench::cost;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -17,6 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Cluster {
     members: Vec<Child>,
     commands: Vec<Command>,
+    killed: BTreeSet<usize>,
     /// Must be dropped last.
     dir: TempDir,
 }
@@ -49,7 +52,7 @@ impl Usage {
 
 impl Cluster {
     pub fn new(dir: TempDir) -> Self {
-        Cluster { members: Vec::new(), commands: Vec::new(), dir }
+        Cluster { members: Vec::new(), commands: Vec::new(), killed: BTreeSet::new(), dir }
     }
 
     /// A directory that is deleted with the cluster.
@@ -63,25 +66,32 @@ impl Cluster {
     }
 
     /// Starts the next member.
-    pub fn spawn(&mut self, mut command: Command) -> Result<()> {
-        let log = File::create(self.log(self.members.len()))?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.members.push(command.spawn().with_context(|| format!("cannot run {command:?}"))?);
+    pub fn spawn(&mut self, command: Command) -> Result<()> {
         self.commands.push(command);
+        let child = self.start(self.members.len())?;
+        self.members.push(child);
         Ok(())
     }
 
-    /// Kills a member with `SIGKILL`.
-    pub fn kill(&mut self, member: usize) -> Result<()> {
-        self.members[member].kill()?;
-        self.members[member].wait()?;
+    /// Kills members at once, with `SIGKILL`.
+    pub fn kill(&mut self, members: Range<usize>) -> Result<()> {
+        self.members[members.clone()].iter_mut().try_for_each(Child::kill)?;
+        self.members[members.clone()].iter_mut().try_for_each(|member| member.wait().map(drop))?;
+        self.killed.extend(members);
         Ok(())
     }
 
     /// Starts a killed member again, without waiting until it is ready.
     pub fn restart(&mut self, member: usize) -> Result<()> {
-        self.members[member] = self.commands[member].spawn()?;
+        self.members[member] = self.start(member)?;
+        self.killed.remove(&member);
         Ok(())
+    }
+
+    fn start(&mut self, member: usize) -> Result<Child> {
+        let log = File::create(self.log(member))?;
+        let command = self.commands[member].stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        command.spawn().with_context(|| format!("cannot run {command:?}"))
     }
 
     pub fn pids(&self) -> Vec<u32> {
@@ -92,11 +102,16 @@ impl Cluster {
         self.dir().join(format!("{member}.log"))
     }
 
-    /// Fails with a member's log if its process has ended.
+    /// A member's output since its last start.
+    pub fn read_log(&self, member: usize) -> Result<String> {
+        Ok(String::from_utf8_lossy(&fs::read(self.log(member))?).into_owned())
+    }
+
+    /// Fails with a member's log if its process has ended without being killed.
     pub fn check_running(&mut self) -> Result<()> {
-        for member in 0..self.members.len() {
+        for member in (0..self.members.len()).filter(|member| !self.killed.contains(member)) {
             if let Some(status) = self.members[member].try_wait()? {
-                bail!("member {member} ended: {status}\n{}", fs::read_to_string(self.log(member))?);
+                bail!("member {member} ended: {status}\n{}", self.read_log(member)?);
             }
         }
         Ok(())

@@ -10,16 +10,18 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 const MEMBERS: usize = 3;
-/// The numbers of concurrent clients, each with the writes of one client.
-const LOADS: [(usize, usize); 2] = [(1, 3_000), (15, 600)];
+/// The writes of all clients together, and the most of one client.
+const WRITES: usize = 9_000;
+const CLIENT_WRITES_MAX: usize = 3_000;
 /// Time for etcd to elect a leader, in case the killed server was it.
 const ELECTION_TIME: Duration = Duration::from_secs(4);
 /// Keys per request of the bulk load.
 const BATCH_KEYS: usize = 100;
 
-pub async fn writes(setup: &Setup) -> Result<Figures> {
+pub async fn writes(setup: &Setup, clients: &[u16]) -> Result<Figures> {
     let mut rows = Vec::new();
-    for (clients, each) in LOADS {
+    for clients in clients.iter().copied().map(usize::from) {
+        let each = CLIENT_WRITES_MAX.min(WRITES / clients);
         for system in System::ALL {
             note(&format!("{}, clients: {clients} ...", system.name()));
             let mut store = KeyValueStore::start(setup, system, MEMBERS).await?;
@@ -46,7 +48,7 @@ pub async fn catch_up(setup: &Setup, writes: usize) -> Result<Figures> {
     for system in System::ALL {
         note(&format!("{} ...", system.name()));
         let mut store = KeyValueStore::start(setup, system, MEMBERS).await?;
-        store.cluster().kill(absent)?;
+        store.cluster().kill(absent..MEMBERS)?;
         tokio::time::sleep(ELECTION_TIME).await;
         store.client(0).fill(0, writes, 1).await?;
         rows.push((system.name(), [restart(&mut store, absent, writes).await?]));
@@ -67,7 +69,7 @@ pub async fn memory(setup: &Setup, keys: usize) -> Result<Figures> {
         let begun = Instant::now();
         store.client(0).fill(0, keys, BATCH_KEYS).await?;
         let (load_s, memory) = (begun.elapsed().as_secs_f64(), cost::memory_of(store.cluster().pids()[0])?);
-        store.cluster().kill(0)?;
+        store.cluster().kill(0..1)?;
         let restart_s = restart(&mut store, 0, keys).await?;
         rows.push((
             system.name(),

@@ -10,6 +10,7 @@ mod file;
 mod idle;
 mod keys;
 mod meet;
+mod recover;
 mod store;
 mod syncthing;
 
@@ -52,7 +53,11 @@ enum Task {
         seconds: u64,
     },
     /// Write to a majority of three members, compared with etcd
-    Writes,
+    Writes {
+        /// The numbers of concurrent clients
+        #[arg(long, value_name = "N,...", value_delimiter = ',', default_value = "1,15", value_parser = clap::value_parser!(u16).range(1..=500))]
+        clients: Vec<u16>,
+    },
     /// Restart one of three members that has missed writes, compared with etcd
     Catchup {
         /// The number of missed writes
@@ -66,6 +71,7 @@ enum Task {
         keys: usize,
     },
     Meet(meet::MeetArgs),
+    Recover(recover::RecoverArgs),
     File(file::FileArgs),
 }
 
@@ -116,10 +122,11 @@ async fn run() -> Result<ExitCode> {
     let setup = Setup { binaries: Binaries::find(args.bin_dir.as_deref())?, dir: args.dir };
     let Figures { mut json, text } = match args.task {
         Task::Idle { seconds } => idle::run(&setup, seconds).await?,
-        Task::Writes => keys::writes(&setup).await?,
+        Task::Writes { clients } => keys::writes(&setup, &clients).await?,
         Task::Catchup { writes } => keys::catch_up(&setup, writes).await?,
         Task::Memory { keys } => keys::memory(&setup, keys).await?,
         Task::Meet(task) => meet::run(task, &setup).await?,
+        Task::Recover(task) => task.run(&setup).await?,
         Task::File(task) => task.run(&setup).await?,
     };
     json["machine"] = json!(machine);

@@ -128,5 +128,7 @@ impl StoreClient {
 }
 
 fn random_value() -> String {
-    (0..VALUE_BYTES).map(|_| char::from(b'a' + rand::random::<u8>() % 16)).collect()
+    let mut bytes = [0_u8; VALUE_BYTES];
+    rand::fill(&mut bytes);
+    String::from_utf8_lossy(&bytes.map(|byte| b'a' + byte % 16)).into_owned()
 }
