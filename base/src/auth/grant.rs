@@ -151,6 +151,20 @@ impl Grant {
     /// # Errors
     /// The first [`GrantError`] that applies.
     pub fn verify(&self, overlay: OverlayId, node: NodeId) -> Result<Role, GrantError> {
+        self.verify_given(None, overlay, node)
+    }
+
+    /// Like [`Grant::verify`], but skips the signatures that this grant shares with `verified`, which must have passed that check.
+    /// The grants of one inviter share all but the last.
+    ///
+    /// # Errors
+    /// As for [`Grant::verify`].
+    pub fn verify_given(
+        &self,
+        verified: Option<&Grant>,
+        overlay: OverlayId,
+        node: NodeId,
+    ) -> Result<Role, GrantError> {
         if self.overlay() != overlay || OverlayId::of_root(&self.root) != overlay {
             return Err(GrantError::Foreign);
         }
@@ -160,18 +174,24 @@ impl Grant {
         if self.admins().count() > RANK_MAX {
             return Err(GrantError::TooDeep);
         }
-        let mut signer = self.root;
-        for Signed { terms, signature } in self.admins.iter().rev() {
-            let may_sign = terms.overlay == overlay && terms.role == Role::Admin;
-            if !may_sign || !signer.verify(&terms.to_signed_bytes(), signature) {
-                return Err(GrantError::Forged);
-            }
-            signer = terms.node;
-        }
-        if !signer.verify(&self.signed.terms.to_signed_bytes(), &self.signed.signature) {
+        if self.admins.iter().any(|admin| admin.terms.overlay != overlay || admin.terms.role != Role::Admin) {
             return Err(GrantError::Forged);
         }
+        let verified =
+            verified.filter(|verified| verified.root == self.root).into_iter().flat_map(Grant::chain);
+        let shared = self.chain().zip(verified).take_while(|(ours, theirs)| ours == theirs).count();
+        let signers = [self.root].into_iter().chain(self.chain().map(|link| link.terms.node));
+        for (Signed { terms, signature }, signer) in self.chain().zip(signers).skip(shared) {
+            if !signer.verify(&terms.to_signed_bytes(), signature) {
+                return Err(GrantError::Forged);
+            }
+        }
         Ok(self.role())
+    }
+
+    /// The links from the one that the root has signed down to this grant's own.
+    fn chain(&self) -> impl Iterator<Item = &Signed> {
+        self.admins.iter().rev().chain([&self.signed])
     }
 
     /// Upper bound of the grant's encoded size in bytes.
@@ -256,5 +276,25 @@ mod tests {
         let until = |role| Grant::by_admin(&ada, &own, key(3).id(), role, end).unwrap().until();
         assert_eq!([Role::Reader, Role::Member, Role::Admin].map(until), [end, end, None]);
         assert_eq!(Grant::by_admin(&ada, &own, key(3).id(), Role::Member, None).unwrap().until(), None);
+    }
+
+    #[test]
+    fn a_verified_grant_vouches_only_for_the_links_that_it_shares() {
+        let [root, admin, member, other] = [1, 2, 3, 4].map(|n| Keypair::from_secret([n; 32]));
+        let admins = Grant::by_root(&root, admin.id(), Role::Admin);
+        let issue = |node: &Keypair| Grant::by_admin(&admin, &admins, node.id(), Role::Member, None).unwrap();
+        let (verified, overlay) = (issue(&member), admins.overlay());
+        let check = |grant: &Grant| grant.verify_given(Some(&verified), overlay, other.id());
+        assert_eq!(check(&issue(&other)), Ok(Role::Member));
+        assert_eq!(check(&verified), Err(GrantError::Borrowed));
+
+        let mut renamed = verified.clone();
+        renamed.signed.terms.node = other.id();
+        assert_eq!(check(&renamed), Err(GrantError::Forged));
+        // The whole verified grant is a part of this one, but its subject is no admin.
+        let mut by_member = issue(&other);
+        by_member.admins.insert(0, verified.signed.clone());
+        by_member.signed.signature = member.sign(&by_member.signed.terms.to_signed_bytes());
+        assert_eq!(check(&by_member), Err(GrantError::Forged));
     }
 }

@@ -108,7 +108,8 @@ fn verify(cx: &Context, view: &View, record: Arc<Record>) -> Result<Arc<Record>,
     if known.is_none() && view.is_full() {
         return Err(RecordError::Full);
     }
-    cx.config().pool.verify(record, cx.config().overlay, known.map(|entry| entry.record().grant()))
+    let verified = known.or_else(|| view.get(&cx.me())).map(|entry| entry.record().grant());
+    cx.config().pool.verify(record, cx.config().overlay, verified)
 }
 
 fn refuse(cx: &mut Context, from: NodeId, about: NodeId, why: RecordError) {

@@ -29,8 +29,8 @@ impl RecordPool {
         RecordPool(Some(Arc::default()))
     }
 
-    /// Verifies a record, unless an equal one is cached. Returns the copy to keep. A grant equal to `known` isn't
-    /// checked again.
+    /// Verifies a record, unless an equal one is cached. Returns the copy to keep. The signatures of the verified
+    /// grant `known` aren't checked again.
     pub(crate) fn verify(
         &self,
         record: Arc<Record>,

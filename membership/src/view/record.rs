@@ -177,7 +177,7 @@ impl Record {
         self.verify_with_known_grant(overlay, None)
     }
 
-    /// As [`Record::verify`], but skips the grant check if the grant equals `known`.
+    /// As [`Record::verify`], but skips the signatures that its grant shares with the verified grant `known`.
     pub(crate) fn verify_with_known_grant(
         &self,
         overlay: OverlayId,
@@ -199,9 +199,7 @@ impl Record {
         if s.incarnation.get() > INCARNATION_MAX {
             return Err(RecordError::Jump);
         }
-        if known != Some(&self.grant) {
-            self.grant.verify(overlay, s.id)?;
-        }
+        self.grant.verify_given(known, overlay, s.id)?;
         if !s.id.verify(&s.to_signed_bytes(&self.grant), &self.signature) {
             return Err(RecordError::Forged);
         }
