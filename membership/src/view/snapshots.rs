@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Minimum time between two snapshots if the set of members has changed.
-const MEMBER_SET_CHANGE_INTERVAL: Duration = Duration::from_millis(50);
+/// Minimum time between two snapshots if the set of members has changed, for each member of the last snapshot. During a large
+/// join the snapshots thus become rarer as they grow, up to [`RECORD_CHANGE_INTERVAL`].
+const MEMBER_SET_CHANGE_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(25);
 /// Minimum time between two snapshots if only a member's record has changed.
 const RECORD_CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two snapshots that only add to the time for which members have been offline.
@@ -47,6 +48,8 @@ pub(crate) struct Snapshots {
     /// The serial number of the last snapshot; the first has 1.
     serial: u64,
     last_taken: Option<Moment>,
+    /// The number of members in the last snapshot, including this node.
+    members: u32,
     /// The serial number of the last durable snapshot.
     durable: u64,
 }
@@ -70,6 +73,7 @@ impl Snapshots {
             is_partial: view.is_partial(),
         });
         self.serial += 1;
+        self.members = view.len() as u32;
         self.last_taken = Some(cx.now());
         cx.cancel_timer(Timer::Snapshot);
         cx.output(Output::Store { serial: self.serial, members });
@@ -89,7 +93,8 @@ impl Snapshots {
 
     /// Schedules a snapshot after a change of the view. A change of the set of members is urgent.
     pub(crate) fn on_changed(&self, cx: &mut Context, is_urgent: bool) {
-        self.schedule(cx, if is_urgent { MEMBER_SET_CHANGE_INTERVAL } else { RECORD_CHANGE_INTERVAL });
+        let urgent = (MEMBER_SET_CHANGE_INTERVAL_PER_MEMBER * self.members).min(RECORD_CHANGE_INTERVAL);
+        self.schedule(cx, if is_urgent { urgent } else { RECORD_CHANGE_INTERVAL });
     }
 
     /// Schedules a snapshot if members are offline, so that a crash loses little of their offline time.
