@@ -204,8 +204,7 @@ impl Members {
         self.ids().filter(|node| !self.is_reader(node) && !self.can_own(node))
     }
 
-    /// Requests a connection to a member that can own records, unless it is connected. In a full mesh, membership dials
-    /// it anyway.
+    /// Requests a connection to a member that can own records, unless it is connected.
     pub(crate) fn request_connection(&self, cx: &mut Context, peer: NodeId) {
         if !self.is_connected(&peer) && self.can_own(&peer) {
             cx.output(Output::Connect { peer });

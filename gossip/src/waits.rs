@@ -7,7 +7,7 @@
 //! A write that changed nothing, such as a repeated delete, has no dots. It waits for all writes that this node has, because one
 //! of them made it unnecessary.
 //!
-//! Only a connected member can confirm. In a partial mesh, a wait that needs more members than are connected asks for connections.
+//! Only a connected member can confirm. A wait that needs more members than are connected asks for connections.
 
 use crate::context::Context;
 use crate::members::Members;
@@ -53,6 +53,11 @@ impl Waits {
     /// Number of open waits.
     pub(crate) fn len(&self) -> usize {
         self.open.len()
+    }
+
+    /// Number of open waits whose write was requested at most `age` ago.
+    pub(crate) fn count_recent(&self, now: Moment, age: Duration) -> usize {
+        self.open.values().rev().take_while(|wait| now.since(wait.asked) <= age).count()
     }
 
     /// Whether another wait may be opened, given that `queued` writes may still open waits of their own.
@@ -126,9 +131,9 @@ impl Waits {
         }
     }
 
-    /// In a partial mesh, asks for connections to the members without which a wait can't end.
+    /// Asks for connections to the members without which a wait can't end.
     pub(crate) fn request_connections(&self, cx: &mut Context, state: &State) {
-        if !state.members().has_partial_mesh() {
+        if state.live_peers().count() == state.members().alive_others() {
             return;
         }
         let now = cx.now();

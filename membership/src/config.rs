@@ -98,7 +98,7 @@ impl Config {
             phi_down: 8.0,
             long_absence: Duration::from_secs(72 * 3_600),
             silence_min: Duration::from_secs(30),
-            mesh_max: 128,
+            mesh_max: 64,
             rings: RINGS,
             ignores_unknown_members: false,
             protocols: (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION),

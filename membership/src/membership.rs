@@ -122,7 +122,10 @@ impl Core for Membership {
                 self.dialer.add_seed(cx, view, peer, addresses);
                 self.dialer.restart(cx, view, self.detector.links(), peer);
             }
-            Input::ConnectionNeeded { peer } => self.mesh.keep_connected(cx, view, peer),
+            Input::ConnectionNeeded { peer } => {
+                self.mesh.keep_connected(cx, view, peer);
+                self.dialer.skip_pace(cx, view, self.detector.links(), peer);
+            }
             Input::LookupDial { peer, addresses } => {
                 self.dialer.dial_for_lookup(cx, view, self.detector.links(), peer, addresses);
             }
@@ -167,7 +170,10 @@ impl Membership {
     fn on_timer(&mut self, timer: Timer) {
         let Membership { cx, view, detector, .. } = self;
         match timer {
-            Timer::Ping(subject) => detector.on_ping_due(cx, view, subject),
+            Timer::Ping(subject) => match self.dialer.subject_delayed_until(cx, view, &subject) {
+                Some(until) => detector.postpone_ping(cx, subject, until),
+                None => detector.on_ping_due(cx, view, subject),
+            },
             Timer::PingTimeout(peer) => detector.on_ping_timeout(cx, view, peer),
             Timer::InvestigationRound(subject) => detector.start_round(cx, view, subject),
             Timer::PhiThreshold(subject) => detector.evaluate(cx, view, subject),
@@ -286,13 +292,15 @@ impl Membership {
         let Membership { cx, view, .. } = self;
         if view.take_rings_changed() {
             self.detector.choose_subjects(cx, view);
+            self.dialer.on_rings_changed(cx, view);
             for peer in view.update_topology(cx.config()) {
                 self.dialer.plan_first_dial(cx, view, peer);
             }
         }
         self.detector.check_pending_claims(cx, view);
         self.apply_effects();
-        self.broadcasts.schedule_push(&mut self.cx);
+        let is_overlay_growing = self.dialer.is_overlay_growing(&self.cx);
+        self.broadcasts.schedule_push(&mut self.cx, &self.view, is_overlay_growing);
         self.dialer.schedule(&mut self.cx);
     }
 

@@ -3,9 +3,11 @@
 //! Every unconnected member has a *plan*, the time of its next dial: it is dialled at once when new, then with a back-off from
 //! one second to one minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop
 //! rejoins by itself, also if its own dials don't get through. After a long absence they are dialled up to ten minutes apart,
-//! so no isolation is permanent. Dials for the failure detector ignore the plan.
+//! so no isolation is permanent. Dials for the failure detector ignore the plan. First dials are paced: see
+//! [`pace`](super::pace).
 
 use crate::connect::connections::Route;
+use crate::connect::pace::{DialPace, UNPACED_CONNECTIONS_MAX, UNPACED_MEMBERS_MAX};
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::event::Event;
@@ -53,6 +55,7 @@ pub(crate) struct Dialer {
     /// The start of each running dial.
     running: BTreeMap<NodeId, Moment>,
     seeds: BTreeMap<NodeId, Vec<Address>>,
+    pace: DialPace,
 }
 
 /// Planning dials.
@@ -113,6 +116,11 @@ impl Dialer {
         self.seeds.remove(peer);
     }
 
+    /// Records whether the overlay has grown. Call it after the rings have changed.
+    pub(crate) fn on_rings_changed(&mut self, cx: &Context, view: &View) {
+        self.pace.on_online_count(cx.now(), view.online_count());
+    }
+
     /// Sets the timer for the next planned dial or timeout.
     pub(crate) fn schedule(&self, cx: &mut Context) {
         let plan = self.plans.first().filter(|_| self.running.len() < DIALS_MAX).map(|(plan, _)| plan.due);
@@ -128,17 +136,28 @@ impl Dialer {
         while self.running.len() < DIALS_MAX {
             let due = self.plans.first().filter(|(plan, _)| plan.due <= cx.now());
             let Some((PlannedDial { failures, .. }, peer)) = due else { break };
-            let is_wanted = view.should_dial(&peer) || self.seeds.contains_key(&peer);
             let absent_dials = || self.running.keys().filter(|id| self.is_long_absent(cx, view, id)).count();
-            if cx.is_connected(&peer) || !is_wanted || view.has_stopped() {
+            if cx.is_connected(&peer) || !view.should_dial(&peer) || view.has_stopped() {
                 self.drop_plan(&peer);
+            } else if self.is_paced(cx, view, &peer) && cx.now() < self.pace.next_dial() {
+                self.plans.set(peer, PlannedDial { due: self.pace.next_dial(), failures });
             } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= LONG_ABSENT_DIALS_MAX {
                 self.plans
                     .set(peer, PlannedDial { due: cx.random_deadline(BACKOFF_MIN, DIAL_TIMEOUT), failures });
             } else {
                 self.plans.set(peer, PlannedDial { due: cx.now() + BACKOFF_MAX, failures });
+                if self.is_paced(cx, view, &peer) {
+                    self.pace.on_dial(cx.now());
+                }
                 self.dial(cx, view, links, peer);
             }
+        }
+    }
+
+    /// Dials `peer` at once if only the pace delays its planned dial.
+    pub(crate) fn skip_pace(&mut self, cx: &mut Context, view: &View, links: &Links, peer: NodeId) {
+        if self.plans.get(&peer).is_some() && view.is_online(&peer) && self.is_paced(cx, view, &peer) {
+            self.dial_now(cx, view, links, peer);
         }
     }
 
@@ -280,6 +299,35 @@ impl Dialer {
     pub(crate) fn timed_out_peers(&self, cx: &Context) -> Vec<NodeId> {
         let late = self.running.iter().filter(|(_, started)| cx.now().since(**started) >= DIAL_TIMEOUT);
         late.map(|(peer, _)| *peer).collect()
+    }
+
+    /// Whether members are coming online.
+    pub(crate) fn is_overlay_growing(&self, cx: &Context) -> bool {
+        cx.now() < self.pace.growing_until()
+    }
+
+    /// The time until which a new subject isn't dialled for its regular ping. While the overlay grows, most subjects are replaced
+    /// within moments.
+    pub(crate) fn subject_delayed_until(
+        &self,
+        cx: &Context,
+        view: &View,
+        subject: &NodeId,
+    ) -> Option<Moment> {
+        let until = self.pace.growing_until();
+        (cx.now() < until && !cx.is_connected(subject) && self.is_paced(cx, view, subject)).then_some(until)
+    }
+
+    /// Whether a dial of `peer` would be a first dial, while this node has enough connections.
+    fn is_paced(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
+        let unknown_seeds = || self.seeds.keys().filter(|id| !view.contains(id)).count();
+        // Dials of offline members don't count: most of them fail, and must not delay the search for one that is online.
+        let promising_dials =
+            || self.running.keys().filter(|id| view.is_online(id) || !view.contains(id)).count();
+        self.failures(peer) == 0
+            && (view.len() > UNPACED_MEMBERS_MAX || view.len() + unknown_seeds() > UNPACED_MEMBERS_MAX)
+            && cx.connections().len() + promising_dials() >= UNPACED_CONNECTIONS_MAX
+            && view.get(peer).is_none_or(|entry| entry.is_online() || entry.is_not_yet_heard())
     }
 
     fn failures(&self, peer: &NodeId) -> u32 {

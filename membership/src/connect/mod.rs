@@ -4,4 +4,5 @@ pub(crate) mod connections;
 pub(crate) mod dialer;
 pub(crate) mod mesh;
 pub(crate) mod nat;
+mod pace;
 pub(crate) mod reach;

@@ -103,6 +103,13 @@ impl Detector {
         }
     }
 
+    /// Moves a subject's regular ping to the period after `until`.
+    pub(crate) fn postpone_ping(&self, cx: &mut Context, subject: NodeId, until: Moment) {
+        let delay = until.since(cx.now());
+        let at = cx.random_deadline(delay, delay + cx.period());
+        cx.set_timer(Timer::Ping(subject), at);
+    }
+
     /// Records that a ping is being sent to `to`. Returns the ping's sequence number.
     pub(crate) fn on_ping_sent(&mut self, cx: &mut Context, to: NodeId) -> u64 {
         self.links.on_ping_sent(cx, to)

@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// Number of random members that receive each pushed frame of updates.
 const FANOUT: usize = 3;
+/// The fanout while the overlay grows. Most members then have fewer connections than this, and send each update on all of them.
+const GROWTH_FANOUT: usize = 8;
 /// Number of sends of an update that carry the full record. Later sends carry only the version, and a receiver without
 /// the record requests it.
 const SENDS_WITH_FULL_RECORD: u32 = 4;
@@ -33,6 +35,10 @@ const PUSH_BYTES_MAX: usize = 16 * 1024;
 const PUSH_DELAY: Duration = Duration::from_millis(1);
 /// Minimum time between two pushes.
 const PUSH_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// While the overlay grows, pushes are this far apart for each online member, so that many joins share a frame.
+const GROWTH_PUSH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(2_500);
+/// The limit of that interval.
+const GROWTH_PUSH_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Size of the smallest update, a bare version.
 const UPDATE_BYTES_MIN: usize = 1 + VERSION_BYTES;
 /// Updates too large for the rest of a frame that are skipped before giving up. Without this bound, filling a frame
@@ -46,6 +52,8 @@ pub(crate) struct BroadcastQueue {
     /// Whether an update or a peer was added since a push was last scheduled.
     needs_push: bool,
     last_push: Moment,
+    /// Minimum time between the last push and the next. It exceeds [`PUSH_INTERVAL_MIN`] only while a larger overlay grows.
+    spacing: Duration,
 }
 
 impl BroadcastQueue {
@@ -132,7 +140,7 @@ impl BroadcastQueue {
         selected
     }
 
-    /// Pushes queued updates to three random peers that are online and not silent.
+    /// Pushes queued updates to a few random peers that are online and not silent.
     pub(crate) fn push(
         &mut self,
         cx: &mut Context,
@@ -141,7 +149,8 @@ impl BroadcastQueue {
         pending_claim: impl Fn(&NodeId) -> Option<Claim>,
     ) {
         let peers = cx.connections().peers().filter(|id| view.is_online(id) && !is_silent(id)).collect();
-        for peer in cx.sample(peers, FANOUT) {
+        let is_growth = self.spacing > PUSH_INTERVAL_MIN;
+        for peer in cx.sample(peers, if is_growth { GROWTH_FANOUT } else { FANOUT }) {
             let updates = self.select(view, peer, PUSH_BYTES_MAX, &pending_claim);
             if !updates.is_empty() {
                 cx.send(peer, Lane::Gossip, Message::Updates(updates));
@@ -149,17 +158,17 @@ impl BroadcastQueue {
         }
         self.last_push = cx.now();
         if !cx.connections().is_empty() && self.is_active(view) {
-            cx.set_timer(Timer::Push, cx.now() + cx.config().profile.push_interval());
+            cx.set_timer(Timer::Push, cx.now() + cx.config().profile.push_interval().max(self.spacing));
         }
     }
 
     /// Schedules a push of new updates, together with those of the same burst of inputs.
-    pub(crate) fn schedule_push(&mut self, cx: &mut Context) {
+    pub(crate) fn schedule_push(&mut self, cx: &mut Context, view: &View, is_overlay_growing: bool) {
+        let members = if is_overlay_growing { view.online_count() as u32 } else { 0 };
+        self.spacing =
+            (GROWTH_PUSH_INTERVAL_PER_MEMBER * members).clamp(PUSH_INTERVAL_MIN, GROWTH_PUSH_INTERVAL_MAX);
         if std::mem::take(&mut self.needs_push) && !cx.connections().is_empty() {
-            cx.set_timer_earlier(
-                Timer::Push,
-                (cx.now() + PUSH_DELAY).max(self.last_push + PUSH_INTERVAL_MIN),
-            );
+            cx.set_timer_earlier(Timer::Push, (cx.now() + PUSH_DELAY).max(self.last_push + self.spacing));
         }
     }
 }

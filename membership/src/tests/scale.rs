@@ -216,3 +216,42 @@ fn unused_connections_stay_open_during_a_reach_query() {
     network.run(s(30));
     assert!(!network.membership(0).is_connected(&peer));
 }
+
+#[test]
+fn members_that_start_together_meet_before_they_fill_the_mesh() {
+    const COUNT: usize = 24;
+    let mut network = Network::new(Profile::Lan, 6);
+    (0..COUNT).for_each(|n| _ = network.add(n));
+    (1..COUNT).for_each(|n| network.seed(n, 0));
+    network.wait_for(s(3), Network::is_complete);
+    let connections =
+        |n: &Network| (0..COUNT).map(|node| n.membership(node).connected().count()).sum::<usize>();
+    let full = COUNT * (COUNT - 1);
+    assert!(connections(&network) < full * 2 / 3, "{} of {full}", connections(&network));
+
+    let is_connected = |n: &Network, peer: usize| n.membership(1).is_connected(&n.id(peer));
+    let needed = (2..COUNT).rfind(|peer| !is_connected(&network, *peer)).unwrap();
+    network.handle(1, Input::ConnectionNeeded { peer: network.id(needed) });
+    assert!(network.wait_for(s(1), |n| is_connected(n, needed)) < ms(500));
+
+    assert!(network.wait_for(s(10), |n| connections(n) == full) < s(5));
+    assert!((0..COUNT).all(|node| network.accusations(node).is_empty()));
+}
+
+#[test]
+fn all_views_are_complete_soon_after_the_last_of_many_joins() {
+    let mut times = Vec::new();
+    for seed in 0..8 {
+        let mut network = Network::new(Profile::Lan, seed);
+        network.add(0);
+        for n in 1..30 {
+            network.add(n);
+            network.seed(n, 0);
+            network.run(ms(20));
+        }
+        times.push(network.wait_for(s(10), Network::is_complete));
+    }
+    // An update that has missed a member waits for a reconciliation.
+    times.sort();
+    assert!(times[5] < ms(600) && times[7] < s(3), "{times:?}");
+}

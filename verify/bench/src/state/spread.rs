@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Members beyond which connections are bounded.
-const MESH_MAX: usize = 128;
+const MESH_MAX: usize = 64;
 /// Connections that each member of a larger overlay opens.
 const DIALS_PER_MEMBER: usize = 12;
 /// A write that takes longer counts as not delivered.

@@ -1,0 +1,74 @@
+//! The pace of first dials.
+//!
+//! Knowing a member needs no connection to it: updates cross a few random connections per member in a few hops. If N members
+//! start together and each dials all that it learns of, they make N² handshakes while their views are still incomplete. So a
+//! node of a larger overlay that has a few connections waits until the overlay has stopped growing, and then fills its mesh one
+//! dial at a time. A protocol that needs a member earlier asks for the connection.
+
+use crate::view::rings::RINGS;
+use chinwag_base::Moment;
+use std::time::Duration;
+
+/// The largest overlay without a pace: all its members observe each other.
+pub(super) const UNPACED_MEMBERS_MAX: usize = RINGS + 1;
+/// Connections and running dials from which further first dials are paced: the inviter, and three members at random.
+pub(super) const UNPACED_CONNECTIONS_MAX: usize = 4;
+/// The overlay has stopped growing if no member has come online for this long.
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Growth delays dials for at most this long, so that constant churn doesn't prevent them.
+const GROWTH_MAX: Duration = Duration::from_secs(30);
+/// Minimum time between two paced dials.
+const DIAL_SPACING: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Default)]
+pub(super) struct DialPace {
+    online: usize,
+    /// The start and the end of the latest growth.
+    growth: (Moment, Moment),
+    spaced_until: Moment,
+}
+
+impl DialPace {
+    /// Records the number of online members.
+    pub(super) fn on_online_count(&mut self, now: Moment, online: usize) {
+        if online > std::mem::replace(&mut self.online, online) {
+            let (began, ends) = self.growth;
+            self.growth = (if now < ends { began } else { now }, now + GROWTH_TIMEOUT);
+        }
+    }
+
+    pub(super) fn on_dial(&mut self, now: Moment) {
+        self.spaced_until = now + DIAL_SPACING;
+    }
+
+    /// The time until which the overlay counts as growing.
+    pub(super) fn growing_until(&self) -> Moment {
+        let (began, ends) = self.growth;
+        ends.min(began + GROWTH_MAX)
+    }
+
+    /// The earliest time of the next paced dial.
+    pub(super) fn next_dial(&self) -> Moment {
+        self.growing_until().max(self.spaced_until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_growth_delays_dials_for_a_bounded_time() {
+        let (mut pace, start) = (DialPace::default(), Moment::from_millis(5_000));
+        for step in 0..100 {
+            let now = start + GROWTH_TIMEOUT / 2 * step;
+            pace.on_online_count(now, 1 + step as usize);
+            assert_eq!(pace.next_dial() > now, now < start + GROWTH_MAX, "step {step}");
+        }
+        let later = start + GROWTH_MAX * 3;
+        pace.on_online_count(later, 99);
+        assert!(pace.next_dial() <= later, "a member that goes offline delays no dial");
+        pace.on_online_count(later, 100);
+        assert_eq!(pace.next_dial(), later + GROWTH_TIMEOUT);
+    }
+}
