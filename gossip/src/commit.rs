@@ -20,6 +20,9 @@ use std::time::Duration;
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// The group-commit delay applies only after a commit that took at least this long.
 const COMMIT_DELAY_THRESHOLD: Duration = Duration::from_millis(4);
+/// Group-commit delay for writes that wait for other members: how long they wait for the clients of earlier batches. It covers
+/// a peer's fsync and the round trip on a LAN.
+const REPLICATED_COMMIT_DELAY: Duration = Duration::from_millis(5);
 /// Delay before a process may write, if its node has more than [`UNTHROTTLED_GENERATIONS_MAX`] generations.
 const CRASH_LOOP_DELAY: Duration = Duration::from_secs(60);
 
@@ -34,7 +37,7 @@ pub(crate) struct Commits {
     expired: Vec<(Key, Dot)>,
     in_flight: Option<Batch>,
     next_batch: u64,
-    /// Whether the next batch is delayed for clients that were just answered.
+    /// Whether the next writes are delayed for the clients of the previous batch.
     delay: Option<CommitDelay>,
     /// Clients that wait for other members to store their write.
     waits: Waits,
@@ -120,8 +123,11 @@ impl Commits {
     }
 
     /// Answers the clients of a durable batch, or lets them wait until other members have stored their writes. Then decides
-    /// whether to delay the next batch for the answered clients' next writes.
+    /// whether to delay the next writes for these clients' next writes.
     pub(crate) fn answer_clients(&mut self, cx: &mut Context, state: &State, batch: Batch) {
+        if batch.writes.is_empty() {
+            return;
+        }
         let (mut answered, mut has_wait_without_dots, open_before) = (0, false, self.waits.len());
         for (write, staged) in batch.writes {
             if batch.cancelled.contains(&write.request) {
@@ -131,7 +137,8 @@ impl Commits {
             answered +=
                 usize::from(self.waits.open(cx, state.members(), &write, staged, state.replica().clock()));
         }
-        if self.waits.len() > open_before {
+        let opened = self.waits.len() - open_before;
+        if opened > 0 {
             self.waits.request_connections(cx, state);
         }
         if has_wait_without_dots {
@@ -140,9 +147,19 @@ impl Commits {
                 self.waits.count_confirmations(cx, state.members(), *id, peer.known_clock());
             }
         }
-        let is_worth_it = answered > 1 && batch.submitted + COMMIT_DELAY_THRESHOLD <= cx.now();
         let writes = answered + self.queue.writes().len();
-        self.delay = is_worth_it.then_some(CommitDelay { writes, until: cx.now() + COMMIT_DELAY });
+        self.delay = if opened > 0 {
+            // An older wait is for a slow or an offline member, and its client won't be back in time.
+            let writes = writes + self.waits.count_recent(cx.now(), 4 * REPLICATED_COMMIT_DELAY).max(opened);
+            Some(CommitDelay { writes, until: cx.now() + REPLICATED_COMMIT_DELAY, is_replicated: true })
+        } else {
+            let is_worth_it = answered > 1 && batch.submitted + COMMIT_DELAY_THRESHOLD <= cx.now();
+            is_worth_it.then_some(CommitDelay {
+                writes,
+                until: cx.now() + COMMIT_DELAY,
+                is_replicated: false,
+            })
+        };
     }
 
     /// Answers the waiting clients whose write `peer` has now acknowledged, if that ends their wait.
@@ -204,12 +221,19 @@ impl Commits {
     /// Stages queued entries, up to the size of a commit, and sends them to the disk. Returns the batch only if it is
     /// already finished, because every entry was refused or a duplicate.
     pub(crate) fn commit(&mut self, cx: &mut Context, state: &mut State) -> Option<Batch> {
-        if self.queue.entries() == 0 && self.expired.is_empty() || self.is_delayed(cx.now()) {
+        if self.queue.entries() == 0 && self.expired.is_empty() {
+            return None;
+        }
+        self.delay = self.delay.filter(|delay| delay.holds(cx.now(), &self.queue));
+        // Received entries never wait: the clients of other members wait for them.
+        if self.delay.is_some() && !self.queue.has_received() && self.expired.is_empty() {
             return None;
         }
         let mut batch = self.new_batch(cx);
         self.stage_expired(cx, state.replica_mut());
-        self.stage_writes(cx, state.replica_mut(), &mut batch);
+        if self.delay.is_none() {
+            self.stage_writes(cx, state.replica_mut(), &mut batch);
+        }
         self.stage_received(cx, state, &mut batch);
         if state.replica().staged().is_empty() {
             return Some(batch);
@@ -220,14 +244,6 @@ impl Commits {
         cx.output(Output::Persist { batch: batch.id, first, rows, replaced: Vec::new() });
         self.in_flight = Some(batch);
         None
-    }
-
-    /// Whether the next batch waits for the clients that were just answered.
-    fn is_delayed(&mut self, now: Moment) -> bool {
-        self.delay = self.delay.filter(|delay| {
-            delay.until > now && self.queue.writes().len() < delay.writes && !self.queue.has_received()
-        });
-        self.delay.is_some()
     }
 
     fn stage_expired(&mut self, cx: &Context, replica: &mut Replica) {

@@ -3,6 +3,10 @@
 //! Group commit (DeWitt et al. 1984): while one batch is being written, everything that arrives forms the next one. A
 //! commit costs one fsync regardless of its size, and a single client isn't delayed: only after several were answered
 //! together does the next batch wait for them.
+//!
+//! A batch also costs a signature, and on each peer a verification, an fsync and an acknowledgement. So writes that wait for
+//! other members are grouped by the round trip instead of the fsync: they wait for the clients of the previous batch, as small
+//! segments wait for an acknowledgement in Nagle's algorithm (RFC 896).
 
 use crate::transfer::TransferRows;
 use crate::{BatchId, Path, RequestId, Wait};
@@ -145,10 +149,24 @@ fn ops_bytes(ops: &[Op]) -> usize {
 /// in PostgreSQL.)
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitDelay {
-    /// Number of expected writes: one per client just answered, plus the writes already queued.
+    /// Number of expected writes: one per client that was just answered or soon will be, plus the writes already queued.
     pub(crate) writes: usize,
     /// When the batch starts at the latest.
     pub(crate) until: Moment,
+    /// Whether clients of the previous batch wait for other members.
+    pub(crate) is_replicated: bool,
+}
+
+impl CommitDelay {
+    /// Whether the queued writes keep waiting. A write that needs only this disk never waits for a round trip, and joins any
+    /// commit of received entries.
+    pub(crate) fn holds(&self, now: Moment, queue: &Queue) -> bool {
+        let is_worth_it = || match self.is_replicated {
+            true => queue.writes.iter().all(|write| write.wait != Wait::Local),
+            false => !queue.has_received(),
+        };
+        now < self.until && queue.writes.len() < self.writes && is_worth_it()
+    }
 }
 
 /// The dots of a write, and the outcome of each of its operations.

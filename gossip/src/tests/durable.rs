@@ -298,3 +298,34 @@ fn clients_that_write_again_at_once_share_commits() {
     let took = world.run_until(Duration::from_millis(20), "it is answered", |w| w.reply(one).is_some());
     assert!(took <= Duration::from_millis(5), "{took:?}");
 }
+
+#[test]
+fn clients_that_wait_for_a_majority_share_commits_and_delay_no_other_client() {
+    const CLIENTS: usize = 5;
+    const STEP: Duration = Duration::from_micros(100);
+    let mut world = World::new(3, 9);
+    world.conditions.fsync_us = 200..=200;
+    world.conditions.latency_us = 500..=500;
+    world.run(100 * MS);
+    let write = |w: &mut World| w.write_and_wait(0, vec![increment("n", 1)], Wait::Majority, None);
+    let (mut waiting, mut answered) = (Vec::new(), 0);
+    // The clients write one after the other, so that the disk is free for each.
+    while answered < 100 * CLIENTS {
+        waiting.retain(|request| world.reply(*request).inspect(|_| answered += 1).is_none());
+        if waiting.len() < CLIENTS {
+            waiting.push(write(&mut world));
+        }
+        world.run(3 * STEP);
+    }
+    assert!(world.gossip(0).commits() <= 110, "{} commits", world.gossip(0).commits());
+
+    world.run(20 * MS);
+    let alone = write(&mut world);
+    let took = world.run_until(20 * MS, "it is answered", |w| w.reply(alone).is_some());
+    assert!(took <= 2 * MS, "{took:?}");
+    (0..CLIENTS).for_each(|_| _ = write(&mut world));
+    world.run(5 * STEP);
+    let local = world.write(0, vec![increment("n", 1)]);
+    let took = world.run_until(20 * MS, "it is answered", |w| w.reply(local).is_some());
+    assert!(took <= 4 * STEP, "{took:?}");
+}
