@@ -96,6 +96,11 @@ impl Agreement {
         !self.in_sync.is_empty() && matches!(self.status, Status::Partial | Status::Converged)
     }
 
+    /// Whether an online member is not known to have the local state.
+    pub(crate) fn is_differing(&self) -> bool {
+        matches!(self.status, Status::Differing { .. })
+    }
+
     pub(crate) fn convergence(&self, state: &State) -> Convergence {
         let missing = state.members().offline().collect();
         match self.status {

@@ -127,6 +127,11 @@ impl AntiEntropy {
         self.summaries.plan(cx, state.peers().len());
     }
 
+    /// Called while the local state changes, or differs from an online member's.
+    pub(crate) fn on_activity(&mut self, cx: &Context) {
+        self.exchanges.on_activity(cx);
+    }
+
     pub(crate) fn members_changed(&mut self) {
         self.pull.reconsider_all_peers();
     }
@@ -211,7 +216,7 @@ impl AntiEntropy {
     /// Schedules an exchange with each peer that hasn't completed an exchange that began after `since`, and asks for
     /// connections to the other online members, unless they are too many.
     pub(crate) fn compare_all(&mut self, cx: &mut Context, state: &State, since: Moment) {
-        if state.members().has_partial_mesh() && state.members().can_connect_to_all() {
+        if state.members().can_connect_to_all() {
             let unconnected = state.members().online().filter(|id| !state.peers().contains_key(id));
             unconnected.for_each(|peer| cx.output(Output::Connect { peer }));
         }

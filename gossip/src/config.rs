@@ -10,7 +10,8 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Interval of anti-entropy rounds, jittered by a fifth either way; each round compares state with one peer. It bounds
-    /// how long a lost entry stays undetected, and a round without a difference costs 30 bytes.
+    /// how long a lost entry stays undetected, and a round without a difference costs 30 bytes. The rounds of an idle node
+    /// are five times as long.
     pub round: Duration,
     /// Delay between a state change and sending the new digests (a summary) to the peers, so that a burst of writes gives one
     /// summary.

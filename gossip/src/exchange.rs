@@ -3,6 +3,9 @@
 //! In every round, each node compares its state with one peer (Demers et al., PODC 1987). Additional exchanges follow first
 //! contact, gaps in pushed entries, and differences that last longer than entries need to arrive. An exchange is complete
 //! when the peer has sent its clock and has no more entries that this node lacks.
+//!
+//! Rounds are rarer while nothing changes and all members agree, as in Trickle (Levis and others, RFC 6206). That delays no
+//! write: a node that has one differs from its peers, and keeps the short rounds until they have it too.
 
 use crate::context::Context;
 use crate::versions::Version;
@@ -10,6 +13,11 @@ use crate::{AbandonReason, Event};
 use chinwag_base::{Moment, NodeId};
 use chinwag_crdt::Clock;
 use std::collections::BTreeMap;
+
+/// Rounds without a change or a difference after which a node is idle.
+const ACTIVE_ROUNDS: u32 = 10;
+/// An idle node's round is this many times as long.
+const IDLE_ROUND_FACTOR: u32 = 5;
 
 /// An open exchange that this node started.
 #[derive(Debug)]
@@ -48,6 +56,7 @@ pub(crate) struct Exchanges {
     planned: BTreeMap<NodeId, Moment>,
     history: BTreeMap<NodeId, ExchangeHistory>,
     next_round: Moment,
+    idle_from: Moment,
     /// Earliest start of the next additional exchange.
     spaced_until: Moment,
     /// Additional exchanges are postponed until this time, while missing entries are being fetched.
@@ -58,7 +67,8 @@ impl Exchanges {
     pub(crate) fn new(cx: &mut Context) -> Self {
         let next_round = cx.now() + cx.jittered(cx.config().round);
         let (open, planned, history) = Default::default();
-        Exchanges { open, planned, history, next_round, spaced_until: cx.now(), postponed_until: cx.now() }
+        let (now, idle_from) = (cx.now(), cx.now() + cx.config().round * ACTIVE_ROUNDS);
+        Exchanges { open, planned, history, next_round, idle_from, spaced_until: now, postponed_until: now }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Moment {
@@ -72,9 +82,18 @@ impl Exchanges {
     pub(crate) fn is_round_due(&mut self, cx: &mut Context) -> bool {
         let is_due = self.next_round <= cx.now();
         if is_due {
-            self.next_round = cx.now() + cx.jittered(cx.config().round);
+            let factor = if cx.now() < self.idle_from { 1 } else { IDLE_ROUND_FACTOR };
+            self.next_round = cx.now() + cx.jittered(cx.config().round * factor);
         }
         is_due
+    }
+
+    /// Keeps the rounds short, or makes them short again.
+    pub(crate) fn on_activity(&mut self, cx: &Context) {
+        if self.idle_from <= cx.now() {
+            self.next_round = self.next_round.min(cx.now() + cx.config().round);
+        }
+        self.idle_from = cx.now() + cx.config().round * ACTIVE_ROUNDS;
     }
 
     /// Picks the peer for a round: of two random peers, the peer whose last exchange is older.

@@ -240,6 +240,9 @@ impl Gossip {
         }
         self.catch_up.finish_if_over(cx, state);
         self.agreement.update_status(cx, state, has_changed);
+        if has_changed || self.agreement.is_differing() {
+            self.anti_entropy.on_activity(cx);
+        }
         self.checkpoints.write_due(cx, state.replica_mut());
         for (key, stored) in state.replica_mut().take_keys_hidden_or_shown_by_leases() {
             cx.event(Event::VisibilityChanged { key, stored });

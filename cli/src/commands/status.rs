@@ -106,7 +106,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
 
     let gossip = &status.gossip;
     let mut parts = Vec::new();
-    parts.extend(gossip.rounds_per_s.map(|n| format!("{n:.0} rounds/s")));
+    parts.extend(gossip.rounds_per_s.map(|n| format!("{n:.1} rounds/s")));
     parts.extend(gossip.in_bytes_per_s.map(|n| format!("in {}/s", human::size(n as u64))));
     parts.extend(gossip.out_bytes_per_s.map(|n| format!("out {}/s", human::size(n as u64))));
     parts.push(format!("queue {}/{}", gossip.queue, gossip.queue_max));

@@ -48,7 +48,7 @@ const PLACEHOLDERS: [(&str, &str); 40] = [
     ),
     (r"φ \d+(\.\d)?", "φ <number>"),
     (r" highest φ <number> \(\w+, down at 8\)", ""),
-    (r"\d+ rounds/s · ", ""),
+    (r"\d+\.\d rounds/s · ", ""),
     (r"in [0-9.]+ (B|KiB|MiB)/s · out [0-9.]+ (B|KiB|MiB)/s · ", ""),
     (r"\bpid \d+", "pid <number>"),
     (r"\bkill -9 \d+", "kill -9 <number>"),

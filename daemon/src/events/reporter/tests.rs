@@ -298,7 +298,8 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
             assert_eq!(away.len(), if host == CLEO { 2 } else { 1 }, "{events:#?}");
             let back = events.iter().rfind(|event| event.event == "member.alive").unwrap();
             let was_away = (back.at_unix_ms - since.unix_ms()) as f64;
-            assert!(away.iter().all(|ms| (ms - was_away).abs() < 1_500.0), "{away:?} and {was_away}");
+            // The absence counts from the last frame, and each of two observers pings every two seconds.
+            assert!(away.iter().all(|ms| (ms - was_away).abs() < 2_500.0), "{away:?} and {was_away}");
             assert_eq!(events.iter().filter(|event| event.event == "conflict").count(), 1);
         }
     }
