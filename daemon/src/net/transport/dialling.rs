@@ -133,17 +133,11 @@ pub(super) struct DialPlans {
 impl DialPlans {
     /// Registers the order in which to try `peer`'s addresses. Call this before the swarm dials them.
     pub(super) fn register(&self, peer: PeerId, order: &[Multiaddr]) {
-        let progress = Arc::new(watch::Sender::new(DialProgress::default()));
-        let first = order.first().and_then(from_multiaddr);
-        let follows_loopback =
-            first.is_some_and(|first| first.is_loopback() && first.transport == Transport::Tcp);
-        let mut slots = lock(&self.slots);
-        for (rank, multiaddr) in order.iter().enumerate() {
-            if let Some(address) = from_multiaddr(multiaddr) {
-                let slot = DialSlot { rank, follows_loopback, address, progress: progress.clone() };
-                slots.insert((peer, multiaddr.clone()), slot);
-            }
-        }
+        let (keys, addresses): (Vec<_>, Vec<_>) = order
+            .iter()
+            .filter_map(|multiaddr| Some(((peer, multiaddr.clone()), from_multiaddr(multiaddr)?)))
+            .unzip();
+        lock(&self.slots).extend(keys.into_iter().zip(DialSlot::for_each(&addresses)));
     }
 
     /// Removes the slot of an address. The transport takes all slots of a dial at once, so none leaks.
@@ -154,6 +148,16 @@ impl DialPlans {
 }
 
 impl DialSlot {
+    /// The slots of one dial, whose addresses are tried in this order.
+    pub(super) fn for_each(order: &[Address]) -> impl Iterator<Item = DialSlot> {
+        let progress = Arc::new(watch::Sender::new(DialProgress::default()));
+        let follows_loopback =
+            order.first().is_some_and(|first| first.is_loopback() && first.transport == Transport::Tcp);
+        let slot =
+            move |(rank, &address)| DialSlot { rank, follows_loopback, address, progress: progress.clone() };
+        order.iter().enumerate().map(slot)
+    }
+
     /// Waits until it is this address's turn in the dial order, and runs `attempt`.
     pub(super) async fn run<T>(
         slot: Option<DialSlot>,

@@ -6,9 +6,9 @@ use super::address::{to_multiaddr, to_node};
 use super::admission::{Issued, Proof, RefusalReason};
 use super::auth::connect;
 use super::base::base_transport;
-use super::dialling::{dial_order, most_informative_failure};
+use super::dialling::{DialSlot, dial_order, most_informative_failure};
 use super::exchange::{self, Hello};
-use super::{DIAL_STAGGER_MS, DialFailure, NetworkError};
+use super::{DialFailure, NetworkError};
 use crate::net::backoff::Backoff;
 use crate::net::dns::{self, LOOKUP_TIMEOUT};
 use chinwag_base::limits::ADMISSION_LINGER_MS;
@@ -200,14 +200,14 @@ async fn first_answer_from_addresses<'a, T>(
 ) -> Result<(T, Address), RedeemError> {
     let transport = Arc::new(Mutex::new(base_transport(keypair)?));
     let mut tries = FuturesUnordered::new();
-    for (rank, address) in dial_order(addresses, &[]).into_iter().enumerate() {
+    let order = dial_order(addresses, &[]);
+    for (&address, slot) in order.iter().zip(DialSlot::for_each(&order)) {
         let opts = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
         let (request, transport) = (&request, Arc::downgrade(&transport));
         tries.push(async move {
-            sleep(Duration::from_millis(DIAL_STAGGER_MS * rank as u64)).await;
+            let dial = async { Ok(connect(&transport, to_multiaddr(&address), opts)?.await?) };
             let answer = async {
-                let (peer, muxer) =
-                    connect(&transport, to_multiaddr(&address), opts)?.await.map_err(DialFailure::from)?;
+                let (peer, muxer) = DialSlot::run(Some(slot), dial).await?;
                 let other_key = || DialFailure::Other("its key has an unsupported type".to_owned());
                 let node = to_node(&peer).ok_or_else(other_key)?;
                 request(node, muxer).await
