@@ -152,6 +152,11 @@ pub fn write_all_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     imp::write_all_at(file, bytes, offset)
 }
 
+/// Lets the system reuse the memory in which it caches a file's durable bytes. Only Linux takes this advice.
+pub fn drop_from_cache(file: &File) {
+    imp::drop_from_cache(file);
+}
+
 /// Whether an open file has been removed from its directory.
 pub fn is_deleted(file: &File) -> bool {
     imp::is_deleted(file)

@@ -122,6 +122,8 @@ pub(super) fn try_lock(file: &File) -> Result<(), TryLockError> {
     })
 }
 
+pub(super) fn drop_from_cache(_: &File) {}
+
 pub(super) fn write_all_at(file: &File, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
     while !bytes.is_empty() {
         match file.seek_write(bytes, offset)? {

@@ -6,10 +6,13 @@
 //!
 //! The files of a batch and their directory are synced concurrently. The file system then joins the fsyncs into a few commits of
 //! its journal, which is about as fast as appending to one file, and three times faster than one fsync after the other.
+//!
+//! A blob leaves the page cache once it is synced or read. A large file then displaces nothing that the user works with, and its
+//! next chunks reuse the same pages.
 
 use chinwag_base::limits::BLOB_BYTES_MAX;
 use chinwag_dht::{Blob, Id};
-use chinwag_os::fs::{create_private_dir, private_options, rename, sync_dir};
+use chinwag_os::fs::{create_private_dir, drop_from_cache, private_options, rename, sync_dir};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _, Write as _};
@@ -56,6 +59,7 @@ impl BlobFiles {
         let mut bytes = vec![0; file.metadata()?.len().min(BLOB_BYTES_MAX as u64 + 1) as usize];
         let is_read = file.read_exact(&mut bytes).is_ok()
             || file.rewind().is_ok() && file.read_exact(&mut bytes).is_ok();
+        drop_from_cache(&file);
         Ok(is_read.then(|| Blob::new(bytes)))
     }
 
@@ -71,7 +75,9 @@ impl BlobFiles {
             for (id, blob) in blobs {
                 let file = self.write_unsynced(id, blob, created)?;
                 syncs.push(
-                    Builder::new().name("blob-sync".into()).spawn_scoped(scope, move || file.sync_data())?,
+                    Builder::new()
+                        .name("blob-sync".into())
+                        .spawn_scoped(scope, move || file.sync_data().inspect(|()| drop_from_cache(&file)))?,
                 );
             }
             sync_dir(&self.dir)?;

@@ -6,7 +6,7 @@
 
 use chinwag_api::{BlobHash, Failure, human};
 use chinwag_os::User;
-use chinwag_os::fs::{Access, FileId, copy_access, private_options, try_lock};
+use chinwag_os::fs::{Access, FileId, copy_access, drop_from_cache, private_options, try_lock};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -71,7 +71,10 @@ impl Destination {
         if is_due && self.sync.as_ref().is_none_or(JoinHandle::is_finished) {
             self.join_sync()?;
             let file = self.file.try_clone()?;
-            (self.sync, self.synced_len) = (Some(std::thread::spawn(move || file.sync_data())), self.len);
+            (self.sync, self.synced_len) = (
+                Some(std::thread::spawn(move || file.sync_data().inspect(|()| drop_from_cache(&file)))),
+                self.len,
+            );
         }
         Ok(())
     }
