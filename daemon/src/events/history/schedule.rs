@@ -2,10 +2,10 @@
 
 use super::file::Update;
 use super::ring::{MINUTES, Ring};
-use chinwag_base::NodeId;
+use chinwag_base::{MemberHealth, NodeId};
 
-/// Minutes that equal the last written one, and have no writes, are written in groups of this size. After a crash the history
-/// shows fewer than this many such minutes as not recorded.
+/// Minutes without writes, in which all members were in sync or as in the last written minute, are written in groups of this size.
+/// After a crash the history shows fewer than this many such minutes as not recorded.
 const QUIET_MINUTES_MAX: u64 = 10;
 
 /// The part of the ring that the file has.
@@ -28,8 +28,15 @@ impl WrittenMinutes {
             return (Some(Update::full(ring, me)), WrittenMinutes { rows_rev, rewritten: now, next: now });
         };
         let last = ring.column(file.next.saturating_sub(1));
-        let has_writes = last.last() != Some(&0);
-        let is_news = |minute| has_writes || ring.column(minute) != last;
+        let is_news = |minute| {
+            let column = ring.column(minute);
+            let Some((writes, marks)) = column.split_last() else { return false };
+            let is_fault = |mark: &u8| {
+                ![MemberHealth::BLANK, MemberHealth::INDIRECT, MemberHealth::IN_SYNC]
+                    .contains(&MemberHealth::from_byte(*mark))
+            };
+            *writes != 0 || column != last && marks.iter().any(is_fault)
+        };
         if now - file.next < QUIET_MINUTES_MAX && !(file.next..now).any(is_news) {
             return (None, file);
         }
@@ -42,7 +49,7 @@ mod tests {
     use super::super::file;
     use super::super::ring::Sample;
     use super::*;
-    use chinwag_base::{MemberHealth, WallTime};
+    use chinwag_base::WallTime;
 
     #[test]
     fn quiet_minutes_are_written_rarely_and_a_fault_or_write_at_once() {
@@ -64,7 +71,7 @@ mod tests {
             updates.push((minute, matches!(update, Update::Rewrite(_))));
         }
         let minutes: Vec<u64> = updates.iter().map(|(minute, _)| *minute).collect();
-        assert_eq!(minutes[..10], [0, 1, 11, 21, 31, 34, 35, 39, 40, 50]);
+        assert_eq!(minutes[..10], [0, 10, 20, 30, 34, 39, 49, 59, 69, 79]);
         updates.retain(|(_, is_rewrite)| *is_rewrite);
         assert_eq!(updates, [(0, true), (1_440, true)]);
 
