@@ -11,6 +11,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// Maximum warnings of one name logged per second. The next logged warning counts the dropped ones in its field `suppressed`.
 const WARNINGS_PER_SECOND: u64 = 5;
@@ -18,6 +19,8 @@ const WARNINGS_PER_SECOND: u64 = 5;
 const REFUSAL_INTERVAL_MS: u64 = 600_000;
 /// Maximum refusals remembered. Further ones are limited only by [`WARNINGS_PER_SECOND`].
 const REFUSALS_MAX: usize = 1_024;
+/// Minimum time between two writes of the backlog's file.
+const SAVE_SPACING: Duration = Duration::from_millis(100);
 
 /// Counts, rate-limits, logs, stores and publishes a daemon's events. Clones share all state.
 #[derive(Debug, Clone)]
@@ -117,12 +120,13 @@ impl EventSink {
         }
     }
 
-    /// Saves the backlog after each new event. Never returns.
+    /// Saves the backlog after each new event, or burst of events. Never returns.
     pub(crate) async fn persist(self) {
         let mut events = self.bus.events(Level::Info);
         loop {
             let sink = self.clone();
             let _ = tokio::task::spawn_blocking(move || sink.save()).await;
+            tokio::time::sleep(SAVE_SPACING).await;
             events.next().await;
             while events.try_next().is_some() {}
         }

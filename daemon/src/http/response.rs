@@ -7,7 +7,7 @@ use chinwag_api::{Failure, Kind};
 use tokio::sync::Semaphore;
 
 /// Larger JSON, such as a few hundred small operations, is parsed or encoded on a blocking thread.
-pub(super) const LARGE_JSON_BYTES: usize = 8 * 1024;
+pub(super) const LARGE_JSON_BYTES: usize = 32 * 1024;
 
 /// A response with one JSON object, which names its schema.
 pub(super) struct Json<T>(pub(super) T);

@@ -3,11 +3,16 @@
 use crate::engine::State;
 use chinwag_api::runtime::Runtime;
 use chinwag_os::{clock, process};
-use std::path::PathBuf;
+use rand::seq::SliceRandom as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-const SCAN_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The first checks all scan the directory, and later one in this many: a daemon that starts later finds this one by its own scan.
+const CHECKS_PER_SCAN: u64 = 6;
+/// Any of these daemons sends the addresses of the others.
+const SEEDS_PER_SCAN_MAX: usize = 16;
 
 /// Updates the daemon's entry whenever its addresses change.
 pub(super) async fn publish(state: Arc<State>) {
@@ -22,25 +27,27 @@ pub(super) async fn publish(state: Arc<State>) {
 
 /// Dials the daemons of the same overlay that have an entry in `dir`, and restores our entry if it was deleted.
 pub(super) async fn scan(state: Arc<State>, dir: PathBuf) {
-    loop {
+    for check in 0_u64.. {
         if state.registration().is_entry_deleted() {
             state.publish().await;
         }
-        let runtime = Runtime::at(&dir);
-        // No socket is probed: each daemon on this machine would wake each other one in every scan.
-        let entries = tokio::task::spawn_blocking(move || runtime.entries()).await;
-        if let (Ok(Ok(entries)), Ok(engine)) = (entries, state.engine().await)
-            && let Some(credentials) = engine.credentials()
-        {
-            for entry in entries {
-                if entry.overlay == Some(credentials.overlay())
-                    && entry.id != engine.id()
-                    && process::is_running(entry.pid)
-                {
-                    engine.seed(entry.id, entry.addresses);
-                }
-            }
+        if check < CHECKS_PER_SCAN / 2 || check.is_multiple_of(CHECKS_PER_SCAN) {
+            dial_entries(&state, &dir).await;
         }
-        clock::tick(SCAN_INTERVAL).await;
+        clock::tick(CHECK_INTERVAL).await;
+    }
+}
+
+async fn dial_entries(state: &State, dir: &Path) {
+    let runtime = Runtime::at(dir);
+    // No socket is probed: each daemon on this machine would wake each other one in every scan.
+    let entries = tokio::task::spawn_blocking(move || runtime.entries()).await;
+    let (Ok(Ok(mut entries)), Ok(engine)) = (entries, state.engine().await) else { return };
+    let Some(credentials) = engine.credentials() else { return };
+    // Otherwise many daemons that start together would all dial the same few.
+    entries.shuffle(&mut rand::rng());
+    entries.retain(|entry| entry.overlay == Some(credentials.overlay()) && entry.id != engine.id());
+    for entry in entries.into_iter().filter(|entry| process::is_running(entry.pid)).take(SEEDS_PER_SCAN_MAX) {
+        engine.seed(entry.id, entry.addresses);
     }
 }

@@ -16,6 +16,9 @@ use chinwag_os::{clock, lock};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 
+/// Enough contacts for a lookup to reach any member.
+const IMMEDIATE_CONTACTS_MAX: usize = 8;
+
 pub(in crate::engine) struct Connections {
     /// The network and its queue of events; `None` outside an overlay.
     transport: Option<(Network, Inbox)>,
@@ -176,6 +179,12 @@ impl Connections {
     /// Makes the next [`Connections::update_routing`] compare the members with the contacts.
     pub(super) fn mark_contacts_stale(&mut self) {
         self.are_contacts_stale = true;
+    }
+
+    /// Adds the first few members to the contacts at once. Further ones wait for the next [`Connections::mark_contacts_stale`],
+    /// because each update costs libp2p-kad a pass over all buckets.
+    pub(super) fn on_member_alive(&mut self) {
+        self.are_contacts_stale |= self.contacts.len() < IMMEDIATE_CONTACTS_MAX;
     }
 
     /// Passes changed contacts to the network, and records whether requests to the DHT need a lookup.

@@ -511,9 +511,11 @@ impl Driver {
         use chinwag_gossip::{AbandonReason, Event as Gossip};
         use chinwag_membership::Event as Membership;
         use chinwag_node::Event;
+        if let Event::Membership(Membership::Alive { .. }) = event {
+            self.connections.on_member_alive();
+        }
         if let Event::Membership(
-            Membership::Alive { .. }
-            | Membership::Down { .. }
+            Membership::Down { .. }
             | Membership::Stopped { .. }
             | Membership::Left { .. }
             | Membership::Expired { .. }

@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// Interval at which the task reports progress to the health check.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(TASK_STUCK_MS / 2);
 /// Delay between a change of addresses and new dials: an interface gets its routes a moment after its address.
 const ROUTE_DELAY: Duration = Duration::from_millis(200);
 
