@@ -56,8 +56,8 @@ pub enum Input {
         /// The cause.
         why: DialFailure,
     },
-    /// Another protocol has a frame for this member. In an overlay too large for a full mesh, the member is dialled and
-    /// the connection is kept for a while.
+    /// Another protocol has a frame for this member. The member is dialled at once, even if the mesh would include it only later
+    /// or never, and the connection is kept for a while.
     ConnectionNeeded {
         /// The member.
         peer: NodeId,

@@ -1,13 +1,13 @@
 //! The dialer: decides which members to dial, and when to retry.
 //!
-//! Every unconnected member has a *plan*, the time of its next dial: it is dialled at once when new, then with a back-off from
+//! Every unconnected member has a *plan*, the time of its next dial: it is dialled soon when new, then with a back-off from
 //! one second to one minute. Members that are down or stopped are dialled too, so a healed partition or a reopened laptop
 //! rejoins by itself, also if its own dials don't get through. After a long absence they are dialled up to ten minutes apart,
 //! so no isolation is permanent. Dials for the failure detector ignore the plan. First dials are paced: see
 //! [`pace`](super::pace).
 
 use crate::connect::connections::Route;
-use crate::connect::pace::{DialPace, UNPACED_CONNECTIONS_MAX, UNPACED_MEMBERS_MAX};
+use crate::connect::pace::{DIAL_SPACING, DialPace, UNPACED_CONNECTIONS_MAX, UNPACED_MEMBERS_MAX};
 use crate::context::{Context, Effect};
 use crate::detector::links::Links;
 use crate::event::Event;
@@ -140,7 +140,12 @@ impl Dialer {
             if cx.is_connected(&peer) || !view.should_dial(&peer) || view.has_stopped() {
                 self.drop_plan(&peer);
             } else if self.is_paced(cx, view, &peer) && cx.now() < self.pace.next_dial() {
-                self.plans.set(peer, PlannedDial { due: self.pace.next_dial(), failures });
+                // In random order, or all members would dial the same one at a time.
+                let delay = self.pace.next_dial().since(cx.now());
+                self.plans.set(
+                    peer,
+                    PlannedDial { due: cx.random_deadline(delay, delay + DIAL_SPACING / 2), failures },
+                );
             } else if self.is_long_absent(cx, view, &peer) && absent_dials() >= LONG_ABSENT_DIALS_MAX {
                 self.plans
                     .set(peer, PlannedDial { due: cx.random_deadline(BACKOFF_MIN, DIAL_TIMEOUT), failures });
@@ -318,13 +323,15 @@ impl Dialer {
         (cx.now() < until && !cx.is_connected(subject) && self.is_paced(cx, view, subject)).then_some(until)
     }
 
-    /// Whether a dial of `peer` would be a first dial, while this node has enough connections.
+    /// Whether a dial of `peer` would be a first dial, while this node has enough connections. Across the internet no dial is paced:
+    /// any member may be the relay that another one needs.
     fn is_paced(&self, cx: &Context, view: &View, peer: &NodeId) -> bool {
         let unknown_seeds = || self.seeds.keys().filter(|id| !view.contains(id)).count();
         // Dials of offline members don't count: most of them fail, and must not delay the search for one that is online.
         let promising_dials =
             || self.running.keys().filter(|id| view.is_online(id) || !view.contains(id)).count();
         self.failures(peer) == 0
+            && cx.connections().are_all_local()
             && (view.len() > UNPACED_MEMBERS_MAX || view.len() + unknown_seeds() > UNPACED_MEMBERS_MAX)
             && cx.connections().len() + promising_dials() >= UNPACED_CONNECTIONS_MAX
             && view.get(peer).is_none_or(|entry| entry.is_online() || entry.is_not_yet_heard())

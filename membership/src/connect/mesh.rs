@@ -33,7 +33,7 @@ pub(crate) struct Mesh {
 }
 
 impl Mesh {
-    /// In a partial mesh, dials a member and keeps the connection for a while. In a full mesh, all members are dialled anyway.
+    /// In a partial mesh, dials a member and keeps the connection for a while. In a full mesh, the dialer has a plan for each member.
     pub(crate) fn keep_connected(&mut self, cx: &mut Context, view: &View, peer: NodeId) {
         if view.has_partial_mesh() && view.is_online(&peer) && peer != cx.me() {
             self.last_needed.insert(peer, cx.now());

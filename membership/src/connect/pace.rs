@@ -11,20 +11,22 @@ use std::time::Duration;
 
 /// The largest overlay without a pace: all its members observe each other.
 pub(super) const UNPACED_MEMBERS_MAX: usize = RINGS + 1;
-/// Connections and running dials from which further first dials are paced: the inviter, and three members at random.
+/// Connections and running dials from which further first dials are paced: for a newcomer, the inviter and three others.
 pub(super) const UNPACED_CONNECTIONS_MAX: usize = 4;
 /// The overlay has stopped growing if no member has come online for this long.
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Growth delays dials for at most this long, so that constant churn doesn't prevent them.
 const GROWTH_MAX: Duration = Duration::from_secs(30);
+/// Growth that resumes within this time still counts towards [`GROWTH_MAX`].
+const GROWTH_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Minimum time between two paced dials.
-const DIAL_SPACING: Duration = Duration::from_millis(200);
+pub(super) const DIAL_SPACING: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(super) struct DialPace {
     online: usize,
     /// The start and the end of the latest growth.
-    growth: (Moment, Moment),
+    growth: Option<(Moment, Moment)>,
     spaced_until: Moment,
 }
 
@@ -32,8 +34,8 @@ impl DialPace {
     /// Records the number of online members.
     pub(super) fn on_online_count(&mut self, now: Moment, online: usize) {
         if online > std::mem::replace(&mut self.online, online) {
-            let (began, ends) = self.growth;
-            self.growth = (if now < ends { began } else { now }, now + GROWTH_TIMEOUT);
+            let continued = self.growth.filter(|(_, ends)| now < *ends + GROWTH_PAUSE_MAX);
+            self.growth = Some((continued.map_or(now, |(began, _)| began), now + GROWTH_TIMEOUT));
         }
     }
 
@@ -43,8 +45,7 @@ impl DialPace {
 
     /// The time until which the overlay counts as growing.
     pub(super) fn growing_until(&self) -> Moment {
-        let (began, ends) = self.growth;
-        ends.min(began + GROWTH_MAX)
+        self.growth.map_or(Moment::ZERO, |(began, ends)| ends.min(began + GROWTH_MAX))
     }
 
     /// The earliest time of the next paced dial.
@@ -60,15 +61,15 @@ mod tests {
     #[test]
     fn constant_growth_delays_dials_for_a_bounded_time() {
         let (mut pace, start) = (DialPace::default(), Moment::from_millis(5_000));
-        for step in 0..100 {
-            let now = start + GROWTH_TIMEOUT / 2 * step;
+        for step in 0..40 {
+            let now = start + GROWTH_TIMEOUT * 3 / 2 * step;
             pace.on_online_count(now, 1 + step as usize);
             assert_eq!(pace.next_dial() > now, now < start + GROWTH_MAX, "step {step}");
         }
         let later = start + GROWTH_MAX * 3;
-        pace.on_online_count(later, 99);
+        pace.on_online_count(later, 39);
         assert!(pace.next_dial() <= later, "a member that goes offline delays no dial");
-        pace.on_online_count(later, 100);
+        pace.on_online_count(later, 40);
         assert_eq!(pace.next_dial(), later + GROWTH_TIMEOUT);
     }
 }

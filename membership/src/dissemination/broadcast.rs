@@ -1,7 +1,8 @@
 //! The broadcast queue: updates are piggybacked on pings and acks, and pushed while they are new.
 //!
 //! SWIM's infection-style dissemination (section 4.1) piggybacks each update on a number of frames that grows with log N,
-//! least-sent first. In addition, queued updates are pushed at once to three random members, and again at each interval, so a
+//! least-sent first. In addition, queued updates are pushed at once to three random members (eight
+//! while the overlay grows), and again at each interval, so a
 //! change reaches all members after a few round trips instead of a few periods. The queue holds ids only; a frame carries the
 //! member's version at the time of sending.
 //!

@@ -262,7 +262,10 @@ fn a_false_down_claim_about_a_connected_member_does_not_mark_it_down() {
 #[test]
 #[ignore = "slow"]
 fn many_false_claims_at_once_mark_no_member_down() {
-    let mut network = Network::converged(Profile::Lan, 1, 80, s(5));
+    // A full mesh, because a node can check only the claims about its peers. It has more of them than investigations.
+    let mut network = Network::new(Profile::Lan, 1);
+    network.config.mesh_max = 80;
+    let mut network = network.grow(80, s(20));
     let claims: Vec<_> = (2..80).map(|n| claim(&network, n, Verdict::Down)).collect();
     let (from, message) = (network.id(0), Message::Updates(claims));
     network.handle(1, Input::Message { from, message });

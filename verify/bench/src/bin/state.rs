@@ -74,7 +74,7 @@ enum Benchmark {
     },
     /// One write: time until all members have it, and number of copies sent
     Spread {
-        /// Number of members; more than 128 don't form a full mesh
+        /// Number of members; more than 64 don't form a full mesh
         #[arg(long, value_name = "N", default_value_t = 100, value_parser = bounded_number_parser(2, 5_000))]
         nodes: usize,
         /// Number of writes, each by another member
@@ -88,7 +88,7 @@ enum Benchmark {
     },
     /// One write that only anti-entropy spreads: number of rounds until all members have it
     Rounds {
-        /// Number of members; more than 128 don't form a full mesh
+        /// Number of members; more than 64 don't form a full mesh
         #[arg(long, value_name = "N", default_value_t = 1_024, value_parser = bounded_number_parser(2, 5_000))]
         nodes: usize,
         /// Number of overlays, each with its own seed
