@@ -127,7 +127,7 @@ impl AntiEntropy {
         self.summaries.plan(cx, state.peers().len());
     }
 
-    /// Called while the local state changes, or differs from an online member's.
+    /// Called while the rounds have work to do, so that they don't become rarer.
     pub(crate) fn on_activity(&mut self, cx: &Context) {
         self.exchanges.on_activity(cx);
     }

@@ -240,11 +240,17 @@ impl Gossip {
         }
         self.catch_up.finish_if_over(cx, state);
         self.agreement.update_status(cx, state, has_changed);
-        if has_changed || self.agreement.is_differing() {
+        self.checkpoints.write_due(cx, state.replica_mut());
+        let by_leases = state.replica_mut().take_keys_hidden_or_shown_by_leases();
+        // Each round also repeats the dials of waits, and deletes expired values.
+        if has_changed
+            || self.agreement.is_differing()
+            || self.commits.open_waits() > 0
+            || !by_leases.is_empty()
+        {
             self.anti_entropy.on_activity(cx);
         }
-        self.checkpoints.write_due(cx, state.replica_mut());
-        for (key, stored) in state.replica_mut().take_keys_hidden_or_shown_by_leases() {
+        for (key, stored) in by_leases {
             cx.event(Event::VisibilityChanged { key, stored });
         }
     }

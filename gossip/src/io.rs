@@ -200,7 +200,7 @@ pub enum Output {
         /// Log rows up to this position are no longer needed, once the checkpoint includes them.
         cut: u64,
     },
-    /// In a partial mesh, a client needs this member's own answer. Repeated while the connection is missing.
+    /// A client needs this member's own answer. Repeated while the connection is missing.
     Connect {
         /// The member.
         peer: NodeId,

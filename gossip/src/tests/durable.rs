@@ -317,7 +317,7 @@ fn clients_that_wait_for_a_majority_share_commits_and_delay_no_other_client() {
         }
         world.run(3 * STEP);
     }
-    assert!(world.gossip(0).commits() <= 110, "{} commits", world.gossip(0).commits());
+    assert!(world.gossip(0).commits() <= answered as u64 / 3, "{} commits", world.gossip(0).commits());
 
     world.run(20 * MS);
     let alone = write(&mut world);
