@@ -27,7 +27,7 @@ pub struct Members {
 #[serde(deny_unknown_fields)]
 pub struct MembersQuery {
     /// List the former members too.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::paths::flag")]
     pub all: bool,
 }
 

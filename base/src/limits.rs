@@ -307,7 +307,7 @@ pub const COMMIT_STUCK_MS: u64 = 10_000;
 /// Duration after which a compaction counts as stuck. A compaction rewrites the store's file, up to some gigabytes, and blocks
 /// commits meanwhile.
 pub const COMPACTION_STUCK_MS: u64 = 600_000;
-/// Time without progress after which the driver or network task counts as stuck. Both normally run every second.
+/// Time without progress after which the driver or network task counts as stuck. Both normally run at least twice as often.
 pub const TASK_STUCK_MS: u64 = 10_000;
 /// Timeout of a query for free disk space.
 pub const DISK_QUERY_STUCK_MS: u64 = 10_000;
