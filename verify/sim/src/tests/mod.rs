@@ -5,4 +5,5 @@ mod determinism;
 mod files;
 mod laptops;
 mod mutants;
+mod scale;
 mod seeds;

@@ -481,20 +481,27 @@ impl Interceptor for HidesItsStalls {
         if let Output::Send { lane, bytes, .. } = &mut output
             && let Ok(Frame::Membership(mut message)) = wire::decode(*lane, bytes)
         {
-            let updates = match &mut message {
-                Message::Ping(ping) => &mut ping.updates,
-                Message::Ack(ack) => &mut ack.updates,
-                Message::Updates(updates) | Message::View(updates) => updates,
-                _ => return vec![output],
-            };
             let key = keypair(host);
-            for update in updates {
-                if let Update::Record(record) = update
-                    && record.id() == key.id()
-                {
+            let hide = |record: &mut Arc<Record>| {
+                if record.id() == key.id() {
                     let usual = Profile::Fast.stall_floor().as_millis() as u32;
                     let statement = Statement { stall_mean_ms: usual, ..record.statement().clone() };
                     *record = Arc::new(Record::sign_statement(&key, record.grant().clone(), statement));
+                }
+            };
+            let updates: &mut [Update] = match &mut message {
+                Message::Ping(ping) => &mut ping.updates,
+                Message::Ack(ack) => &mut ack.updates,
+                Message::Updates(updates) | Message::View(updates) => updates,
+                Message::Hello(hello) => {
+                    hide(&mut hello.record);
+                    &mut []
+                }
+                _ => return vec![output],
+            };
+            for update in updates {
+                if let Update::Record(record) = update {
+                    hide(record);
                 }
             }
             *bytes = wire::encode(&Frame::Membership(message));
