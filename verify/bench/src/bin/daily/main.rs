@@ -10,6 +10,7 @@ mod file;
 mod idle;
 mod keys;
 mod meet;
+mod plot;
 mod recover;
 mod store;
 mod syncthing;

@@ -1,6 +1,6 @@
 //! Many members start at once, and some are killed: chinwag's daemons compared with serf's agents.
 
-use crate::{Figures, MIB, Setup};
+use crate::{Figures, MIB, Setup, plot};
 use anyhow::{Context as _, Result, ensure};
 use chinwag_bench::agents::{Agents, System};
 use chinwag_bench::cost::{cpu_of, memory_of};
@@ -9,6 +9,7 @@ use chinwag_bench::report::{self, note, number, us};
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, json};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Start many members at once, then kill some, compared with serf
@@ -35,6 +36,9 @@ pub struct MeetArgs {
     /// Measure only one of the systems
     #[arg(long)]
     only: Option<SystemChoice>,
+    /// Plot the median time to meet against the number of agents, as SVG
+    #[arg(long, value_name = "FILE")]
+    plot: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -76,6 +80,13 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
                 results.push((system, measure(&args, binaries, system, nodes).await?));
             }
         }
+    }
+    if let Some(path) = &args.plot {
+        let line = |system: System| {
+            let rounds = results.iter().filter(|(of, _)| *of == system).map(|(_, rounds)| rounds);
+            (system.name(), rounds.map(|of| (f64::from(of.nodes), median(&of.join_ms) / 1e3)).collect())
+        };
+        plot::draw(path, &[System::Chinwag, System::Serf].map(line))?;
     }
     let mut systems = Map::new();
     for (system, figures) in &results {
