@@ -11,6 +11,7 @@ use crate::kad::DhtBuckets;
 use crate::paths;
 use chinwag_base::BlobHash;
 use chinwag_base::limits::BLOB_BYTES_MAX;
+use hyper::Method;
 use hyper::body::Bytes;
 
 /// The content type of a blob.
@@ -73,7 +74,7 @@ impl Client {
         query: &DhtBlobQuery,
     ) -> Result<DhtBlob, Failure> {
         let path = paths::DHT_BLOBS.to_owned() + &paths::query(query);
-        self.post_body(&path, bytes.into(), BLOB, self.timeout_for(query.timeout_ms)).await
+        self.call(Method::POST, &path, bytes.into(), BLOB, self.timeout_for(query.timeout_ms)).await
     }
 
     /// Fetches a blob, and verifies its hash.

@@ -151,7 +151,7 @@ impl Client {
         // The daemon itself ends a restore that makes no progress.
         const RESTORE_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
         let path = format!("{}/restore{}", paths::file(name), paths::query(query));
-        self.post_body(&path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
+        self.call(Method::POST, &path, Bytes::new(), JSON, RESTORE_TIMEOUT).await
     }
 
     /// The time after which a transfer without progress has failed. The daemon tries each chunk twice, and others may be ahead of it.

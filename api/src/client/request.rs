@@ -47,21 +47,7 @@ impl Client {
     {
         let body = serde_json::to_vec(body)
             .expect("a request encodes, because its maps have text for keys and its types never fail");
-        self.post_body(path, body.into(), JSON, timeout).await
-    }
-
-    /// Posts a body of this content type.
-    pub(super) async fn post_body<T>(
-        &self,
-        path: &str,
-        body: Bytes,
-        content: &str,
-        timeout: Duration,
-    ) -> Result<T, Failure>
-    where
-        T: Schema + DeserializeOwned,
-    {
-        self.call(Method::POST, path, body, content, timeout).await
+        self.call(Method::POST, path, body.into(), JSON, timeout).await
     }
 
     /// Sends a request with a body of this content type, and parses the reply.
