@@ -1,5 +1,8 @@
 //! `chinwagd`: the daemon alone, for servers and containers.
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 chinwag_os::embed_program_info!();
 
 fn main() -> std::process::ExitCode {
