@@ -1,6 +1,6 @@
 //! Requests and replies for writing to the replicated state.
 
-use crate::bytes::{self, Bytes};
+use crate::bytes::{self, Base64, Bytes};
 use crate::cell::{Count, Kind};
 use crate::failure::Failure;
 use crate::json;
@@ -27,17 +27,20 @@ pub struct WriteRequest {
 
 impl WriteRequest {
     /// Parses a request's body, and refuses unknown fields, so that a mistyped `kind` can't make a delete remove every type.
-    /// (serde cannot deny unknown fields in an enum with flattened fields.)
     ///
     /// # Errors
     /// A [`Kind::BadRequest`](crate::Kind::BadRequest) that names the invalid part.
     pub fn from_json(body: &[u8]) -> Result<Self, Failure> {
         const EXAMPLE: &str = r#"{"ops":[{"op":"set","key":"greeting","value":"hello"}]}"#;
-        let json: serde_json::Value = json::parse(body)?;
-        for (index, op) in json["ops"].as_array().into_iter().flatten().enumerate() {
-            Operation::has_known_fields(op).map_err(|why| json::invalid_body(why).at(index))?;
-        }
-        serde_json::from_value(json).map_err(|error| json::invalid_body(json::explain(&error)).hint(EXAMPLE))
+        serde_json::from_slice(body).or_else(|error| {
+            // Only an invalid body is parsed again, as a tree, for a better message than serde's.
+            let json: serde_json::Value = json::parse(body)?;
+            for (index, op) in json["ops"].as_array().into_iter().flatten().enumerate() {
+                Operation::has_known_fields(op).map_err(|why| json::invalid_body(why).at(index))?;
+            }
+            let error = serde_json::from_value::<Self>(json).err().unwrap_or(error);
+            Err(json::invalid_body(json::explain(&error)).hint(EXAMPLE))
+        })
     }
 }
 
@@ -65,7 +68,7 @@ impl KeyWriteQuery {
 }
 
 /// One write operation, tagged by `"op"` in JSON.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum WriteOp {
     /// Sets a register.
@@ -148,6 +151,7 @@ impl WriteOp {
 
 /// An operation with its field path, expiry and condition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "OperationForm")]
 pub struct Operation {
     /// The operation.
     #[serde(flatten)]
@@ -205,6 +209,68 @@ impl Operation {
             }
             None => Ok(()),
         }
+    }
+}
+
+/// The fields of all operations. serde would buffer the fields of a tagged, flattened enum, which takes three times as long, and
+/// couldn't refuse unknown ones.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OperationForm {
+    op: OpName,
+    key: String,
+    value: Option<String>,
+    value_base64: Option<Base64>,
+    kind: Option<Kind>,
+    by: Option<i64>,
+    elements: Option<Vec<Bytes>>,
+    #[serde(default)]
+    field: Vec<String>,
+    ttl_ms: Option<u64>,
+    #[serde(default)]
+    ephemeral: bool,
+    #[serde(default)]
+    concurrent: bool,
+    #[serde(rename = "if")]
+    condition: Option<Condition>,
+}
+
+#[derive(Deserialize)]
+#[serde(variant_identifier, rename_all = "snake_case", expecting = "a string")]
+enum OpName {
+    Set,
+    Del,
+    Incr,
+    Sadd,
+    Srem,
+    Enable,
+    Disable,
+}
+
+impl TryFrom<OperationForm> for Operation {
+    type Error = &'static str;
+    fn try_from(form: OperationForm) -> Result<Self, Self::Error> {
+        let OperationForm { key, field, ttl_ms, ephemeral, concurrent, condition, .. } = form;
+        let OperationForm { mut kind, mut by, mut elements, .. } = form;
+        let mut value = match (form.value, form.value_base64) {
+            (Some(_), Some(_)) => return Err("`value` and `value_base64` exclude each other"),
+            (text, base64) => text.map(String::into_bytes).or(base64.map(|base64| base64.0)),
+        };
+        let op = match form.op {
+            OpName::Set => WriteOp::Set { key, value: value.take().ok_or("missing field `value`")?.into() },
+            OpName::Del => WriteOp::Del { key, kind: kind.take() },
+            OpName::Incr => WriteOp::Incr { key, by: by.take().ok_or("missing field `by`")? },
+            OpName::Sadd => {
+                WriteOp::Add { key, elements: elements.take().ok_or("missing field `elements`")? }
+            }
+            OpName::Srem => WriteOp::Rm { key, elements: elements.take().ok_or("missing field `elements`")? },
+            OpName::Enable => WriteOp::Enable { key },
+            OpName::Disable => WriteOp::Disable { key },
+        };
+        if value.is_some() || kind.is_some() || by.is_some() || elements.is_some() {
+            return Err("an operation has a field of another operation");
+        }
+        Ok(Operation { op, field, ttl_ms, ephemeral, concurrent, condition })
     }
 }
 
@@ -490,6 +556,44 @@ mod tests {
         assert!(WriteRequest::from_json(br#"{"ops":[],"wiat":"all"}"#).is_err());
         assert!(WriteRequest::from_json(br#"{"ops":7}"#).is_err());
         assert!(error("7").contains("an operation is an object"));
+        assert!(error(r#"{"op":"del","key":"k","key":"l"}"#).contains("duplicate field `key`"));
+        assert!(error(r#"{"op":"del","key":"k","if":true}"#).contains("is expected, not `true`"));
+    }
+
+    #[test]
+    fn each_operation_requires_its_own_field_and_refuses_those_of_others() {
+        let parse = |op: &str, fields: &str| {
+            WriteRequest::from_json(format!(r#"{{"ops":[{{"op":"{op}","key":"k"{fields}}}]}}"#).as_bytes())
+        };
+        let fields = [
+            r#","value":"v""#,
+            r#","value_base64":"/wA=""#,
+            r#","kind":"set""#,
+            r#","by":-1"#,
+            r#","elements":["a"]"#,
+            "",
+        ];
+        let valid: [(_, &[_]); 7] = [
+            ("set", &[0, 1]),
+            ("del", &[2, 5]),
+            ("incr", &[3]),
+            ("sadd", &[4]),
+            ("srem", &[4]),
+            ("enable", &[5]),
+            ("disable", &[5]),
+        ];
+        for (op, own) in valid {
+            for (index, field) in fields.iter().enumerate() {
+                let text =
+                    parse(op, field).ok().map(|request| serde_json::to_string(&request.ops[0]).unwrap());
+                assert_eq!(
+                    text,
+                    own.contains(&index).then(|| format!(r#"{{"op":"{op}","key":"k"{field}}}"#))
+                );
+                let both = parse(op, &format!("{}{field}", fields[own[0]]));
+                assert!(both.is_err() || field.is_empty(), "{op} with {field}");
+            }
+        }
     }
 
     #[test]
