@@ -239,14 +239,20 @@ impl Serialize for Count {
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        #[serde(untagged)]
+        #[serde(
+            untagged,
+            expecting = "a count is a whole number, in quotation marks if it needs more than 64 bits"
+        )]
         enum Form {
             Small(i64),
             Text(String),
         }
         match Form::deserialize(d)? {
             Form::Small(n) => Ok(Count(n.into())),
-            Form::Text(text) => text.parse().map(Count).map_err(serde::de::Error::custom),
+            Form::Text(text) => text
+                .parse()
+                .map(Count)
+                .map_err(|_| serde::de::Error::custom("a count is a whole number of at most 128 bits")),
         }
     }
 }
