@@ -193,7 +193,7 @@ pub enum Output {
         replaced: Vec<Replaced>,
     },
     /// Write this checkpoint atomically, after all earlier batches; then answer `Checkpointed` or `CheckpointFailed`. The
-    /// next checkpoint follows only after that answer.
+    /// next checkpoint follows only after that answer. Later batches may become durable first.
     Checkpoint {
         /// The cells that have changed since the last checkpoint.
         checkpoint: Box<Checkpoint>,

@@ -32,6 +32,8 @@ pub(crate) struct Faults {
     pub(crate) panics: AtomicBool,
     /// Writes block while a test holds this lock.
     pub(crate) hangs: Mutex<()>,
+    /// Only the writes of checkpoints block while a test holds this lock.
+    pub(crate) checkpoint_hangs: Mutex<()>,
     /// The number of times that the file was opened.
     pub(crate) opened: AtomicUsize,
 }
@@ -102,6 +104,9 @@ impl StorageBackend for FaultyFile {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         drop(self.faults.hangs.lock().unwrap());
+        if std::thread::current().name() == Some("checkpoint") {
+            drop(self.faults.checkpoint_hangs.lock().unwrap());
+        }
         self.check_writable()?;
         self.file.write(offset, data)
     }

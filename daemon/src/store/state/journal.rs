@@ -154,13 +154,12 @@ impl Journal {
         Ok(true)
     }
 
-    /// Inserts the rows after log position `cut` into the database, commits `txn`, and empties the journal.
+    /// Inserts the rows into the database, commits `txn`, and empties the journal.
     ///
     /// # Errors
     /// If the commit fails. The journal is unchanged, and remains valid if [`Journal::has_id`] is true for the reopened database.
-    pub(super) fn drain(&mut self, txn: WriteTransaction, cut: u64) -> Result<(), redb::Error> {
-        let rows = self.content.rows.iter().filter(|(position, _)| *position > cut);
-        tables::append(&txn, rows.map(|(position, row)| (*position, row)))?;
+    pub(super) fn drain(&mut self, txn: WriteTransaction) -> Result<(), redb::Error> {
+        tables::append(&txn, self.content.rows.iter().map(|(position, row)| (*position, row)))?;
         let id = rand::random();
         for name in ID_NAMES {
             txn.open_table(META)?.insert(name, id)?;

@@ -25,13 +25,16 @@ impl Default for CommitMetrics {
 }
 
 impl CommitMetrics {
-    /// Records a commit of `rows` rows of the log.
+    /// Records a commit of `rows` rows of the log. One without rows doesn't count.
     pub(super) fn commit(&self, elapsed: Duration, rows: usize) {
+        if rows == 0 {
+            return;
+        }
         self.seconds.observe(elapsed.as_secs_f64());
         self.rows.observe(rows as f64);
     }
 
-    /// Records a commit that includes a checkpoint.
+    /// Records a checkpoint.
     pub(super) fn checkpoint(&self, elapsed: Duration) {
         self.checkpoint_seconds.observe(elapsed.as_secs_f64());
     }
@@ -40,7 +43,7 @@ impl CommitMetrics {
         let help = "How long each commit of the log took, its fsync included";
         registry.register_with_unit("commit", help, Unit::Seconds, self.seconds.clone());
         registry.register("commit_rows", "Rows that each commit of the log made durable", self.rows.clone());
-        let help = "How long each commit with a checkpoint took";
+        let help = "How long each checkpoint took";
         registry.register_with_unit("checkpoint", help, Unit::Seconds, self.checkpoint_seconds.clone());
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | name | `format`: version of the tables and the journal; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`: its id |
+//! | `meta` | name | `format`: version of the tables and the journal; `generation`: the last one opened; `generation sum`: its CRC-32; `journal`, `checkpoint`: their ids |
 //! | `rows` | position, 1, 2, 3 … | its position again, and a [`Row`](chinwag_crdt::Row) of the log |
 //! | `cells` | key, 0, 1, 2 … | key and index again, and some parts of the key's cell |
 //! | `checkpoint` | name, 0, 1, 2 … | the checkpoint's metadata, twice: see `tables` |
@@ -15,7 +15,8 @@
 //! cells and a short log. A lost entry leaves a gap in the clock, and a lost cell is recorded by its key; peers repair
 //! both. [`MemoryStore`](chinwag_gossip::MemoryStore) is the reference implementation.
 //!
-//! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`.
+//! The latest rows of the log are in a file beside the database, and move into `rows` in bulk: see `journal`. So commits
+//! continue while a second thread writes a checkpoint.
 //!
 //! Values that a state transfer deletes are first saved to a file: see `replaced`.
 //!
@@ -69,7 +70,7 @@ const GENERATION_SUM: &str = "generation sum";
 const FORMAT: u64 = 7;
 /// The size of redb's cache. The store is read only once, at the start, so the cache only needs the pages that a checkpoint
 /// changes.
-const CACHE_BYTES: usize = 32 * 1024 * 1024;
+const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 /// An open store. [`Store::load`] reads its replicated state.
 #[derive(Debug)]
@@ -169,7 +170,7 @@ impl Store {
             } else if self.journal.content().damaged_log_rows().is_empty() {
                 txn.commit()?;
             } else {
-                self.journal.drain(txn, 0)?;
+                self.journal.drain(txn)?;
             }
             Ok((state, bad_rows))
         })
@@ -198,7 +199,7 @@ impl Opened {
         }
         // Intact rows stay in the journal, so that a start on a full disk needs no space for them.
         if journal.content().rows().is_empty() {
-            journal.drain(txn, 0)?;
+            journal.drain(txn)?;
         } else {
             txn.commit()?;
         }

@@ -86,14 +86,10 @@ pub(super) enum Job {
 }
 
 impl Job {
-    /// The log position after which the journal's rows must be moved into the database when this job commits. `None` if
-    /// this job leaves the journal unchanged.
-    pub(super) fn journal_drain_position(&self) -> Option<u64> {
-        match self {
-            Job::Checkpoint { checkpoint, cut } => Some(checkpoint.position.min(*cut)),
-            Job::Commit { .. } | Job::Close => Some(0),
-            _ => None,
-        }
+    /// The number of writes that this job commits.
+    pub(super) fn writes(&self) -> usize {
+        let Job::Commit { rows, .. } = self else { return 0 };
+        rows.iter().map(|row| if let Row::Bundle(bundle) = row { bundle.entries().len() } else { 1 }).sum()
     }
 }
 
@@ -148,6 +144,7 @@ impl Storage {
     }
 
     /// Writes a checkpoint, and deletes the log rows that it covers, up to log position `cut`. The result is a [`StorageEvent`].
+    /// Later commits that fit into the journal may be reported first.
     pub(crate) fn checkpoint(&self, checkpoint: Box<Checkpoint>, cut: u64) {
         self.send(Job::Checkpoint { checkpoint, cut });
     }

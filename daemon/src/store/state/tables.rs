@@ -58,9 +58,12 @@ pub(super) fn write(txn: &WriteTransaction, checkpoint: &Checkpoint, cut: u64) -
     for (key, parts) in &checkpoint.cells {
         let text = key.as_str();
         let pieces = group_into_rows(parts, |part| part.weight());
-        cells.retain_in((text, pieces.len() as u32)..=(text, u32::MAX), |_, _| false)?;
+        let (count, mut may_have_shrunk) = (pieces.len() as u32, true);
         for (index, piece) in (0_u32..).zip(pieces) {
-            cells.insert((text, index), to_row(&(key, index, piece)).as_slice())?;
+            may_have_shrunk = cells.insert((text, index), to_row(&(key, index, piece)).as_slice())?.is_some();
+        }
+        if may_have_shrunk {
+            cells.retain_in((text, count)..=(text, u32::MAX), |_, _| false)?;
         }
     }
     drop(cells);

@@ -1,4 +1,7 @@
 //! The writer thread: takes all queued jobs, commits them atomically, and reports the results.
+//!
+//! A checkpoint takes as long as dozens of commits. So a second thread writes it to the database, while this one keeps
+//! appending commits to the journal. Any other job waits for the checkpoint's end.
 
 use super::database::{META, is_disk_full, open_database};
 use super::invites::{self, JoinerProof, RedeemOutcome};
@@ -9,24 +12,31 @@ use super::{
     tables,
 };
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
-use chinwag_crdt::Row;
+use chinwag_crdt::Checkpoint;
 use chinwag_os::{Progress, clock};
-use redb::{CompactionError, ReadableDatabase};
+use redb::{CompactionError, Database, ReadableDatabase};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::thread;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// The polling interval while waiting for snapshots to be dropped.
-const READERS_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The polling interval while waiting for snapshots to be dropped, or for the end of a checkpoint.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The key in [`META`] of a random number that each checkpoint replaces.
+const CHECKPOINT_ID: &str = "checkpoint";
+/// The error for a panic of redb.
+const INCONSISTENT: &str = "the pages of the store are inconsistent";
 
 pub(super) struct Writer {
     store: Store,
     events: mpsc::UnboundedSender<StorageEvent>,
     /// Whether the write of a [`Job::RevokeInvites`] has failed, so that the next transaction must repeat it.
     must_revoke_invites: bool,
+    /// A job that has arrived during a checkpoint, and must wait for its end.
+    deferred: Option<Job>,
     /// Cloned by each [`Snapshot`], so the reference count shows whether any exists.
     readers: Arc<()>,
     metrics: CommitMetrics,
@@ -40,12 +50,13 @@ impl Writer {
         metrics: CommitMetrics,
         progress: Progress,
     ) -> Self {
-        Writer { store, events, must_revoke_invites: false, readers: Arc::default(), metrics, progress }
+        let (must_revoke_invites, deferred, readers) = Default::default();
+        Writer { store, events, must_revoke_invites, deferred, readers, metrics, progress }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<Job>) {
         loop {
-            let first = queue.recv().unwrap_or(Job::Close);
+            let first = self.deferred.take().unwrap_or_else(|| queue.recv().unwrap_or(Job::Close));
             let mut jobs = vec![first];
             while jobs.len() < COMMIT_ENTRIES_MAX
                 && let Ok(job) = queue.try_recv()
@@ -63,8 +74,8 @@ impl Writer {
             }
             // redb panics on corrupt pages. Damage in its list of free pages first shows during a write.
             self.progress.begin(COMMIT_STUCK_MS);
-            let written = catch_unwind(AssertUnwindSafe(|| self.write(jobs, saved)))
-                .unwrap_or_else(|_panic| Err("the pages of the store are inconsistent".into()));
+            let written = catch_unwind(AssertUnwindSafe(|| self.write(jobs, saved, queue)))
+                .unwrap_or_else(|_panic| Err(INCONSISTENT.into()));
             self.progress.end();
             if let Err(error) = written {
                 let _ = self.events.send(StorageEvent::Fatal(error));
@@ -113,22 +124,27 @@ impl Writer {
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
-    fn write(&mut self, jobs: Vec<Job>, saved: Vec<SavedLines>) -> Result<(), String> {
+    fn write(&mut self, jobs: Vec<Job>, saved: Vec<SavedLines>, queue: &Receiver<Job>) -> Result<(), String> {
         let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
         let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
         match result {
-            Ok(()) => self.record_metrics(&jobs, started.elapsed()),
+            Ok(()) => self.metrics.commit(started.elapsed(), jobs.iter().map(Job::writes).sum()),
             Err(_) => saved.into_iter().rev().for_each(SavedLines::undo),
         }
+        let mut checkpoints = Vec::new();
         for job in jobs {
             let result = result.clone();
             let event = match job {
                 Job::Commit { batch, .. } => result
                     .map_or_else(|why| StorageEvent::Failed(batch, why), |()| StorageEvent::Persisted(batch)),
-                Job::Checkpoint { .. } => {
-                    result.map_or_else(StorageEvent::CheckpointFailed, |()| StorageEvent::Checkpointed)
+                Job::Checkpoint { checkpoint, cut } => {
+                    let Err(why) = result else {
+                        checkpoints.push((checkpoint, cut));
+                        continue;
+                    };
+                    StorageEvent::CheckpointFailed(why)
                 }
                 Job::Probe => StorageEvent::Probed(result),
                 Job::RevokeInvites => {
@@ -151,6 +167,11 @@ impl Writer {
             };
             let _ = self.events.send(event);
         }
+        for (checkpoint, cut) in checkpoints {
+            let result = self.checkpoint(&checkpoint, cut, queue)?;
+            let event = result.map_or_else(StorageEvent::CheckpointFailed, |()| StorageEvent::Checkpointed);
+            let _ = self.events.send(event);
+        }
         for job in compactions {
             if let Job::Compact { cut, reply } = job {
                 self.progress.begin(COMPACTION_STUCK_MS);
@@ -160,25 +181,8 @@ impl Writer {
         Ok(())
     }
 
-    fn record_metrics(&self, jobs: &[Job], elapsed: Duration) {
-        let rows =
-            jobs.iter().flat_map(|job| if let Job::Commit { rows, .. } = job { &rows[..] } else { &[] });
-        let writes = |row: &Row| if let Row::Bundle(bundle) = row { bundle.entries().len() } else { 1 };
-        match rows.map(writes).sum() {
-            _ if jobs.iter().any(|job| matches!(job, Job::Checkpoint { .. })) => {
-                self.metrics.checkpoint(elapsed)
-            }
-            0 => {}
-            writes => self.metrics.commit(elapsed, writes),
-        }
-    }
-
     /// Makes `jobs` durable: a single batch in the journal if it fits, anything else in one transaction. The inner error
     /// means that the jobs certainly had no effect, the outer error that the content of the disk is unknown.
-    ///
-    /// The jobs certainly had no effect only if a transaction failed on a full disk, and the reopened database still has the
-    /// journal's id, which each transaction with rows or a checkpoint replaces. After any other failure, a failed fsync
-    /// above all, what can be read back proves nothing about what a power cut would leave.
     fn commit(&mut self, jobs: &mut [Job]) -> Result<Result<(), String>, String> {
         if let [Job::Commit { first, rows, .. }] = jobs
             && self.store.journal.append(*first, rows).map_err(|e| e.to_string())?
@@ -186,14 +190,8 @@ impl Writer {
             return Ok(Ok(()));
         }
         let Err(error) = self.transaction(jobs) else { return Ok(Ok(())) };
-        let why = error.to_string();
-        if !is_disk_full(&error) {
-            return Err(why);
-        }
-        self.reopen(&why)?;
-        let ids = || journal::ids(&self.store.db.begin_read()?);
-        let ids = ids().map_err(|e| format!("{why}; then {e}"))?;
-        if self.store.journal.has_id(&ids) { Ok(Err(why)) } else { Err(why) }
+        // Each transaction with rows replaces the journal's id.
+        self.recover_from(&error, |store| Ok(store.journal.has_id(&journal::ids(&store.db.begin_read()?)?)))
     }
 
     fn transaction(&mut self, jobs: &mut [Job]) -> Result<(), redb::Error> {
@@ -202,7 +200,6 @@ impl Writer {
         for job in &mut *jobs {
             match job {
                 Job::Commit { first, rows, .. } => tables::append(&txn, (*first..).zip(&*rows))?,
-                Job::Checkpoint { checkpoint, cut } => tables::write(&txn, checkpoint, *cut)?,
                 Job::RevokeInvites => txn.open_table(INVITES)?.retain(|_, _| false)?,
                 Job::Acknowledged(clocks) => acknowledged::write(&txn, clocks)?,
                 Job::Probe => drop(txn.open_table(META)?.insert("probed", clock::wall().unix_ms())?),
@@ -211,12 +208,85 @@ impl Writer {
                 }
                 Job::Redeem { proof, now, redeemed, .. } => *redeemed = invites::redeem(&txn, proof, *now)?,
                 // These jobs write nothing in the transaction: they are handled before or after it.
-                Job::Close | Job::Snapshot | Job::Compact { .. } | Job::FlushInvites(_) => {}
+                Job::Checkpoint { .. }
+                | Job::Close
+                | Job::Snapshot
+                | Job::Compact { .. }
+                | Job::FlushInvites(_) => {}
             }
         }
-        match jobs.iter().filter_map(Job::journal_drain_position).max() {
-            Some(cut) => self.store.journal.drain(txn, cut),
-            None => Ok(txn.commit()?),
+        // A checkpoint must not be ahead of the log in the database, and leaves an empty journal to the commits beside it.
+        if jobs.iter().any(|job| matches!(job, Job::Commit { .. } | Job::Checkpoint { .. } | Job::Close)) {
+            self.store.journal.drain(txn)
+        } else {
+            Ok(txn.commit()?)
+        }
+    }
+
+    /// Writes a checkpoint on a second thread, and meanwhile appends the commits from `queue` to the journal. The errors are
+    /// those of [`Writer::commit`].
+    fn checkpoint(
+        &mut self,
+        checkpoint: &Checkpoint,
+        cut: u64,
+        queue: &Receiver<Job>,
+    ) -> Result<Result<(), String>, String> {
+        let Writer { store: Store { db, journal, .. }, events, deferred, metrics, .. } = self;
+        let (db, id, started) = (&**db, rand::random(), Instant::now());
+        let written = thread::scope(|scope| {
+            let write = || write_checkpoint(db, checkpoint, cut, id);
+            let Ok(writing) = thread::Builder::new().name("checkpoint".into()).spawn_scoped(scope, write)
+            else {
+                // The process is at its limit of threads, so commits must wait.
+                return Ok(write());
+            };
+            while deferred.is_none() && !writing.is_finished() {
+                let job = match queue.recv_timeout(POLL_INTERVAL) {
+                    Ok(job) => job,
+                    Err(RecvTimeoutError::Timeout) => continue,
+                    Err(RecvTimeoutError::Disconnected) => Job::Close,
+                };
+                let started = Instant::now();
+                match &job {
+                    Job::Commit { batch, first, rows, replaced }
+                        if replaced.is_empty()
+                            && journal.append(*first, rows).map_err(|e| e.to_string())? =>
+                    {
+                        metrics.commit(started.elapsed(), job.writes());
+                        let _ = events.send(StorageEvent::Persisted(*batch));
+                    }
+                    _ => *deferred = Some(job),
+                }
+            }
+            writing.join().map_err(|_panic| INCONSISTENT.to_owned())
+        })?;
+        let Err(error) = written else {
+            self.metrics.checkpoint(started.elapsed());
+            return Ok(Ok(()));
+        };
+        self.recover_from(&error, |store| {
+            let stored = store.db.begin_read()?.open_table(META)?.get(CHECKPOINT_ID)?;
+            Ok(stored.is_none_or(|stored| stored.value() != id))
+        })
+    }
+
+    /// Handles a failed transaction. It certainly had no effect, which is the inner error, only if the disk was full and the
+    /// reopened store `is_unchanged`. After any other failure, a failed fsync above all, what can be read back proves nothing
+    /// about what a power cut would leave.
+    fn recover_from(
+        &mut self,
+        error: &redb::Error,
+        is_unchanged: impl FnOnce(&Store) -> Result<bool, redb::Error>,
+    ) -> Result<Result<(), String>, String> {
+        let why = error.to_string();
+        if !is_disk_full(error) {
+            return Err(why);
+        }
+        self.reopen(&why)?;
+        if is_unchanged(&self.store).map_err(|e| format!("{why}; then {e}"))? {
+            Ok(Err(why))
+        } else {
+            Err(why)
         }
     }
 
@@ -241,7 +311,7 @@ impl Writer {
     /// Waits until all snapshots are dropped, because a snapshot keeps the file locked. Reading one takes seconds at most.
     fn wait_for_readers(&self) {
         while Arc::strong_count(&self.readers) > 1 {
-            std::thread::sleep(READERS_POLL_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -283,5 +353,63 @@ impl Writer {
 
     fn file_len(&self) -> u64 {
         std::fs::metadata(&self.store.path).map_or(0, |meta| meta.len())
+    }
+}
+
+fn write_checkpoint(db: &Database, checkpoint: &Checkpoint, cut: u64, id: u64) -> Result<(), redb::Error> {
+    let mut txn = db.begin_write()?;
+    txn.set_quick_repair(true);
+    tables::write(&txn, checkpoint, cut)?;
+    txn.open_table(META)?.insert(CHECKPOINT_ID, id)?;
+    Ok(txn.commit()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::faulty::Faults;
+    use super::super::tests::{NOW, entries, faulty_store, logged, open, rows, start, temp_store};
+    use super::*;
+    use chinwag_base::ReplicaId;
+    use chinwag_crdt::Replica;
+    use chinwag_gossip::BatchId;
+    use std::sync::atomic::Ordering::SeqCst;
+
+    /// Commits one row, starts its checkpoint, and commits two more rows while the checkpoint hangs. Then calls `fault`, and lets
+    /// the checkpoint continue. Returns its event, and the position of the checkpoint that a start finds.
+    fn commit_during_checkpoint(fault: impl FnOnce(&Faults)) -> (StorageEvent, u64) {
+        let ((_dir, path), faults) = (temp_store(), Arc::new(Faults::default()));
+        let (storage, thread, mut events) = start(faulty_store(&path, &faults));
+        let (entries, mut replica) = (entries(3), Replica::new(ReplicaId::ZERO));
+        let hang = faults.checkpoint_hangs.lock().unwrap();
+        for (position, row) in (1..).zip(rows(&entries)) {
+            storage.commit(BatchId(position), position, vec![row.clone()], Vec::new());
+            assert!(matches!(events.blocking_recv(), Some(StorageEvent::Persisted(id)) if id.0 == position));
+            if position == 1 {
+                replica.replay(position, row);
+                storage.checkpoint(Box::new(replica.checkpoint()), 0);
+            }
+        }
+        fault(&faults);
+        drop(hang);
+        let event = events.blocking_recv().unwrap();
+        drop(storage);
+        thread.join().unwrap();
+        let opened = open(&path, NOW, 3).unwrap();
+        assert_eq!(logged(&opened), entries, "after {event:?}");
+        (event, opened.state.checkpoint.position)
+    }
+
+    #[test]
+    fn commits_do_not_wait_for_a_checkpoint() {
+        let result = commit_during_checkpoint(|_| {});
+        assert!(matches!(result, (StorageEvent::Checkpointed, 1)), "{result:?}");
+    }
+
+    #[test]
+    fn commits_survive_the_failure_of_a_concurrent_checkpoint() {
+        let result = commit_during_checkpoint(|faults| faults.is_full.store(true, SeqCst));
+        assert!(matches!(result, (StorageEvent::CheckpointFailed(_), 0)), "{result:?}");
+        let result = commit_during_checkpoint(|faults| faults.panics.store(true, SeqCst));
+        assert!(matches!(result, (StorageEvent::Fatal(_), 0)), "{result:?}");
     }
 }
