@@ -43,11 +43,13 @@ async fn stopped_members_count_in_waits_status_and_metrics() {
     assert!(output.out.contains("on 1 of 3 members"), "{output:?}");
     let output = env.run("-n ada set k v").await.exits(0);
     assert!(output.out.ends_with("; bob and cleo are offline and will get it later\n"), "{output:?}");
-    let unmet = send_request(
-        ada.client.socket(),
-        &post("/v1/write", r#"{"ops":[{"op":"incr","key":"n","by":1}],"wait":"all"}"#),
-    );
-    assert!(unmet.starts_with("HTTP/1.1 202 ") && unmet.contains(r#""met":false"#), "{unmet}");
+    for request in [
+        post("/v1/write", r#"{"ops":[{"op":"incr","key":"n","by":1}],"wait":"all"}"#),
+        post("/v1/dht/write", r#"{"op":"set","key":"n","value":"v","wait":"all"}"#),
+    ] {
+        let unmet = send_request(ada.client.socket(), &request);
+        assert!(unmet.starts_with("HTTP/1.1 202 ") && unmet.contains(r#""met":false"#), "{unmet}");
+    }
 
     let away = written.elapsed();
     bob.restart().await;

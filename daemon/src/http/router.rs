@@ -153,7 +153,12 @@ async fn delete_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<K
 
 async fn commit(daemon: &Daemon, batch: Batch) -> ApiResult {
     let reply = ops::write::write(daemon, batch).await?;
-    Ok((if reply.met { StatusCode::OK } else { StatusCode::ACCEPTED }, Json(reply)).into_response())
+    Ok((write_status(reply.met), Json(reply)).into_response())
+}
+
+/// The status of a write that has taken effect, by whether its wait was met.
+fn write_status(is_met: bool) -> StatusCode {
+    if is_met { StatusCode::OK } else { StatusCode::ACCEPTED }
 }
 
 async fn cell(daemon: Daemon, headers: HeaderMap, uri: Uri, Query(query): Query<CellQuery>) -> ApiResult {
@@ -191,7 +196,8 @@ async fn delete_service(daemon: Daemon, Segment(id): Segment) -> ApiResult {
 }
 
 async fn dht_write(daemon: Daemon, body: Body) -> ApiResult {
-    json(dht::write(&daemon, DhtWrite::from_json(&body)?).await)
+    let reply = dht::write(&daemon, DhtWrite::from_json(&body)?).await?;
+    Ok((write_status(reply.met), Json(reply)).into_response())
 }
 
 async fn dht_cell(daemon: Daemon, Segment(key): Segment, Query(query): Query<DhtCellQuery>) -> ApiResult {
