@@ -84,8 +84,9 @@ impl<'a> Preview<'a> {
         let plans = match (bare, bare.kind()) {
             (Op::Delete { kind, .. }, _) if term.is_none() => self.plan_delete(key, *kind)?,
             (_, Some(wanted)) => {
+                let beneath = self.keys_beneath(key);
                 if !op.is_concurrent() {
-                    self.check_kind(key, wanted)?;
+                    self.check_kind(key, &beneath, wanted)?;
                 }
                 self.check_room_in_map(key)?;
                 let shown = self.shown(key);
@@ -96,7 +97,7 @@ impl<'a> Preview<'a> {
                 }
                 removed.extend(self.conflicting_lease_expired_dots(bare).iter());
                 let mut plans = vec![(key.clone(), (effect, removed))];
-                plans.extend(self.plan_lease_expired_removals(key));
+                plans.extend(self.plan_lease_expired_removals(key, beneath));
                 plans
             }
             _ => return Err(OpError::NotLeasable { key: key.clone() }),
@@ -139,8 +140,8 @@ impl<'a> Preview<'a> {
     }
 
     /// Checks that `key` may receive a value of the kind `wanted`: no parent key has a value, and `key` has no fields.
-    fn check_kind(&mut self, key: &Key, wanted: Kind) -> Result<(), OpError> {
-        if self.keys_beneath(key).iter().any(|key| self.shown(key).is_live()) {
+    fn check_kind(&mut self, key: &Key, beneath: &BTreeSet<Key>, wanted: Kind) -> Result<(), OpError> {
+        if beneath.iter().any(|key| self.shown(key).is_live()) {
             let mut kinds: Vec<Kind> = self.shown(key).kinds().collect();
             if kinds.is_empty() {
                 return Err(OpError::WrongKind { key: key.clone(), is: Kind::Map, wanted });
@@ -222,8 +223,8 @@ impl<'a> Preview<'a> {
 
     /// Plans writes that remove values with an ended lease from the parents and fields of `key`. If such a value reappeared,
     /// its kind would conflict.
-    fn plan_lease_expired_removals(&mut self, key: &Key) -> Vec<(Key, Plan)> {
-        let mut keys: BTreeSet<Key> = self.keys_beneath(key);
+    fn plan_lease_expired_removals(&mut self, key: &Key, beneath: BTreeSet<Key>) -> Vec<(Key, Plan)> {
+        let mut keys = beneath;
         keys.extend(key.parents());
         let plan = |key: Key| {
             let hidden = cap_lease_expired_dots(self.lease_expired_dots(&key));
