@@ -25,9 +25,11 @@ impl ChangeFeed {
         replica: &Replica,
         names: &Names,
     ) -> Vec<Change> {
-        let substitute = self.hidden.on_applied(change, replica);
-        let visible = substitute.as_deref().unwrap_or(std::slice::from_ref(change));
-        visible.iter().flat_map(|change| convert(at, change, path, age_ms, replica, names)).collect()
+        let convert = |change| convert(at, change, path, age_ms, replica, names);
+        match &self.hidden.on_applied(change, replica) {
+            Some(substitutes) => substitutes.iter().flat_map(convert).collect(),
+            None => convert(change),
+        }
     }
 
     /// The changes that watching clients receive when the lease of a key's values expires, which hides them, or becomes valid
