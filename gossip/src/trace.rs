@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::state::State;
 use crate::{Message, Path, Reply, RequestId};
 use chinwag_base::limits::{TRACED_WRITES_MAX, TRACES_OPEN_MAX};
-use chinwag_base::{Key, Moment, NodeId, WallTime};
+use chinwag_base::{Key, Moment, NodeId, ReplicaId, WallTime};
 use chinwag_crdt::{Change, Dot, Hlc};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -71,6 +71,13 @@ pub enum TraceError {
     Busy,
 }
 
+/// A dot with its counter first, so that a search seldom compares the long ids of replicas.
+type RecordKey = (u64, ReplicaId);
+
+fn record_key(dot: Dot) -> RecordKey {
+    (dot.counter, dot.replica)
+}
+
 #[derive(Debug)]
 struct Record {
     arrival: Arrival,
@@ -88,7 +95,7 @@ struct OpenTrace {
 /// Recorded arrivals of writes, and open traces. They serve diagnosis only, and replication doesn't depend on them.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
-    records: BTreeMap<Dot, Record>,
+    records: BTreeMap<RecordKey, Record>,
     /// The dots in `records`, oldest first.
     order: VecDeque<Dot>,
     open: BTreeMap<u32, OpenTrace>,
@@ -99,48 +106,48 @@ pub(crate) struct Traces {
 impl Traces {
     /// Records the arrival of a write. An earlier record of the same dot is replaced only if the write never became durable.
     pub(crate) fn record_arrival(&mut self, dot: Dot, path: Path, arrived: WallTime) {
-        let record = Record { arrival: Arrival { path, arrived, durable: None }, write: None };
-        match self.records.get_mut(&dot) {
-            Some(before) if before.arrival.durable.is_none() => *before = record,
-            Some(_) => {}
-            None => {
-                if self.order.len() >= TRACED_WRITES_MAX
-                    && let Some(oldest) = self.order.pop_front()
-                {
-                    self.records.remove(&oldest);
-                }
-                self.order.push_back(dot);
-                self.records.insert(dot, record);
-            }
+        let new = Arrival { path, arrived, durable: None };
+        let arrival = &mut self.record_or_insert(dot, new).arrival;
+        if arrival.durable.is_none() {
+            *arrival = new;
         }
     }
 
     /// Records that a write has become durable and visible.
     pub(crate) fn record_applied(&mut self, change: &Change, path: Path, now: WallTime) {
         let (Some(dot), Some(hlc)) = (change.dot, change.hlc) else { return };
-        if !self.records.contains_key(&dot) {
-            self.record_arrival(dot, path, now);
-        }
-        if let Some(record) = self.records.get_mut(&dot)
-            && record.arrival.durable.is_none()
-        {
+        let record = self.record_or_insert(dot, Arrival { path, arrived: now, durable: None });
+        if record.arrival.durable.is_none() {
             record.arrival.durable = Some(now);
             record.write = Some((change.key.clone(), hlc));
         }
     }
 
+    fn record_or_insert(&mut self, dot: Dot, arrival: Arrival) -> &mut Record {
+        // The oldest record is dropped one call late, so that a single search finds or inserts the new one.
+        if self.order.len() > TRACED_WRITES_MAX
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.records.remove(&record_key(oldest));
+        }
+        self.records.entry(record_key(dot)).or_insert_with(|| {
+            self.order.push_back(dot);
+            Record { arrival, write: None }
+        })
+    }
+
     /// The latest write to a key or to any field of it, by the writers' clocks.
     fn latest_write_to(&self, key: &Key) -> Option<(Hlc, Dot, &Key)> {
-        let writes = self.records.iter().filter_map(|(dot, record)| {
+        let writes = self.records.iter().filter_map(|(&(counter, replica), record)| {
             let (written, hlc) = record.write.as_ref()?;
             let is_meant = written == key || written.has_fields() && written.root() == *key;
-            is_meant.then_some((*hlc, *dot, written))
+            is_meant.then_some((*hlc, Dot::new(replica, counter), written))
         });
         writes.max()
     }
 
     fn arrival(&self, dot: Dot) -> Option<Arrival> {
-        self.records.get(&dot).map(|record| record.arrival)
+        self.records.get(&record_key(dot)).map(|record| record.arrival)
     }
 }
 
