@@ -301,6 +301,7 @@ impl Membership {
         self.apply_effects();
         let is_overlay_growing = self.dialer.is_overlay_growing(&self.cx);
         self.broadcasts.schedule_push(&mut self.cx, &self.view, is_overlay_growing);
+        self.view_sync.set_overlay_growing(is_overlay_growing);
         self.dialer.schedule(&mut self.cx);
     }
 

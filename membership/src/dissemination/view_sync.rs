@@ -21,6 +21,9 @@ const FRAME_BYTES_MAX: usize = 60 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Time for which digests may differ before reconciliation starts: the difference may be an update in flight.
 const RECONCILE_DELAY: Duration = Duration::from_secs(1);
+/// While the overlay grows, that time is at most this much for each online member: four rounds of pushes. Updates then often miss
+/// a member whose connections are just opening.
+const GROWTH_RECONCILE_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 /// The delay before reconciliation with a newly connected peer, if no update is in flight.
 const RECONCILE_DELAY_FIRST: Duration = Duration::from_millis(50);
 /// Minimum time between two reconciliations. One reconciliation usually transfers everything that is missing.
@@ -36,6 +39,7 @@ pub(crate) struct ViewSync {
     peers: BTreeMap<NodeId, PeerSyncState>,
     /// Whether a peer has sent its whole view, or has shown an equal one, since this process started.
     has_finished_exchange: bool,
+    is_overlay_growing: bool,
 }
 
 #[derive(Debug)]
@@ -130,7 +134,7 @@ impl ViewSync {
             self.set_digest(from, hello.digest);
             if is_broadcasting {
                 // During a large join all views differ, and the missing records are already in flight.
-                self.plan(cx, view, from, cx.now() + RECONCILE_DELAY, 0);
+                self.plan(cx, view, from, cx.now() + self.delay(view), 0);
             } else {
                 let at = cx.random_deadline(RECONCILE_DELAY_FIRST, RECONCILE_DELAY_FIRST * 3);
                 self.plan(cx, view, from, at, POSTPONEMENTS_MAX);
@@ -182,8 +186,22 @@ impl ViewSync {
             self.has_finished_exchange = true;
             self.planned.remove(&from);
         } else if !self.planned.contains_key(&from) {
-            self.plan(cx, view, from, cx.now() + RECONCILE_DELAY, 0);
+            self.plan(cx, view, from, cx.now() + self.delay(view), 0);
         }
+    }
+
+    /// Records whether members are coming online.
+    pub(crate) fn set_overlay_growing(&mut self, is_growing: bool) {
+        self.is_overlay_growing = is_growing;
+    }
+
+    /// The time for which digests may differ before reconciliation starts.
+    fn delay(&self, view: &View) -> Duration {
+        if !self.is_overlay_growing {
+            return RECONCILE_DELAY;
+        }
+        (GROWTH_RECONCILE_DELAY_PER_MEMBER * view.online_count() as u32)
+            .clamp(RECONCILE_INTERVAL, RECONCILE_DELAY)
     }
 
     fn set_digest(&mut self, from: NodeId, digest: Digest) {
@@ -218,7 +236,7 @@ impl ViewSync {
                 continue;
             }
             if postponements < POSTPONEMENTS_MAX && (is_broadcasting || own_digest != digest) {
-                self.plan(cx, view, peer, now + RECONCILE_DELAY, postponements + 1);
+                self.plan(cx, view, peer, now + self.delay(view), postponements + 1);
                 return Some(peer);
             }
             cx.event(Event::Diverged { peer, digest });

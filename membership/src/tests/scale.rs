@@ -252,6 +252,5 @@ fn all_views_are_complete_soon_after_the_last_of_many_joins() {
         times.push(network.wait_for(s(10), Network::is_complete));
     }
     // An update that has missed a member waits for a reconciliation.
-    times.sort();
-    assert!(times[5] < ms(600) && times[7] < s(3), "{times:?}");
+    assert!(times.iter().all(|time| *time < ms(900)), "{times:?}");
 }
