@@ -481,7 +481,7 @@ impl AntiEntropy {
 
     /// Finishes the state transfer, and resumes fetching entries from the logs of all peers.
     pub(crate) fn end_transfer(&mut self, cx: &mut Context, state: &mut State) {
-        self.pull.reset(state);
+        self.pull.reset(cx.now(), state);
         if let Some(peer) = self.transfer.finish(cx) {
             // Request the peer's clock, to learn which writes the peer had when it sent its cells.
             self.exchanges.plan(peer, cx.now());

@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A state transfer that starts within this time after another one continues the same repair.
+const CONSECUTIVE_TRANSFER_TIME: Duration = Duration::from_secs(30);
 /// Back-off before a refused dot is requested again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(60);
 /// The shorter back-off for an entry that arrived too early: it depends on missing entries, or on counters that this node
@@ -38,6 +40,8 @@ pub(crate) struct Pull {
     /// Peers whose log no longer has entries that this node needs, each with the time of that answer. A state transfer is
     /// needed then.
     cut: BTreeMap<NodeId, Moment>,
+    /// The end of the last state transfer.
+    transferred_at: Option<Moment>,
     refused: Backoff,
     /// Dots that are refused until the writes that they remove have arrived.
     early: Backoff,
@@ -90,8 +94,19 @@ fn dots(spans: &Spans) -> impl Iterator<Item = Dot> + '_ {
 
 impl Pull {
     pub(crate) fn new() -> Self {
-        let (ahead, exhausted, open, cut, refused, early, paused_until) = Default::default();
-        Pull { ahead, exhausted, open, next_chunk: 1, cut, refused, early, paused_until, is_due: false }
+        let (ahead, exhausted, open, cut, transferred_at, refused, early, paused_until) = Default::default();
+        Pull {
+            ahead,
+            exhausted,
+            open,
+            next_chunk: 1,
+            cut,
+            transferred_at,
+            refused,
+            early,
+            paused_until,
+            is_due: false,
+        }
     }
 
     pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Moment> {
@@ -208,7 +223,8 @@ impl Pull {
     }
 
     /// Treats every peer with a known clock as a possible source of entries again. Called after a state transfer ends.
-    pub(crate) fn reset(&mut self, state: &State) {
+    pub(crate) fn reset(&mut self, now: Moment, state: &State) {
+        self.transferred_at = Some(now);
         self.reconsider_all_peers();
         self.cut.clear();
         let known = state.peers().iter().filter(|(_, peer)| !peer.known_clock().is_empty());
@@ -365,7 +381,16 @@ impl Pull {
 
     /// Picks a peer for a state transfer, if missing entries are in no log any more. Logs are cheaper and are tried first,
     /// but only for one round, because a peer that writes constantly is always ahead.
-    pub(crate) fn transfer_source(&mut self, cx: &Context, state: &State, pending: &Spans) -> Option<NodeId> {
+    ///
+    /// The most trusted peer is picked first. If entries are still missing after its transfer, they are scattered over several
+    /// members, and the next peers are random. With a fixed order all members would wait until the same peer has collected
+    /// everything, one transfer after the other (Demers and others 1987, section 1.3).
+    pub(crate) fn transfer_source(
+        &mut self,
+        cx: &mut Context,
+        state: &State,
+        pending: &Spans,
+    ) -> Option<NodeId> {
         if self.cut.is_empty() {
             return None;
         }
@@ -377,11 +402,17 @@ impl Pull {
         if !is_overdue && (self.has_open_requests() || self.ahead.iter().any(has_log)) {
             return None;
         }
-        sources.into_iter().map(|(id, _)| id).find(|id| {
+        let is_first = self.transferred_at.is_none_or(|at| cx.now().since(at) >= CONSECUTIVE_TRANSFER_TIME);
+        let mut useful = sources.into_iter().map(|(id, _)| id).filter(|id| {
             let lacks = |peer: &Peer| self.lacks_entries_of(*id, peer.known_clock(), state, pending);
             let is_left = state.peers().get(id).is_some_and(lacks);
             self.peer_has_missing_entries(*id, state) && is_left
-        })
+        });
+        if is_first {
+            return useful.next();
+        }
+        let useful: Vec<NodeId> = useful.collect();
+        (!useful.is_empty()).then(|| useful[cx.random(useful.len())])
     }
 }
 

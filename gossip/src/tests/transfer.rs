@@ -393,3 +393,20 @@ fn a_transfer_begins_under_constant_writes() {
     assert!(count_finished_transfers(&world) > before);
     assert!(world.gossip(2).replica().len() >= 200);
 }
+
+#[test]
+fn scattered_writes_do_not_wait_for_an_admin_to_collect_them() {
+    const NODES: usize = 16;
+    let mut world = with_short_log(NODES, 3, 4_000);
+    world.admin = Some(0);
+    world.send_members();
+    (0..NODES).for_each(|node| world.partition(&[node]));
+    for (node, i) in (0..NODES).flat_map(|node| (0..12).map(move |i| (node, i))) {
+        world.write(node, vec![set(&format!("k{node}/{i}"), "v")]);
+        world.run(MS);
+    }
+    world.connect_all();
+    settle(&mut world);
+    let each = count_finished_transfers(&world) / NODES;
+    assert!((1..=2 * NODES.ilog2() as usize + 1).contains(&each), "{each} transfers on each member");
+}

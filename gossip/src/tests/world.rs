@@ -104,6 +104,7 @@ pub(super) struct World {
     /// The connections that the cores have asked for, from and to a node. A test opens them, or doesn't.
     pub(super) requested_connections: BTreeSet<(usize, usize)>,
     asked: BTreeMap<RequestId, (usize, u64)>,
+    pub(super) admin: Option<usize>,
     /// Nodes whose role is reader.
     readers: BTreeSet<usize>,
     /// Counter from which connection ids and request ids are drawn.
@@ -151,6 +152,7 @@ impl World {
             traces: BTreeMap::new(),
             requested_connections: BTreeSet::new(),
             asked: BTreeMap::new(),
+            admin: None,
             readers: BTreeSet::new(),
             number: 0,
             connections: BTreeMap::new(),
@@ -292,6 +294,7 @@ impl World {
         let member = |n: usize| {
             let generation = Generation::new(self.nodes[n].generation);
             let role = if self.readers.contains(&n) { Role::Reader } else { Role::Member };
+            let role = if self.admin == Some(n) { Role::Admin } else { role };
             Member { node: id(n), alive: self.is_up(n), stopped: false, generation, role }
         };
         (0..self.nodes.len()).map(member).collect()

@@ -186,7 +186,7 @@ impl Transfer {
         &mut self,
         cx: &mut Context,
         state: &State,
-        needed: impl FnOnce(&Context) -> Option<NodeId>,
+        needed: impl FnOnce(&mut Context) -> Option<NodeId>,
     ) {
         if self.request.is_some() || self.waits_for_disk() {
             return;
