@@ -187,6 +187,7 @@ impl Core for Dht {
                 let wall = cx.wall();
                 cx.outdate_loads(|id| owner.store().get(id, wall).is_none());
                 changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));
+                handoff.on_persisted(cx, members, owner.store());
                 self.acknowledge(completions);
             }
             Input::PersistFailed { batch, why } => {

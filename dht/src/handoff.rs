@@ -58,6 +58,8 @@ pub(crate) struct Handoff {
     sums: DigestSums,
     strays: Strays,
     compare_at: Moment,
+    /// Commits after which the sums are sent again, because they lacked records that were on their way to the disk.
+    commits_until_compare: u8,
     /// Members whose digest sum differs from this node's, and when to compare again.
     recheck_at: BTreeMap<NodeId, Moment>,
     /// Members that refused records for lack of space, and until when the handoff to each is paused.
@@ -202,6 +204,8 @@ impl Handoff {
             slice.into_iter().for_each(|change| self.apply_to_sums_and_strays(members, change));
             if self.sums.is_ready() {
                 self.send_all_sums(cx, members, true);
+                // The running commit, and the next one with the records that wait for it.
+                self.commits_until_compare = if store.staged_records() > 0 { 2 } else { 0 };
             }
         }
         if self.compare_at > cx.now() {
@@ -213,6 +217,15 @@ impl Handoff {
             self.queued.extend(self.strays.owners_to_retry(members));
         }
         self.sums.is_ready()
+    }
+
+    /// Sends the sums again once the puts from before a change of the members are durable. Their new owners have not received them.
+    pub(crate) fn on_persisted(&mut self, cx: &mut Context, members: &Members, store: &Store) {
+        let Some(left) = self.commits_until_compare.checked_sub(1) else { return };
+        self.commits_until_compare = if store.staged_records() > 0 { left } else { 0 };
+        if self.commits_until_compare == 0 && self.sums.is_ready() {
+            self.send_all_sums(cx, members, true);
+        }
     }
 
     /// Sends every connected member the digest sum of the records shared with it. Unconnected members receive their sum

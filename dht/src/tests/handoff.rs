@@ -168,3 +168,19 @@ fn deleted_records_do_not_come_back_with_an_owner_that_was_away() {
     assert!(world.running_nodes().iter().all(|n| world.dht(*n).store().usage().records == 0));
     assert!((1..=5).all(|n| world.disk(n).index.is_empty()));
 }
+
+#[test]
+fn puts_that_are_on_their_way_to_a_slow_disk_reach_members_that_return_meanwhile() {
+    let mut world = World::with_nodes(3);
+    [2, 3].into_iter().for_each(|n| world.stop(n));
+    world.run(ms(1_000));
+    // The second put waits for the commit of the first.
+    let usual = std::mem::replace(&mut world.disk_latency, ms(1_000));
+    let keys = ["a", "b"];
+    keys.into_iter().for_each(|key| _ = world.submit(1, put(key, "v")));
+    [2, 3].into_iter().for_each(|n| world.restart(n));
+    world.run(ms(1_500));
+    world.disk_latency = usual;
+    world.run(ms(900));
+    assert_eq!(keys.map(|key| world.holders(&cell(key)).len()), [3, 3]);
+}

@@ -54,6 +54,7 @@ pub(super) struct World {
     pub(super) sent: BTreeMap<&'static str, usize>,
     /// Share of lost messages.
     pub(super) loss: f64,
+    pub(super) disk_latency: Duration,
 }
 
 impl World {
@@ -69,6 +70,7 @@ impl World {
             events: Vec::new(),
             sent: BTreeMap::new(),
             loss: 0.0,
+            disk_latency: DISK_LATENCY,
         };
         (0..nodes).for_each(|_| world.join());
         world.run(ms(2_000));
@@ -261,7 +263,7 @@ impl chinwag_world::World for World {
     }
 
     fn perform(&mut self, host: usize, output: Output) {
-        let (now, written) = (self.now(), self.now() + DISK_LATENCY);
+        let (now, written) = (self.now(), self.now() + self.disk_latency);
         match output {
             Output::Send { to, message } => {
                 let bytes = chinwag_base::codec::encode(&message);
