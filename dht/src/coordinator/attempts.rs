@@ -165,8 +165,13 @@ impl Attempts {
     }
 
     /// Number of answers that count towards a read quorum. A stand-in without the record doesn't count: otherwise late
-    /// or unreachable owners could be outvoted by members that never received the record.
+    /// or unreachable owners could be outvoted by members that never received the record. And stand-ins alone don't decide
+    /// while an owner may still answer: they may be former owners, whose copies are outdated.
     pub(super) fn votes(&self) -> usize {
+        let owners = || self.round().iter().filter(|entry| entry.trace.rank < self.owners);
+        if owners().all(|owner| owner.reported_copy.is_none()) && owners().any(|owner| owner.rpc.is_some()) {
+            return 0;
+        }
         let counts = |entry: &&AttemptState| match &entry.reported_copy {
             None => false,
             Some(ReportedCopy::Nothing) => entry.trace.rank < self.owners,

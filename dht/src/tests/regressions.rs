@@ -358,3 +358,23 @@ fn a_repeated_put_with_a_quorum_of_one_sends_no_empty_record() {
         assert!(world.execute_op(n, put(1)).0.result.is_ok());
     }
 }
+
+#[test]
+fn former_owners_do_not_outvote_owners_that_are_late() {
+    let mut world = World::with_nodes(9);
+    let ranking = world.ranking(&cell("k"));
+    let (owners, reader) = (&ranking[..5], ranking[8]);
+    owners[..3].iter().for_each(|n| world.stop(*n));
+    assert!(world.put(reader, "k", "old").0.result.is_ok());
+    owners[..3].iter().for_each(|n| world.restart(*n));
+    world.run(ms(2_000));
+    assert!(world.put(owners[0], "k", "new").0.result.is_ok());
+    assert_eq!(world.holders(&cell("k")).len(), 8, "three former owners still have the old value");
+
+    owners.iter().for_each(|n| world.hang(*n));
+    let read = world.submit(reader, get("k"));
+    world.run(ms(1_500));
+    world.resume(owners[0]);
+    world.run(ms(200));
+    assert_eq!(values(&world.take_reply(read).unwrap()), ["new"]);
+}

@@ -36,7 +36,7 @@ const REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 13] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 15] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
@@ -62,6 +62,11 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 13] = [
         "the repair of a damaged cell waited for a member that was permanently gone, and no admin evicted it",
     ),
     (12000493, "a hostile transfer covered a write without delivering it, and its only copy was wiped"),
+    (14000517, "a put on a slow disk became durable after its new owners had compared their records"),
+    (
+        14001440,
+        "all owners of a record were late, and former owners answered a read with their outdated copies",
+    ),
 ];
 
 #[test]
