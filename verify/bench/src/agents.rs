@@ -155,6 +155,18 @@ fn record_beliefs_from_log(system: System, own: &str, log: PipeReader, beliefs: 
     }
 }
 
+/// The error for agents that don't all know each other within the limit.
+#[derive(Debug)]
+pub struct NotMet;
+
+impl std::fmt::Display for NotMet {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the agents have not met within the limit")
+    }
+}
+
+impl std::error::Error for NotMet {}
+
 /// Agents of one system on loopback with default settings. They are killed when this is dropped.
 #[derive(Debug)]
 pub struct Agents {
@@ -175,7 +187,7 @@ impl Agents {
     /// Starts one agent, waits until it is ready, then starts the others at once and waits until all know each other.
     ///
     /// # Errors
-    /// If an agent doesn't start, or the agents don't converge within `limit`.
+    /// If an agent doesn't start, or [`NotMet`].
     pub async fn start(system: System, binaries: &Binaries, count: usize, limit: Duration) -> Result<Self> {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
@@ -196,7 +208,7 @@ impl Agents {
         agents.begun = begun;
         let all: BTreeSet<String> = agents.agents.iter().map(|agent| agent.name.clone()).collect();
         let met = agents.when_all_agents_believe(&all, Belief::Alive, begun, limit).await?;
-        agents.joined = met.context("they have not met within the limit")?.duration_since(begun);
+        agents.joined = met.ok_or(NotMet)?.duration_since(begun);
         Ok(agents)
     }
 

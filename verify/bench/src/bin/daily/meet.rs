@@ -2,7 +2,7 @@
 
 use crate::{Figures, MIB, Setup, plot};
 use anyhow::{Context as _, Result, ensure};
-use chinwag_bench::agents::{Agents, System};
+use chinwag_bench::agents::{Agents, NotMet, System};
 use chinwag_bench::cost::{cpu_of, memory_of};
 use chinwag_bench::processes::Binaries;
 use chinwag_bench::report::{self, note, number, us};
@@ -52,7 +52,9 @@ enum SystemChoice {
 struct Rounds {
     nodes: u16,
     gone: u16,
+    /// A round in which the agents didn't meet counts with the limit.
     join_ms: Vec<f64>,
+    never_met: u8,
     /// The time from the start until a write is on all members. Empty for serf.
     first_write_ms: Vec<f64>,
     all_down_ms: Vec<f64>,
@@ -126,11 +128,18 @@ async fn measure(args: &MeetArgs, binaries: &Binaries, system: System, nodes: u1
     let (settle, limit) = (Duration::from_secs(args.settle), Duration::from_secs(args.limit));
     let mut figures = Rounds { nodes, gone, ..Rounds::default() };
     for round in 0..args.rounds {
-        let mut agents = Agents::start(system, binaries, usize::from(nodes), limit).await?;
+        let mut agents = match Agents::start(system, binaries, usize::from(nodes), limit).await {
+            Err(error) if error.is::<NotMet>() => {
+                figures.join_ms.push(to_millis(limit));
+                figures.never_met += 1;
+                continue;
+            }
+            started => started?,
+        };
         figures.join_ms.push(to_millis(agents.joined));
         figures.first_write_ms.extend(agents.write_to_all(limit).await?.map(to_millis));
         tokio::time::sleep(settle).await;
-        if round == 0 {
+        if round == figures.never_met {
             measure_idle_cost(&agents, Duration::from_secs(args.seconds), &mut figures).await?;
         }
         match agents.kill(usize::from(gone), limit).await? {
@@ -165,13 +174,13 @@ fn table_row(system: System, figures: &Rounds) -> Vec<String> {
         [] => "-".to_owned(),
         of => format!("{} ({})", us(median(of) * 1e3), us(maximum(of) * 1e3)),
     };
-    let down = times(&figures.all_down_ms);
+    let with_misses = |times, misses| if misses > 0 { format!("{times}, {misses} never") } else { times };
     vec![
         format!("{} {}", figures.nodes, system.name()),
-        times(&figures.join_ms),
+        with_misses(times(&figures.join_ms), u32::from(figures.never_met)),
         times(&figures.first_write_ms),
         figures.gone.to_string(),
-        if figures.incomplete > 0 { format!("{down}, {} never", figures.incomplete) } else { down },
+        with_misses(times(&figures.all_down_ms), figures.incomplete),
         figures.false_deaths.to_string(),
         number(figures.idle_cpu_percent_median),
         number(figures.idle_cpu_percent_max),
