@@ -72,9 +72,9 @@ pub enum TraceError {
 }
 
 /// A dot with its counter first, so that a search seldom compares the long ids of replicas.
-type RecordKey = (u64, ReplicaId);
+type CounterFirstDot = (u64, ReplicaId);
 
-fn record_key(dot: Dot) -> RecordKey {
+fn counter_first(dot: Dot) -> CounterFirstDot {
     (dot.counter, dot.replica)
 }
 
@@ -95,7 +95,7 @@ struct OpenTrace {
 /// Recorded arrivals of writes, and open traces. They serve diagnosis only, and replication doesn't depend on them.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
-    records: BTreeMap<RecordKey, Record>,
+    records: BTreeMap<CounterFirstDot, Record>,
     /// The dots in `records`, oldest first.
     order: VecDeque<Dot>,
     open: BTreeMap<u32, OpenTrace>,
@@ -128,9 +128,9 @@ impl Traces {
         if self.order.len() > TRACED_WRITES_MAX
             && let Some(oldest) = self.order.pop_front()
         {
-            self.records.remove(&record_key(oldest));
+            self.records.remove(&counter_first(oldest));
         }
-        self.records.entry(record_key(dot)).or_insert_with(|| {
+        self.records.entry(counter_first(dot)).or_insert_with(|| {
             self.order.push_back(dot);
             Record { arrival, write: None }
         })
@@ -147,7 +147,7 @@ impl Traces {
     }
 
     fn arrival(&self, dot: Dot) -> Option<Arrival> {
-        self.records.get(&record_key(dot)).map(|record| record.arrival)
+        self.records.get(&counter_first(dot)).map(|record| record.arrival)
     }
 }
 
