@@ -43,8 +43,8 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ),
 ];
 
-/// The folders that serve HTTP: the daemon's API, and the web page of the CLI.
-const HTTP_LAYERS: [&str; 2] = ["daemon/src/http/", "cli/src/web/"];
+/// The modules that serve HTTP: the daemon's API, and the web page of the CLI.
+const HTTP_LAYERS: [&str; 2] = ["daemon/src/http", "cli/src/web"];
 
 /// The crates that do I/O but must stay portable. They reach OS-specific features only through the `os` crate.
 const PORTABLE_CRATES: [&str; 3] = ["api", "daemon", "cli"];
@@ -71,11 +71,11 @@ const OS_PATHS: [&str; 18] = [
     "target_family",
 ];
 
-/// The module of a file below `src/`: `["net", "kad"]` for `net/kad/mod.rs`, none for `lib.rs`.
+/// The module of a file below `src/`: `["net", "kad"]` for `net/kad.rs`, none for `lib.rs`.
 fn module_of(file: &Path) -> Vec<String> {
     let file = file.with_extension("");
     let segments = file.iter().map(|segment| segment.to_string_lossy().into_owned());
-    segments.filter(|segment| !["mod", "lib", "main"].contains(&segment.as_str())).collect()
+    segments.filter(|segment| !["lib", "main"].contains(&segment.as_str())).collect()
 }
 
 /// The lines of `module` that name a higher layer, or an item of the crate's root, which could re-export a higher layer.
@@ -124,10 +124,7 @@ fn each_layer_imports_only_lower_layers() {
     for (folder, layers) in LAYERS {
         let src = repo_root().join(folder).join("src");
         for layer in layers {
-            assert!(
-                src.join(layer).is_dir() || src.join(format!("{layer}.rs")).is_file(),
-                "{folder} has no {layer}"
-            );
+            assert!(src.join(format!("{layer}.rs")).is_file(), "{folder} has no {layer}");
         }
         for (path, text) in tree::sources(&src) {
             let module = module_of(path.strip_prefix(&src).unwrap());
@@ -142,7 +139,9 @@ fn each_layer_imports_only_lower_layers() {
 fn only_the_http_layers_use_axum() {
     for member in tree::members() {
         for (path, text) in tree::sources(&member.source()) {
-            let is_http = HTTP_LAYERS.iter().any(|folder| repo_relative_path(&path).starts_with(folder));
+            let is_http = HTTP_LAYERS
+                .iter()
+                .any(|module| path.with_extension("").starts_with(repo_root().join(module)));
             assert!(
                 is_http || !uses_axum(&Source::read(&text).unwrap()),
                 "{} uses axum",
@@ -189,7 +188,7 @@ fn every_form_of_an_upward_import_is_detected() {
         "use super::high;",
         "mod tests { use super::super::high; }",
     ] {
-        assert!(is_upward("middle/mod.rs", text), "{text}");
+        assert!(is_upward("middle.rs", text), "{text}");
     }
     assert!(is_upward("middle/part.rs", "use super::super::high;"));
     for text in ["use crate::{low, middle::part};", "pub(crate) fn f() {}", "mod tests { use super::high; }"]

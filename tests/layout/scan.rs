@@ -120,7 +120,7 @@ impl Source {
     pub(crate) fn test_modules_beside(&self, path: &Path) -> Vec<PathBuf> {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let folder = path.parent().unwrap_or(path).to_owned();
-        let folder = if ["lib", "main", "mod"].contains(&&*stem) { folder } else { folder.join(stem) };
+        let folder = if ["lib", "main"].contains(&&*stem) { folder } else { folder.join(stem) };
         self.test_modules.iter().map(|module| folder.join(module)).collect()
     }
 

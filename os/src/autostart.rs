@@ -5,9 +5,9 @@
 
 #[cfg(unix)]
 mod files;
-#[cfg_attr(all(unix, not(target_os = "macos")), path = "linux.rs")]
-#[cfg_attr(target_os = "macos", path = "macos.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(all(unix, not(target_os = "macos")), path = "autostart/linux.rs")]
+#[cfg_attr(target_os = "macos", path = "autostart/macos.rs")]
+#[cfg_attr(windows, path = "autostart/windows.rs")]
 mod imp;
 pub mod launchd;
 pub mod run_key;

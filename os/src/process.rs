@@ -2,8 +2,8 @@
 
 #[cfg(feature = "tokio")]
 mod group;
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "process/unix.rs")]
+#[cfg_attr(windows, path = "process/windows.rs")]
 mod imp;
 
 #[cfg(feature = "tokio")]

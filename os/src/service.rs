@@ -1,7 +1,7 @@
 //! The service manager that runs this process, if there is one: systemd on Linux.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "service/unix.rs")]
+#[cfg_attr(windows, path = "service/windows.rs")]
 mod imp;
 
 use std::time::Duration;

@@ -30,7 +30,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 /// Files of `page/` with their text.
 macro_rules! files {
-    ($($name:literal),*) => { &[$(($name, include_str!(concat!("page/", $name)))),*] };
+    ($($name:literal),*) => { &[$(($name, include_str!(concat!("web/page/", $name)))),*] };
 }
 
 /// The files of the web page. They contain no overlay data, so they are served without a token.

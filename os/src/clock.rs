@@ -1,7 +1,7 @@
 //! Reads the machine's clocks, as the time values that the protocol state machines take.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "clock/unix.rs")]
+#[cfg_attr(windows, path = "clock/windows.rs")]
 mod imp;
 #[cfg(feature = "tokio")]
 mod timer;

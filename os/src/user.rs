@@ -1,7 +1,7 @@
 //! User accounts.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "user/unix.rs")]
+#[cfg_attr(windows, path = "user/windows.rs")]
 mod imp;
 
 use std::fmt;

@@ -1,7 +1,7 @@
 //! Network interfaces, the default gateway, and the socket options that differ between systems.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "net/unix.rs")]
+#[cfg_attr(windows, path = "net/windows.rs")]
 mod imp;
 
 use socket2::{Domain, SockRef, Socket, Type};

@@ -9,7 +9,7 @@
 
 mod announced_host;
 mod external_addresses;
-#[cfg_attr(not(feature = "port-mapping"), path = "no_mapped_port.rs")]
+#[cfg_attr(not(feature = "port-mapping"), path = "nat/no_mapped_port.rs")]
 mod mapped_port;
 mod mapper;
 #[cfg(feature = "rendezvous")]

@@ -1,7 +1,7 @@
 //! Signals that this process receives. [`crate::process::send`] sends signals to other processes.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "signal/unix.rs")]
+#[cfg_attr(windows, path = "signal/windows.rs")]
 mod imp;
 
 use std::future::poll_fn;

@@ -1,7 +1,7 @@
 //! The name of this machine.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "host/unix.rs")]
+#[cfg_attr(windows, path = "host/windows.rs")]
 mod imp;
 
 /// The host name, which may include a domain.

@@ -1,7 +1,7 @@
 //! The local socket of the HTTP API: a Unix domain socket or a named pipe, addressed by a path.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "socket/unix.rs")]
+#[cfg_attr(windows, path = "socket/windows.rs")]
 mod imp;
 #[cfg(feature = "tokio")]
 mod stream;

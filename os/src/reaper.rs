@@ -4,8 +4,8 @@
 //! arbitrary children: it would take the exit status of its own `on-member` commands. So, like tini and `docker run --init`,
 //! process 1 only starts the daemon, forwards signals to it, reaps orphans, and exits with the daemon's exit code.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "reaper/unix.rs")]
+#[cfg_attr(windows, path = "reaper/windows.rs")]
 mod imp;
 
 use std::io;

@@ -3,8 +3,8 @@
 //! *Private* means accessible only to the user of this process: mode 0600 or 0700 on Unix, and on Windows an access
 //! control list without other users. Root and the administrators have access anyway.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "fs/unix.rs")]
+#[cfg_attr(windows, path = "fs/windows.rs")]
 mod imp;
 mod options;
 

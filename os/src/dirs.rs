@@ -1,7 +1,7 @@
 //! The standard directories for chinwag's data and runtime files. Nothing here creates a directory.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "dirs/unix.rs")]
+#[cfg_attr(windows, path = "dirs/windows.rs")]
 mod imp;
 
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The commands, one file each. A new command also needs its lines in `args/mod.rs` and `run.rs`.
+//! The commands, one file each. A new command also needs its lines in `args.rs` and `run.rs`.
 
 mod after;
 pub(crate) mod autostart;

@@ -1,7 +1,7 @@
 //! The standard streams.
 
-#[cfg_attr(unix, path = "unix.rs")]
-#[cfg_attr(windows, path = "windows.rs")]
+#[cfg_attr(unix, path = "stdio/unix.rs")]
+#[cfg_attr(windows, path = "stdio/windows.rs")]
 mod imp;
 
 use std::fs::File;
