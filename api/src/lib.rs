@@ -65,6 +65,8 @@
 //! | `GET /metrics` | OpenMetrics text |
 //! | `GET /healthz`, `GET /readyz` | 200 or 503, with [`Health`] |
 
+#![warn(missing_docs)]
+
 pub mod bytes;
 pub mod cell;
 pub mod check;

@@ -2,6 +2,8 @@
 //!
 //! Each method converts its arguments and calls a function of `ops`, as a route of the HTTP API does. Rules belong there.
 
+#![warn(missing_docs)]
+
 mod builder;
 mod dht;
 mod files;

@@ -48,7 +48,7 @@ fn core_structs_limit_their_visible_fields_and_keep_their_methods_in_one_file() 
         assert!(visible.len() <= visible_fields_max, "{file}: other files may access {visible:?}");
         let others = tree::sources(path.parent().unwrap()).into_iter().filter(|_| has_one_impl_file);
         for (other, text) in others {
-            let is_test = repo_relative_path(&other).contains("/tests/");
+            let is_test = other.with_extension("").iter().any(|segment| segment == "tests");
             let found = outside_accesses(&text, name);
             assert!(
                 other == path || is_test || found.is_empty(),
