@@ -119,9 +119,9 @@ impl Replica {
             return Err(Refusal::FromOurFuture { counter });
         }
         let pending_removals = context.pending_removals.iter().map(|(dot, _)| (dot.replica, dot.counter));
-        let floors = context.floors.iter().map(|(_, replica, run)| (*replica, run.last));
+        let baselines = context.baselines.iter().map(|(_, replica, run)| (*replica, run.last));
         let covered = context.clock.replicas().map(|replica| (replica, context.clock.last(replica)));
-        let mut seen = covered.chain(pending_removals).chain(floors);
+        let mut seen = covered.chain(pending_removals).chain(baselines);
         if let Some((_, counter)) =
             seen.find(|(replica, counter)| self.is_too_far_ahead(*replica, *counter) && is_current(*replica))
         {
@@ -130,7 +130,7 @@ impl Replica {
         if context.pending_removals.iter().any(|(dot, _)| dot.counter == 0) {
             return Err(Refusal::CounterZero);
         }
-        if let Some((.., run)) = context.floors.iter().find(|(.., floor)| !floor.is_possible()) {
+        if let Some((.., run)) = context.baselines.iter().find(|(.., baseline)| !baseline.is_possible()) {
             return Err(Refusal::RunImpossible { run: *run });
         }
         let is_new = |(dot, key): &&(Dot, Key)| !self.store().pending_removals().contains(*dot, key);
@@ -139,7 +139,7 @@ impl Replica {
             return Err(Refusal::TooManyPendingRemovals { count });
         }
         // Reset baselines are stored in cells, so the memory limit bounds them.
-        if context.floors.is_empty() { Ok(()) } else { self.check_memory(context.weight()) }
+        if context.baselines.is_empty() { Ok(()) } else { self.check_memory(context.weight()) }
     }
 
     /// Checks whether a slice of cells from a peer is acceptable.

@@ -228,10 +228,10 @@ impl Cell {
                 counter.join_run(entry.dot.replica, *run, delta);
                 false
             }
-            Effect::Reset { floors } => {
-                floors
+            Effect::Reset { baselines } => {
+                baselines
                     .iter()
-                    .for_each(|(&replica, &floor)| counter.join_reset_baseline(replica, floor, delta));
+                    .for_each(|(&replica, &baseline)| counter.join_reset_baseline(replica, baseline, delta));
                 true
             }
             _ => false,
@@ -311,7 +311,7 @@ impl Cell {
         let elements = self.set().filter(|_| has_set).into_iter().flat_map(move |set| set.iter_after(from));
         let shares = self.counter().into_iter().flat_map(|counter| counter.shares());
         let others = shares
-            .map(|(replica, Share { run, floor })| Part::Share { replica, run, floor })
+            .map(|(replica, Share { run, baseline })| Part::Share { replica, run, baseline })
             .chain(self.flag_dots().map(|dot| Part::Flag { dot }))
             .chain(self.leases().map(|(dot, lease)| Part::Lease { dot, lease }));
         siblings
@@ -325,8 +325,8 @@ impl Cell {
         match part {
             Part::Sibling { dot, hlc, value } => self.register.insert(Sibling { value, hlc, dot }, delta),
             Part::Element { dot, element } => drop(self.other_kinds_mut().set.insert(dot, element, delta)),
-            Part::Share { replica, run, floor } => {
-                self.other_kinds_mut().counter.join(replica, Share { run, floor }, delta);
+            Part::Share { replica, run, baseline } => {
+                self.other_kinds_mut().counter.join(replica, Share { run, baseline }, delta);
             }
             Part::Flag { dot } => self.other_kinds_mut().flag.insert(dot, delta),
             Part::Lease { dot, lease } => self.other_kinds_mut().leases.insert(dot, lease, delta),

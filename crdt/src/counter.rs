@@ -3,8 +3,8 @@
 //! A positive-negative counter whose resets remove only the increments that they have seen. One dot per increment would grow
 //! without bound. A single sum per replica couldn't be reset, because a concurrent increment and the reset would compete for
 //! one number. So each replica has a *run* of increments, a running sum {start, last, plus, minus} that only it extends, and a
-//! reset records how far it has seen each run: the run's *reset baseline* (the field `floor`). The value is the sum over all
-//! runs of what exceeds the baseline.
+//! reset records how far it has seen each run: the run's *reset baseline*. The value is the sum over all runs of what exceeds
+//! the baseline.
 //!
 //! A replica whose run is at its reset baseline starts a new run with its next increment. Since it knows its own run, a later
 //! start implies that everything earlier was reset. Hence the later of two runs (or baselines) of one replica always replaces
@@ -23,13 +23,12 @@ pub(crate) struct Counter {
     shares: BTreeMap<Writer, Share>,
 }
 
-/// One replica's contribution to a counter: the running sum of its increments (`run`) and its reset baseline (`floor`). Never
-/// completely empty, and normalised: a run is kept only if it exceeds its baseline, and a baseline only while it can still have
-/// an effect.
+/// One replica's contribution to a counter: the running sum of its increments, and its reset baseline. Never completely empty, and
+/// normalised: a run is kept only if it exceeds its baseline, and a baseline only while it can still have an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Share {
     pub(crate) run: Option<IncrementRun>,
-    pub(crate) floor: Option<IncrementRun>,
+    pub(crate) baseline: Option<IncrementRun>,
 }
 
 const SHARE_BYTES: usize = size_of::<Writer>() + size_of::<Share>();
@@ -67,21 +66,21 @@ impl Counter {
     }
 
     /// The reset baselines that a reset would record now: the current state of each live run of increments.
-    pub(crate) fn floors(&self) -> BTreeMap<ReplicaId, IncrementRun> {
+    pub(crate) fn baselines(&self) -> BTreeMap<ReplicaId, IncrementRun> {
         self.shares.iter().filter_map(|(writer, share)| share.run.map(|run| (writer.id(), run))).collect()
     }
 
     pub(crate) fn join_run(&mut self, replica: ReplicaId, run: IncrementRun, delta: &mut CellDelta<'_>) {
-        self.join(replica, Share { run: Some(run), floor: None }, delta);
+        self.join(replica, Share { run: Some(run), baseline: None }, delta);
     }
 
     pub(crate) fn join_reset_baseline(
         &mut self,
         replica: ReplicaId,
-        floor: IncrementRun,
+        baseline: IncrementRun,
         delta: &mut CellDelta<'_>,
     ) {
-        self.join(replica, Share { run: None, floor: Some(floor) }, delta);
+        self.join(replica, Share { run: None, baseline: Some(baseline) }, delta);
     }
 
     /// Each replica's contribution to the counter, ascending by replica.
@@ -128,11 +127,11 @@ impl Share {
     /// Merges two shares: takes the later run of increments and the later reset baseline. Drops the run if the baseline resets
     /// all of it, and the baseline if it belongs to an earlier run.
     fn joined(self, other: Share) -> Share {
-        let mut joined = Share { run: self.run.max(other.run), floor: self.floor.max(other.floor) };
-        if let (Some(run), Some(floor)) = (joined.run, joined.floor) {
-            if run.start > floor.start {
-                joined.floor = None;
-            } else if !run.is_after(&floor) {
+        let mut joined = Share { run: self.run.max(other.run), baseline: self.baseline.max(other.baseline) };
+        if let (Some(run), Some(baseline)) = (joined.run, joined.baseline) {
+            if run.start > baseline.start {
+                joined.baseline = None;
+            } else if !run.is_after(&baseline) {
                 joined.run = None;
             }
         }
@@ -141,7 +140,7 @@ impl Share {
 
     fn value(&self) -> i128 {
         let Some(run) = self.run else { return 0 };
-        let (plus, minus) = self.floor.map_or((0, 0), |floor| (floor.plus, floor.minus));
+        let (plus, minus) = self.baseline.map_or((0, 0), |baseline| (baseline.plus, baseline.minus));
         (i128::from(run.plus) - i128::from(plus)) - (i128::from(run.minus) - i128::from(minus))
     }
 
@@ -152,7 +151,7 @@ impl Share {
             return Digest::EMPTY;
         }
         let mut item = TermBuilder::of_key("chinwag counter", key).replica(replica);
-        for part in [self.run, self.floor] {
+        for part in [self.run, self.baseline] {
             item = match part {
                 Some(run) => item.number(1).run(run),
                 None => item.number(0),

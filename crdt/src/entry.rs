@@ -50,7 +50,7 @@ pub enum Effect {
     /// A reset of a counter, which removes the increments that its writer had seen. Concurrent increments still count.
     Reset {
         /// The reset baselines: each replica's running sum of increments, as the writer of the reset saw it.
-        floors: BTreeMap<ReplicaId, IncrementRun>,
+        baselines: BTreeMap<ReplicaId, IncrementRun>,
     },
     /// Enables a flag. (Disabling it is a [`Delete`](Effect::Delete).)
     Enable,
@@ -194,7 +194,7 @@ impl Entry {
             Effect::Add { element } => element.as_bytes().len(),
             Effect::Count { .. } => RUN_BYTES,
             Effect::Leased { content, .. } => content.bytes() + LEASE_BYTES,
-            Effect::Reset { floors } => floors.len() * (REPLICA_ID_BYTES + RUN_BYTES),
+            Effect::Reset { baselines } => baselines.len() * (REPLICA_ID_BYTES + RUN_BYTES),
         };
         HEAD_BYTES + self.key.as_str().len() + effect + self.removed.weight()
     }
@@ -225,10 +225,12 @@ impl Entry {
             Effect::Count { run } if !run.is_possible() || run.last != self.dot.counter => {
                 Err(Refusal::RunImpossible { run: *run })
             }
-            Effect::Reset { floors } => match floors.values().find(|floor| !floor.is_possible()) {
-                Some(floor) => Err(Refusal::RunImpossible { run: *floor }),
-                None => Ok(()),
-            },
+            Effect::Reset { baselines } => {
+                match baselines.values().find(|baseline| !baseline.is_possible()) {
+                    Some(baseline) => Err(Refusal::RunImpossible { run: *baseline }),
+                    None => Ok(()),
+                }
+            }
             Effect::Add { element } | Effect::Leased { content: LeasedContent::Element(element), .. }
                 if element.as_bytes().len() > ELEMENT_BYTES_MAX =>
             {
@@ -240,21 +242,21 @@ impl Entry {
 
     /// The replicas whose writes this entry claims to have seen, each with the highest counter.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (ReplicaId, u64)> + '_ {
-        let floors = match &self.effect {
-            Effect::Reset { floors } => Some(floors.iter().map(|(replica, run)| (*replica, run.last))),
+        let baselines = match &self.effect {
+            Effect::Reset { baselines } => Some(baselines.iter().map(|(replica, run)| (*replica, run.last))),
             _ => None,
         };
         let removed = self.removed.groups().filter_map(|(replica, dots)| Some((replica, *dots.last()?)));
-        floors.into_iter().flatten().chain(removed)
+        baselines.into_iter().flatten().chain(removed)
     }
 
     /// The highest counter of `replica` that this entry claims to have seen.
     pub(crate) fn highest_seen_counter(&self, replica: ReplicaId) -> u64 {
-        let floor = match &self.effect {
-            Effect::Reset { floors } => floors.get(&replica).map(|floor| floor.last),
+        let baseline = match &self.effect {
+            Effect::Reset { baselines } => baselines.get(&replica).map(|baseline| baseline.last),
             _ => None,
         };
-        floor.max(self.removed.last(replica)).unwrap_or(0)
+        baseline.max(self.removed.last(replica)).unwrap_or(0)
     }
 }
 
@@ -292,7 +294,7 @@ mod tests {
             Effect::Set { value: large.clone() },
             Effect::Add { element: large },
             Effect::Count { run },
-            Effect::Reset { floors: (0..200).map(|n| (replica(n), run)).collect() },
+            Effect::Reset { baselines: (0..200).map(|n| (replica(n), run)).collect() },
         ];
         for effect in effects {
             let mut entry = Entry {

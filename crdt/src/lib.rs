@@ -40,13 +40,12 @@
 //! |---|---|---|
 //! | register | it has a dot | all are kept; readers see the one with the highest [`Hlc`], then replica id |
 //! | set | an element has a dot | add wins; a remove affects only the dots that it has seen |
-//! | counter | a run exceeds its floor | all count, exactly once; a reset affects only what it has seen |
+//! | counter | a run exceeds its baseline | all count, exactly once; a reset affects only what it has seen |
 //! | flag | it has a dot | enable wins; a disable affects only the dots that it has seen |
 //! | map | a field is live | merged field by field |
 //!
-//! A counter's *run* is the running sum of one replica's increments; its *reset baseline* (`floor` in the code) is the part of
-//! that sum that resets have removed. Fields of maps are cells of their own (`map`). A written value may have a [`lease`],
-//! after which it expires.
+//! A counter's *run* is the running sum of one replica's increments; its *reset baseline* is the part of that sum that resets
+//! have removed. Fields of maps are cells of their own (`map`). A written value may have a [`lease`], after which it expires.
 //!
 //! The timestamp in an entry orders *concurrent* register writes and nothing else: a machine whose clock is an hour
 //! ahead can't hide later writes.

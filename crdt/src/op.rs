@@ -245,7 +245,7 @@ pub(crate) type Plan = (Effect, Dots);
 /// The write that deletes a cell's content of one kind.
 pub(crate) fn plan_delete(kind: Kind, cell: &Cell) -> Plan {
     match (kind, cell.counter()) {
-        (Kind::Counter, Some(counter)) => (Effect::Reset { floors: counter.floors() }, Dots::new()),
+        (Kind::Counter, Some(counter)) => (Effect::Reset { baselines: counter.baselines() }, Dots::new()),
         _ => (Effect::Delete, cell.dots(kind)),
     }
 }

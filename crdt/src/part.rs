@@ -31,7 +31,7 @@ pub enum Part {
         /// The sum of the replica's increments.
         run: Option<IncrementRun>,
         /// The reset baseline: how much of that sum resets have removed.
-        floor: Option<IncrementRun>,
+        baseline: Option<IncrementRun>,
     },
     /// One of the writes that enabled a flag.
     Flag {
@@ -81,8 +81,8 @@ impl Part {
             | Part::Element { dot, .. }
             | Part::Flag { dot }
             | Part::Lease { dot, .. } => *dot,
-            Part::Share { replica, run, floor } => {
-                Dot::new(*replica, (*run).max(*floor).map_or(0, |run| run.last))
+            Part::Share { replica, run, baseline } => {
+                Dot::new(*replica, (*run).max(*baseline).map_or(0, |run| run.last))
             }
         }
     }
@@ -130,9 +130,9 @@ impl Part {
             Part::Element { element, .. } if element.as_bytes().len() > ELEMENT_BYTES_MAX => {
                 Err(Refusal::ElementTooLong { len: element.as_bytes().len() })
             }
-            Part::Share { run: None, floor: None, .. } => Err(Refusal::SliceMalformed),
-            Part::Share { run, floor, .. } => {
-                match [run, floor].into_iter().flatten().find(|run| !run.is_possible()) {
+            Part::Share { run: None, baseline: None, .. } => Err(Refusal::SliceMalformed),
+            Part::Share { run, baseline, .. } => {
+                match [run, baseline].into_iter().flatten().find(|run| !run.is_possible()) {
                     Some(run) => Err(Refusal::RunImpossible { run: *run }),
                     None => Ok(()),
                 }

@@ -336,9 +336,9 @@ impl Replica {
     /// the whole clock of the context; entries that it covers aren't accepted until the session ends. Nothing may be staged.
     /// Returns the visible changes, which only an abandoned earlier session can cause.
     pub fn begin_transfer(&mut self, context: TransferContext) -> Vec<Change> {
-        let TransferContext { clock, pending_removals, floors } = context;
+        let TransferContext { clock, pending_removals, baselines } = context;
         self.session = Some(Session { clock, done: None });
-        self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, floors })
+        self.apply_context_piece(&TransferContext { clock: Clock::new(), pending_removals, baselines })
     }
 
     /// Returns the pending removals of `context` that this replica still lacks, as a transfer context with an empty clock.

@@ -49,7 +49,7 @@ struct DerivedCellData {
     /// Number of cells that are fields.
     fields: usize,
     /// Keys of counters in which some replica has a reset baseline but no increments above it.
-    floors: BTreeSet<Key>,
+    baselines: BTreeSet<Key>,
     /// Leases, indexed by expiry.
     lease_index: LeaseIndex,
     /// The cells, by digest.
@@ -71,7 +71,8 @@ impl DerivedCellData {
         cell: &mut Cell,
         change: impl FnOnce(&mut Cell, &mut CellDelta<'_>) -> T,
     ) -> T {
-        let (before, was_empty, had_floors) = (cell.sum, cell.is_empty(), cell.has_baselines_without_run());
+        let (before, was_empty, had_baselines) =
+            (cell.sum, cell.is_empty(), cell.has_baselines_without_run());
         let mut delta = CellDelta::new(key, before, &mut self.writers);
         let result = change(cell, &mut delta);
         let CellDelta { digest, bytes_more, bytes_less, leases, .. } = delta;
@@ -89,9 +90,9 @@ impl DerivedCellData {
             }
             _ => {}
         }
-        match (had_floors, cell.has_baselines_without_run()) {
-            (false, true) => drop(self.floors.insert(key.clone())),
-            (true, false) => drop(self.floors.remove(key)),
+        match (had_baselines, cell.has_baselines_without_run()) {
+            (false, true) => drop(self.baselines.insert(key.clone())),
+            (true, false) => drop(self.baselines.remove(key)),
             _ => {}
         }
         self.lease_index.record(key, &leases);
@@ -102,11 +103,11 @@ impl DerivedCellData {
     /// Adds the digests, sizes and indexes of another set of cells.
     fn append(&mut self, mut other: DerivedCellData) {
         other.index.settle();
-        let DerivedCellData { digest, bytes, fields, floors, lease_index, index, writers } = other;
+        let DerivedCellData { digest, bytes, fields, baselines, lease_index, index, writers } = other;
         self.digest += digest;
         self.bytes += bytes;
         self.fields += fields;
-        self.floors.extend(floors);
+        self.baselines.extend(baselines);
         self.lease_index.append(lease_index);
         self.index.append(index);
         self.writers.append(writers);
@@ -165,10 +166,10 @@ impl CellStore {
     pub(crate) fn baselines_without_run(&self) -> impl Iterator<Item = (&Key, ReplicaId, IncrementRun)> {
         let shares = |key| self.cell(key).counter().into_iter().flat_map(|counter| counter.shares());
         let shares =
-            self.derived.floors.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));
+            self.derived.baselines.iter().flat_map(move |key| shares(key).map(move |share| (key, share)));
         shares
             .filter(|(_, (_, share))| share.run.is_none())
-            .filter_map(|(key, (replica, share))| Some((key, replica, share.floor?)))
+            .filter_map(|(key, (replica, share))| Some((key, replica, share.baseline?)))
     }
 
     pub(crate) fn lease_index(&self) -> &LeaseIndex {
@@ -441,7 +442,7 @@ mod tests {
                 again.recover_checkpoint(checkpoint.with(builder));
                 prop_assert_eq!(state(&again), state(replica));
                 let (new, old) = (again.store(), replica.store());
-                prop_assert_eq!(&new.derived.floors, &old.derived.floors);
+                prop_assert_eq!(&new.derived.baselines, &old.derived.baselines);
                 prop_assert_eq!((new.derived.fields, new.changed()), (old.derived.fields, 0));
                 let parts = old.range(..).flat_map(|(_, cell)| cell.parts());
                 let newest = parts.filter_map(|part| match part {

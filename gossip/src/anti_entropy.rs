@@ -1,8 +1,8 @@
-//! Anti-entropy: finds and removes the differences to each peer. It tries four increasingly expensive steps (called rungs), and
-//! stops at the first step that suffices.
+//! Anti-entropy: finds and removes the differences to each peer. It tries three increasingly expensive steps, and stops at the
+//! first that suffices.
 //!
-//! Rung 1 compares digests, rung 2 clocks (`exchange`), after which missing entries are fetched from the peer's log (`pull`).
-//! Rungs 3 and 4 are a state transfer (`transfer`) of the differing cells or of all cells.
+//! Step 1 compares digests, step 2 clocks (`exchange`), after which missing entries are fetched from the peer's log (`pull`).
+//! Step 3 is a state transfer (`transfer`) of the differing cells or of all cells.
 
 use crate::context::Context;
 use crate::exchange::Exchanges;
@@ -414,7 +414,7 @@ impl AntiEntropy {
                 let ours = state.replica().digest();
                 cx.event(Event::Corrupt { peer: from, ours, theirs: theirs.state });
                 self.pull.request_latest_to_detect_fork(cx, state, from);
-                self.transfer.schedule_marker_fetch_from(from);
+                self.transfer.schedule_pending_removals_fetch_from(from);
             }
             _ => {}
         }

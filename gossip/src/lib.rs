@@ -30,9 +30,9 @@
 //! - **Partial meshes.** Peers gossip which other members have their state (`indirect_agreement`). A client's wait needs each
 //!   member's own acknowledgement, so it asks for the connections that it lacks ([`Output::Connect`]).
 //! - **Anti-entropy.** In every round, at first contact, and after a gap in pushed entries, two replicas run an exchange of up to
-//!   four steps (rungs), as few as needed. *Rung 1* compares the digests, which costs 30 bytes and ends most exchanges. *Rung 2*:
+//!   three steps, as few as needed. *Step 1* compares the digests, which costs 30 bytes and ends most exchanges. *Step 2*:
 //!   each side sends the changes of its clock since its last report, and fetches exactly the missing entries from the other's
-//!   log. *Rungs 3 and 4*: entries that are in no log any more arrive by a state transfer of the cells (`transfer`).
+//!   log. *Step 3*: entries that are in no log any more arrive by a state transfer of the cells (`transfer`).
 //!
 //! The clock is the duplicate filter: an entry that it covers is a duplicate, and no other record of received entries
 //! is needed. (Scuttlebutt reconciliation, van Renesse et al., LADIS 2008, does the same with version vectors. Explicit

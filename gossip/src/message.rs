@@ -106,7 +106,7 @@ pub enum Message {
     Context {
         /// The `number` of the request that this message answers.
         number: u32,
-        /// The causal context of the cells (clock, pending removals and counter resets); `None` if the sender can't provide
+        /// The causal context of the cells (clock, pending removals and reset baselines); `None` if the sender can't provide
         /// cells.
         #[serde(with = "compact_context")]
         context: Option<TransferContext>,
@@ -199,7 +199,7 @@ pub enum Message {
     Piece {
         /// The `number` of the request that this message answers.
         number: u32,
-        /// Some of the context's pending removals and counter resets, or its clock for some replicas.
+        /// Some of the context's pending removals and reset baselines, or its clock for some replicas.
         piece: TransferContext,
     },
     /// Bulk lane, state transfer: requests the next part of a transfer context that exceeds one frame.
@@ -244,7 +244,7 @@ mod compact_context {
         #[serde(serialize_with = "compact::serialize")]
         clock: &'a Clock,
         pending_removals: &'a [(Dot, Key)],
-        floors: &'a [(Key, ReplicaId, IncrementRun)],
+        baselines: &'a [(Key, ReplicaId, IncrementRun)],
     }
 
     #[derive(Deserialize)]
@@ -252,15 +252,15 @@ mod compact_context {
         #[serde(deserialize_with = "compact::deserialize")]
         clock: Clock,
         pending_removals: Vec<(Dot, Key)>,
-        floors: Vec<(Key, ReplicaId, IncrementRun)>,
+        baselines: Vec<(Key, ReplicaId, IncrementRun)>,
     }
 
     pub(super) fn serialize<S: Serializer>(
         context: &Option<TransferContext>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let borrowed = context.as_ref().map(|TransferContext { clock, pending_removals, floors }| {
-            ContextRef { clock, pending_removals, floors }
+        let borrowed = context.as_ref().map(|TransferContext { clock, pending_removals, baselines }| {
+            ContextRef { clock, pending_removals, baselines }
         });
         borrowed.serialize(serializer)
     }
@@ -269,10 +269,10 @@ mod compact_context {
         deserializer: D,
     ) -> Result<Option<TransferContext>, D::Error> {
         let owned = Option::<OwnedContext>::deserialize(deserializer)?;
-        Ok(owned.map(|OwnedContext { clock, pending_removals, floors }| TransferContext {
+        Ok(owned.map(|OwnedContext { clock, pending_removals, baselines }| TransferContext {
             clock,
             pending_removals,
-            floors,
+            baselines,
         }))
     }
 }

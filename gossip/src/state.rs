@@ -467,7 +467,7 @@ impl State {
     }
 }
 
-/// Retention of log entries and of counter-reset markers.
+/// Retention of log entries and of reset baselines.
 impl State {
     /// Drops log entries that every member covers, and the oldest ones beyond the size limit.
     pub(crate) fn cut_log(&mut self, bytes_max: usize) {
@@ -502,7 +502,7 @@ impl State {
         self.members.others().map(|member| member.node).filter(lacks).collect()
     }
 
-    /// Drops the counter-reset baselines of replicas that can't deliver an increment from before the reset any more: this
+    /// Drops the reset baselines of replicas that can't deliver an increment from before the reset any more: this
     /// node, or the current generation of a peer that is in sync. Baselines of earlier generations stay, because a long-absent
     /// member may still have writes of those generations.
     fn drop_reset_baselines(&mut self) {

@@ -1,14 +1,14 @@
-//! Rungs 3 and 4 of anti-entropy: a state transfer, for a replica that lacks entries that are in no log any more.
+//! Step 3 of anti-entropy: a state transfer, for a replica that lacks entries that are in no log any more.
 //!
 //! The replica that is behind opens a *session* ([`Message::Open`]). The peer answers with a transfer context: its clock, and
 //! the removals that this clock doesn't cover. Once the context is durable, the replica requests cells, merges
 //! each with its own under both clocks, and extends its clock when the whole state has been compared. The rules and
 //! their reasons are in `chinwag_crdt`'s `transfer`.
 //!
-//! - *Rung 3*: if little can differ, the context comes with a sketch of the peer's cells (rateless IBLT). Subtracting
+//! - *By sketch*: if little can differ, the context comes with a sketch of the peer's cells (rateless IBLT). Subtracting
 //!   our own cells leaves the ids of the differing ones, and only these are sent. The required length of the sketch is
 //!   unknown, so it is sent in pieces ([`Message::MoreSymbols`]) until it can be decoded.
-//! - *Rung 4*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
+//! - *All cells*: if much differs, or the sketch can't be decoded, all cells are sent in slices, in key order.
 //!
 //! The answering side (`server`) keeps no session, and any peer that covers the context's clock can send the next slice. So
 //! a session survives the loss of its first peer, and a restart.
@@ -99,7 +99,7 @@ enum TransferMethod {
     /// Requests the `differing` cells by id or key. A repair doesn't extend the local clock when it ends.
     ByKey { differing: DifferingCells, is_repair: bool },
     /// Requests no cells, only the pending removals in the peer's context.
-    Markers,
+    PendingRemovals,
     /// Requests all cells in key order.
     ByRange,
 }
@@ -136,8 +136,10 @@ impl Transfer {
     }
 
     pub(crate) fn transfer_progress(&self) -> Option<TransferProgress> {
-        let request =
-            self.request.as_ref().filter(|request| !matches!(request.method, TransferMethod::Markers))?;
+        let request = self
+            .request
+            .as_ref()
+            .filter(|request| !matches!(request.method, TransferMethod::PendingRemovals))?;
         Some(TransferProgress { from: request.peer, cells: request.cells, of: request.of })
     }
 
@@ -165,10 +167,10 @@ impl Transfer {
         self.differing.insert(peer);
     }
 
-    /// Schedules a fetch of the markers (pending removals) of `peer`, which has applied the same entries as this node but has a
-    /// different state. Two versions of one write may have left different markers, which no client can overwrite, so each side
+    /// Schedules a fetch of the pending removals of `peer`, which has applied the same entries as this node but has a different
+    /// state. Two versions of one write may have left different pending removals, which no client can overwrite, so each side
     /// takes the other side's.
-    pub(crate) fn schedule_marker_fetch_from(&mut self, peer: NodeId) {
+    pub(crate) fn schedule_pending_removals_fetch_from(&mut self, peer: NodeId) {
         self.corrupt.insert(peer);
     }
 
@@ -208,7 +210,7 @@ impl Transfer {
         {
             self.open(cx, peer, false, differing::initial_symbol_count(state, peer));
         } else if let Some(peer) = self.corrupt.pop_first().filter(|peer| state.can_serve_cells(*peer)) {
-            self.send_request(cx, peer, TransferMethod::Markers, |number| Message::Open {
+            self.send_request(cx, peer, TransferMethod::PendingRemovals, |number| Message::Open {
                 number,
                 symbols: 0,
                 repair: true,
@@ -309,7 +311,7 @@ impl Transfer {
             method if request.pieces.is_some() => {
                 self.send_request(cx, peer, method, |number| Message::NextPiece { number });
             }
-            TransferMethod::Markers => self.request = None,
+            TransferMethod::PendingRemovals => self.request = None,
             TransferMethod::Opening { .. } | TransferMethod::ByRange => {
                 self.request_by_range(cx, replica, peer)
             }
@@ -359,7 +361,7 @@ impl Transfer {
         self.request.as_ref().is_some_and(is_open) && !self.waits_for_disk()
     }
 
-    /// Handles one part (piece) of a large transfer context: stores its pending removals and counter resets at once, and keeps
+    /// Handles one part (piece) of a large transfer context: stores its pending removals and reset baselines at once, and keeps
     /// its clock in memory until the last part.
     pub(crate) fn on_piece(
         &mut self,
@@ -376,7 +378,9 @@ impl Transfer {
         let Some(
             request @ Request {
                 method:
-                    TransferMethod::Opening { .. } | TransferMethod::BySketch { .. } | TransferMethod::Markers,
+                    TransferMethod::Opening { .. }
+                    | TransferMethod::BySketch { .. }
+                    | TransferMethod::PendingRemovals,
                 ..
             },
         ) = &mut self.request
@@ -384,7 +388,7 @@ impl Transfer {
             return Ok(());
         };
         request.pieces.get_or_insert_default().merge(&std::mem::take(&mut piece.clock));
-        if matches!(request.method, TransferMethod::Markers) {
+        if matches!(request.method, TransferMethod::PendingRemovals) {
             piece = state.replica().missing_pending_removals(piece);
         }
         if piece.has_removals_or_reset_baselines() {
@@ -445,7 +449,7 @@ impl Transfer {
             TransferMethod::Opening { symbols: requested, .. } => by_sketch(*requested),
             // The peer's cells have changed before its first sketch could be decoded.
             TransferMethod::BySketch { requested, .. } => by_sketch(*requested),
-            TransferMethod::Markers => {
+            TransferMethod::PendingRemovals => {
                 let missing = state.replica().missing_pending_removals(context);
                 self.rows.extend(
                     missing.has_removals_or_reset_baselines().then_some((from, Row::ContextPiece(missing))),

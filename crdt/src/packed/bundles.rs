@@ -29,7 +29,7 @@ enum WireEffect {
     Add { element: Value },
     Remove,
     Count { run: IncrementRun },
-    Reset { floors: Vec<(u32, IncrementRun)> },
+    Reset { baselines: Vec<(u32, IncrementRun)> },
     Enable,
     Leased { content: LeasedContent, lease: Lease },
 }
@@ -85,12 +85,12 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Arc
 
 /// All replicas named in an entry, possibly repeated.
 fn replicas(entry: &Entry) -> impl Iterator<Item = ReplicaId> {
-    let floors = match &entry.effect {
-        Effect::Reset { floors } => Some(floors.keys().copied()),
+    let baselines = match &entry.effect {
+        Effect::Reset { baselines } => Some(baselines.keys().copied()),
         _ => None,
     };
     let removed = entry.removed.groups().map(|(replica, _)| replica);
-    std::iter::once(entry.dot.replica).chain(removed).chain(floors.into_iter().flatten())
+    std::iter::once(entry.dot.replica).chain(removed).chain(baselines.into_iter().flatten())
 }
 
 struct List<'a>(&'a [&'a Entry], &'a ReplicaTable);
@@ -122,8 +122,8 @@ impl<'a> Encoder<'a> {
             Effect::Add { element } => WireEffect::Add { element: element.clone() },
             Effect::Remove => WireEffect::Remove,
             Effect::Count { run } => WireEffect::Count { run: *run },
-            Effect::Reset { floors } => WireEffect::Reset {
-                floors: floors.iter().map(|(replica, run)| (self.replica(*replica), *run)).collect(),
+            Effect::Reset { baselines } => WireEffect::Reset {
+                baselines: baselines.iter().map(|(replica, run)| (self.replica(*replica), *run)).collect(),
             },
             Effect::Enable => WireEffect::Enable,
             Effect::Leased { content, lease } => {
@@ -160,12 +160,12 @@ impl Decoder {
             WireEffect::Add { element } => Effect::Add { element },
             WireEffect::Remove => Effect::Remove,
             WireEffect::Count { run } => Effect::Count { run },
-            WireEffect::Reset { floors } => {
-                if !floors.is_sorted_by(|(one, _), (next, _)| one < next) {
-                    return Err("the floors of a reset are not ascending");
+            WireEffect::Reset { baselines } => {
+                if !baselines.is_sorted_by(|(one, _), (next, _)| one < next) {
+                    return Err("the baselines of a reset are not ascending");
                 }
-                let floor = |(index, run)| self.replica(index).map(|replica| (replica, run));
-                Effect::Reset { floors: floors.into_iter().map(floor).collect::<Result<_, _>>()? }
+                let baseline = |(index, run)| self.replica(index).map(|replica| (replica, run));
+                Effect::Reset { baselines: baselines.into_iter().map(baseline).collect::<Result<_, _>>()? }
             }
             WireEffect::Enable => Effect::Enable,
             WireEffect::Leased { content, lease } => Effect::Leased { content, lease },

@@ -13,7 +13,7 @@ enum WirePart<'a> {
     Cell { key: WireKey<'a> },
     Sibling { dot: WireDot, hlc: WireHlc, value: Value },
     Element { dot: WireDot, element: Value },
-    Share { replica: u32, run: Option<IncrementRun>, floor: Option<IncrementRun> },
+    Share { replica: u32, run: Option<IncrementRun>, baseline: Option<IncrementRun> },
     Flag { dot: WireDot },
     Lease { dot: WireDot, lease: Lease },
 }
@@ -102,8 +102,8 @@ impl Encoder<'_> {
             Part::Element { dot, element } => {
                 WirePart::Element { dot: self.dot(*dot), element: element.clone() }
             }
-            Part::Share { replica, run, floor } => {
-                WirePart::Share { replica: self.replica(*replica), run: *run, floor: *floor }
+            Part::Share { replica, run, baseline } => {
+                WirePart::Share { replica: self.replica(*replica), run: *run, baseline: *baseline }
             }
             Part::Flag { dot } => WirePart::Flag { dot: self.dot(*dot) },
             Part::Lease { dot, lease } => WirePart::Lease { dot: self.dot(*dot), lease: *lease },
@@ -119,8 +119,8 @@ impl Decoder {
                 Part::Sibling { dot: self.dot(dot)?, hlc: self.hlc(hlc)?, value }
             }
             WirePart::Element { dot, element } => Part::Element { dot: self.dot(dot)?, element },
-            WirePart::Share { replica, run, floor } => {
-                Part::Share { replica: self.replica(replica)?, run, floor }
+            WirePart::Share { replica, run, baseline } => {
+                Part::Share { replica: self.replica(replica)?, run, baseline }
             }
             WirePart::Flag { dot } => Part::Flag { dot: self.dot(dot)? },
             WirePart::Lease { dot, lease } => Part::Lease { dot: self.dot(dot)?, lease },

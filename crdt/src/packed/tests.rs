@@ -81,7 +81,7 @@ fn any_effect() -> impl Strategy<Value = Effect> {
         any_value().prop_map(|value| Effect::Set { value }),
         any_value().prop_map(|element| Effect::Add { element }),
         any_increment_run().prop_map(|run| Effect::Count { run }),
-        btree_map(any_replica(), any_increment_run(), 0..4).prop_map(|floors| Effect::Reset { floors }),
+        btree_map(any_replica(), any_increment_run(), 0..4).prop_map(|baselines| Effect::Reset { baselines }),
         (content, any_lease()).prop_map(|(content, lease)| Effect::Leased { content, lease }),
     ]
 }
@@ -122,7 +122,11 @@ fn any_part() -> impl Strategy<Value = Part> {
     prop_oneof![
         (any_dot(), any_hlc(), any_value()).prop_map(|(dot, hlc, value)| Part::Sibling { dot, hlc, value }),
         (any_dot(), any_value()).prop_map(|(dot, element)| Part::Element { dot, element }),
-        (any_replica(), run(), run()).prop_map(|(replica, run, floor)| Part::Share { replica, run, floor }),
+        (any_replica(), run(), run()).prop_map(|(replica, run, baseline)| Part::Share {
+            replica,
+            run,
+            baseline
+        }),
         any_dot().prop_map(|dot| Part::Flag { dot }),
         (any_dot(), any_lease()).prop_map(|(dot, lease)| Part::Lease { dot, lease }),
     ]
@@ -217,7 +221,7 @@ fn the_size_estimate_bounds_the_encoded_size_even_with_maximal_numbers() {
         removed: names(n * 300).map(|replica| Dot::new(replica, u64::MAX)).collect(),
     };
     let effects = [
-        Effect::Reset { floors: names(9_000).map(|replica| (replica, run)).collect() },
+        Effect::Reset { baselines: names(9_000).map(|replica| (replica, run)).collect() },
         Effect::Count { run },
     ];
     for effect in effects {
@@ -229,7 +233,7 @@ fn the_size_estimate_bounds_the_encoded_size_even_with_maximal_numbers() {
             assert_eq!(decode(&bytes), Ok(some));
         }
     }
-    let share = |replica| Part::Share { replica, run: Some(run), floor: Some(run) };
+    let share = |replica| Part::Share { replica, run: Some(run), baseline: Some(run) };
     let sibling = |n: u64| Part::Sibling {
         dot: Dot::new(replica(n as u8, u64::MAX - n * n), u64::MAX),
         hlc: Hlc::new(u64::MAX / (1 + n % 2), u16::MAX),
@@ -331,8 +335,8 @@ fn invalid_encodings_are_refused() {
     let long: &'static str = Box::leak("k".repeat(200).into_boxed_str());
     assert!(after(long, then(64, "x")).is_ok() && after(long, then(65, "x")).is_err());
     // A counter reset's baselines must be ascending and name replicas of the table.
-    let reset = |floors: Vec<(u32, [u64; 4])>| {
-        let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, floors), Vec::<i64>::new());
+    let reset = |baselines: Vec<(u32, [u64; 4])>| {
+        let wire = (first, (5_i64, 0_u16), (0_u8, "k"), (5_u32, baselines), Vec::<i64>::new());
         decode::<Bundles>(&codec::encode(&(vec![(id, vec![1_u64, 1])], bundle_headers(1, 1), vec![wire])))
     };
     assert!(reset(vec![(0, [1; 4]), (1, [1; 4])]).is_ok());

@@ -79,9 +79,9 @@ fn malformed_entries_are_refused() {
         let run = IncrementRun { start, last, plus: 1, minus: 0 };
         assert_eq!(refusal(entry(5, Effect::Count { run })), Refusal::RunImpossible { run });
     }
-    let floor = IncrementRun { start: 3, last: 2, plus: 0, minus: 0 };
-    let floors = BTreeMap::from([(replica_id(4), floor)]);
-    assert_eq!(refusal(entry(5, Effect::Reset { floors })), Refusal::RunImpossible { run: floor });
+    let baseline = IncrementRun { start: 3, last: 2, plus: 0, minus: 0 };
+    let baselines = BTreeMap::from([(replica_id(4), baseline)]);
+    assert_eq!(refusal(entry(5, Effect::Reset { baselines })), Refusal::RunImpossible { run: baseline });
     let element = Value::new(vec![0; ELEMENT_BYTES_MAX + 1]).unwrap();
     assert!(matches!(refusal(entry(5, Effect::Add { element })), Refusal::ElementTooLong { .. }));
 }
@@ -103,9 +103,9 @@ fn entries_that_use_or_remove_our_unused_dots_are_refused() {
     assert_eq!(refusal(ours), Refusal::OwnReplicaId);
     let removed = Dots::from_iter([Dot::new(replica_id(2), 2)]);
     assert_eq!(refusal(Entry { removed, ..entry(1, Effect::Delete) }), Refusal::FromOurFuture { counter: 2 });
-    let floor = IncrementRun { start: 1, last: u64::MAX, plus: 0, minus: 0 };
-    let floors = BTreeMap::from([(replica_id(2), floor)]);
-    assert_eq!(refusal(entry(1, Effect::Reset { floors })), Refusal::FromOurFuture { counter: u64::MAX });
+    let baseline = IncrementRun { start: 1, last: u64::MAX, plus: 0, minus: 0 };
+    let baselines = BTreeMap::from([(replica_id(2), baseline)]);
+    assert_eq!(refusal(entry(1, Effect::Reset { baselines })), Refusal::FromOurFuture { counter: u64::MAX });
 }
 
 /// A replica skips its own unused dots that a peer removed, and then accepts the removal. The distance is limited, because the
@@ -225,7 +225,8 @@ fn any_entry() -> impl Strategy<Value = Entry> {
         "[ab]".prop_map(|v| Effect::Set { value: value(&v) }),
         "[ab]".prop_map(|v| Effect::Add { element: value(&v) }),
         run.clone().prop_map(|run| Effect::Count { run }),
-        btree_map((1_u8..4).prop_map(replica_id), run, 0..3).prop_map(|floors| Effect::Reset { floors }),
+        btree_map((1_u8..4).prop_map(replica_id), run, 0..3)
+            .prop_map(|baselines| Effect::Reset { baselines }),
     ];
     let dot = ((1_u8..4).prop_map(replica_id), number).prop_map(|(r, c)| Dot::new(r, c));
     let hlc = prop_oneof![Just(Hlc::ZERO), Just(Hlc::new(u64::MAX, u16::MAX)), Just(Hlc::new(5, 0))];

@@ -68,14 +68,14 @@ fn a_counter_is_reported_as_replaced_if_a_transfer_removes_one_replicas_incremen
     let again = |part: &Part| match part {
         Part::Share { replica, .. } => {
             let run = Some(IncrementRun { start: 2, last: 2, plus: 0, minus: 0 });
-            Part::Share { replica: *replica, run, floor: None }
+            Part::Share { replica: *replica, run, baseline: None }
         }
         other => panic!("{other:?}"),
     };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.iter().map(again).collect()), false);
     // The peer invents a share for another replica.
     let run = Some(IncrementRun { start: 1, last: 1, plus: 0, minus: 12 });
-    let invented = Part::Share { replica: unreceived_dot().replica, run, floor: None };
+    let invented = Part::Share { replica: unreceived_dot().replica, run, baseline: None };
     saved(&replaced_by_transfer(&mut counter(), |parts| parts.into_iter().chain([invented]).collect()), true);
     assert_eq!(replaced_by_transfer(&mut counter(), |parts| parts), []);
 }

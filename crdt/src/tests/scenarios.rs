@@ -604,7 +604,7 @@ fn different_states_have_different_digests() {
         [set("a", "b"), set("ab", ""), set("a", "c"), add("a", "b"), increment("a", 1), increment("a", 2)];
     let mut digests: Vec<Digest> = ops.iter().map(|op| digest(std::slice::from_ref(op))).collect();
     digests.push(digest(&[increment("a", 1), increment("a", 0)]));
-    assert_eq!(digest(&[increment("a", 1), delete("a", None)]), Digest::EMPTY, "floors are invisible");
+    assert_eq!(digest(&[increment("a", 1), delete("a", None)]), Digest::EMPTY, "baselines are invisible");
     digests.push(Digest::EMPTY);
     let count = digests.len();
     digests.sort();

@@ -443,7 +443,7 @@ fn a_reset_counter_stays_reset_after_its_reset_baselines_are_dropped() {
     let old = Checkpoint { cells: b.checkpoint().cells, clock: b.clock().clone(), ..Checkpoint::default() };
     let reset = write(&mut a, delete("n", None));
     take(&mut b, &reset);
-    assert!(a.state_bytes() > 0 && a.digest() == Digest::EMPTY, "an invisible floor");
+    assert!(a.state_bytes() > 0 && a.digest() == Digest::EMPTY, "an invisible baseline");
     assert_eq!(a.drop_reset_baselines(|_| false), 0);
     assert_eq!(a.drop_reset_baselines(|_| true), 1);
     assert_eq!((a.state_bytes(), a.slice_after(None, 99).cells.len()), (0, 0));
@@ -476,7 +476,7 @@ fn invalid_slices_are_refused() {
     assert_eq!(refused(keys(vec![("a", vec![element(2, 2), element(2, 1)])])), Refusal::SliceMalformed);
     assert_eq!(refused(keys(vec![("a", vec![element(2, 0)])])), Refusal::CounterZero);
     assert_eq!(refused(keys(vec![("a", vec![element(1, 1)])])), Refusal::FromOurFuture { counter: 1 });
-    let share = |run, floor| Part::Share { replica: replica_id(2), run, floor };
+    let share = |run, baseline| Part::Share { replica: replica_id(2), run, baseline };
     assert_eq!(refused(keys(vec![("a", vec![share(None, None)])])), Refusal::SliceMalformed);
     let run = crate::IncrementRun { start: 3, last: 2, plus: 0, minus: 0 };
     assert_eq!(refused(keys(vec![("a", vec![share(Some(run), None)])])), Refusal::RunImpossible { run });

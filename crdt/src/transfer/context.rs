@@ -1,9 +1,9 @@
 //! The causal context of a state transfer, and how a large one is split into pieces that each fit a frame and a log row.
 //!
-//! A context has a clock and *markers*: pending removals and counter reset baselines. A replica accepts more of both than fit a
+//! A context has a clock, pending removals and counter reset baselines. A replica accepts more removals and baselines than fit a
 //! frame or a row of the log, and a newcomer needs all of them. So a large [`TransferContext`] is sent and stored in pieces.
-//! Markers may be applied before the session opens, as after an abandoned session. The clock counts only as a whole: a part of
-//! it could cover a removal but not the removed write, for which the context has no marker.
+//! Removals and baselines may be applied before the session opens, as after an abandoned session. The clock counts only as a
+//! whole: a part of it could cover a removal but not the removed write, for which the context has no pending removal.
 
 use crate::{Clock, Dot, IncrementRun};
 use chinwag_base::limits::TRANSFER_CONTEXT_PIECE_BYTES_MAX;
@@ -20,7 +20,7 @@ pub struct TransferContext {
     pub pending_removals: Vec<(Dot, Key)>,
     /// The reset baselines of counters whose reset increments this clock doesn't fully cover: the key, the replica that made
     /// the increments, and how much of their sum was reset.
-    pub floors: Vec<(Key, ReplicaId, IncrementRun)>,
+    pub baselines: Vec<(Key, ReplicaId, IncrementRun)>,
 }
 
 /// Upper bounds of encoded sizes: a replica's id with its base and lengths, or a dot with the length of a key.
@@ -44,9 +44,12 @@ impl Clock {
 impl TransferContext {
     /// A cheap upper bound of the context's encoded size in bytes.
     pub fn weight(&self) -> usize {
-        let markers =
-            self.pending_removals.iter().map(removal_weight).chain(self.floors.iter().map(baseline_weight));
-        self.clock.weight() + markers.sum::<usize>()
+        let weights = self
+            .pending_removals
+            .iter()
+            .map(removal_weight)
+            .chain(self.baselines.iter().map(baseline_weight));
+        self.clock.weight() + weights.sum::<usize>()
     }
 
     /// Splits the context into one or more smaller contexts of at most [`TRANSFER_CONTEXT_PIECE_BYTES_MAX`] each.
@@ -54,13 +57,13 @@ impl TransferContext {
         if self.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX {
             return vec![self];
         }
-        let TransferContext { clock, pending_removals, floors } = self;
+        let TransferContext { clock, pending_removals, baselines } = self;
         let clock_pieces = clock.pieces().map(TransferContext::of_clock);
         let pending_removals = groups(pending_removals, removal_weight)
             .map(|pending_removals| TransferContext { pending_removals, ..TransferContext::default() });
-        let floors = groups(floors, baseline_weight)
-            .map(|floors| TransferContext { floors, ..TransferContext::default() });
-        pending_removals.chain(floors).chain(clock_pieces).collect()
+        let baselines = groups(baselines, baseline_weight)
+            .map(|baselines| TransferContext { baselines, ..TransferContext::default() });
+        pending_removals.chain(baselines).chain(clock_pieces).collect()
     }
 
     /// A context with only a clock: no pending removals and no counter reset baselines.
@@ -70,7 +73,7 @@ impl TransferContext {
 
     /// Whether the context has pending removals or counter reset baselines.
     pub fn has_removals_or_reset_baselines(&self) -> bool {
-        !self.pending_removals.is_empty() || !self.floors.is_empty()
+        !self.pending_removals.is_empty() || !self.baselines.is_empty()
     }
 }
 

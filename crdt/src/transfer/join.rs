@@ -37,11 +37,11 @@ impl CellStore {
             }
             self.replace_parts(key, &removed, &[], &mut changes);
         }
-        for &(ref key, replica, floor) in &context.floors {
+        for &(ref key, replica, baseline) in &context.baselines {
             let share = self.cell(key).counter().and_then(|counter| counter.share(replica));
             let is_live = share.is_some_and(|share| share.run.is_some());
-            if is_live || self.damaged().contains(key) || !ours.covers_increment_run(replica, floor) {
-                let part = Part::Share { replica, run: None, floor: Some(floor) };
+            if is_live || self.damaged().contains(key) || !ours.covers_increment_run(replica, baseline) {
+                let part = Part::Share { replica, run: None, baseline: Some(baseline) };
                 self.replace_parts(key, &[], &[&part], &mut changes);
             }
         }
@@ -118,10 +118,14 @@ impl CellStore {
             // If this replica covers the peer's run of increments but doesn't have it, the run was reset here, even if its
             // reset baseline has been dropped. A baseline can only have been dropped if the local clock covers everything that
             // it resets.
-            Part::Share { replica, run, floor } => {
-                match (cell.counter().and_then(|counter| counter.share(*replica)), run, floor) {
-                    (Some(share), ..) if share.run.is_some() => share != Share { run: *run, floor: *floor },
-                    (_, None, Some(floor)) => is_damaged || !ours.covers_increment_run(*replica, *floor),
+            Part::Share { replica, run, baseline } => {
+                match (cell.counter().and_then(|counter| counter.share(*replica)), run, baseline) {
+                    (Some(share), ..) if share.run.is_some() => {
+                        share != Share { run: *run, baseline: *baseline }
+                    }
+                    (_, None, Some(baseline)) => {
+                        is_damaged || !ours.covers_increment_run(*replica, *baseline)
+                    }
                     _ => !we_cover(part.newest()),
                 }
             }
@@ -169,7 +173,7 @@ impl CellStore {
         let over = self.baselines_without_run().filter(|(_, replica, _)| is_over(*replica));
         let over: Vec<(Key, ReplicaId)> = over.map(|(key, replica, _)| (key.clone(), replica)).collect();
         for &(ref key, replica) in &over {
-            let share = Part::Share { replica, run: None, floor: None };
+            let share = Part::Share { replica, run: None, baseline: None };
             self.alter(key, |cell, delta| cell.take(&share, delta));
         }
         self.settle();

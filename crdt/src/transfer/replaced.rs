@@ -41,9 +41,9 @@ impl CellStore {
                     let parts = self.parts_of(key).filter(|part| part.dot() == Some(*dot));
                     cells.entry(key).or_default().0.extend(parts);
                 }
-                for (key, replica, floor) in &context.floors {
-                    let floor = Part::Share { replica: *replica, run: None, floor: Some(*floor) };
-                    cells.entry(key).or_default().1.push(floor);
+                for (key, replica, baseline) in &context.baselines {
+                    let baseline = Part::Share { replica: *replica, run: None, baseline: Some(*baseline) };
+                    cells.entry(key).or_default().1.push(baseline);
                 }
                 for (key, (removed, new)) in cells {
                     let new: Vec<&Part> = new.iter().collect();
@@ -146,7 +146,8 @@ impl Cell {
         let is_reset = |(replica, share): (_, Share)| {
             share.run.is_some_and(|run| {
                 !share_after(replica).is_some_and(|after| {
-                    after.run.is_some_and(|after| after.start == run.start) && after.floor <= share.floor
+                    after.run.is_some_and(|after| after.start == run.start)
+                        && after.baseline <= share.baseline
                 })
             })
         };

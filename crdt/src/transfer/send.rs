@@ -22,17 +22,21 @@ impl Replica {
     /// The context with which this replica starts a state transfer that sends cells by range.
     pub fn transfer_context(&self) -> TransferContext {
         let mut context = self.transfer_context_by_key();
-        context.floors.retain(|(_, replica, floor)| !self.clock().covers_increment_run(*replica, *floor));
+        context
+            .baselines
+            .retain(|(_, replica, baseline)| !self.clock().covers_increment_run(*replica, *baseline));
         context
     }
 
     /// The context for cells sent by key. It includes all counter reset baselines without a run of increments, because cells
     /// that differ only in a baseline aren't sent: a baseline without a run doesn't affect a cell's id.
     pub fn transfer_context_by_key(&self) -> TransferContext {
-        let floors =
-            self.store().baselines_without_run().map(|(key, replica, floor)| (key.clone(), replica, floor));
+        let baselines = self
+            .store()
+            .baselines_without_run()
+            .map(|(key, replica, baseline)| (key.clone(), replica, baseline));
         let pending_removals = self.store().pending_removals().to_vec();
-        TransferContext { clock: self.clock().clone(), pending_removals, floors: floors.collect() }
+        TransferContext { clock: self.clock().clone(), pending_removals, baselines: baselines.collect() }
     }
 
     /// Whether this cell was damaged on disk and hasn't been repaired.

@@ -57,12 +57,12 @@ fn a_newcomer_receives_the_maximum_of_pending_removals() {
 
 #[test]
 #[ignore = "slow"]
-fn a_newcomer_receives_more_counter_reset_markers_than_fit_a_frame() {
+fn a_newcomer_receives_more_reset_baselines_than_fit_a_frame() {
     let run = IncrementRun { start: 1, last: 1, plus: 1, minus: 0 };
-    let floors = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
+    let baselines = (0..5_000).map(|n| (unknown_replica(100 + n), run)).collect();
     let reset = Entry {
         key: longest_key(0),
-        effect: Effect::Reset { floors },
+        effect: Effect::Reset { baselines },
         ..deletion(Dot::new(unknown_replica(1), 1))
     };
     let mut world = single_node_with_entries([reset]);

@@ -1,4 +1,4 @@
-//! Rung 3 of anti-entropy: finding the cells that differ, with a sketch that is extended until it can be decoded.
+//! State transfer by sketch: finding the cells that differ, with a sketch that is extended until it can be decoded.
 
 use crate::state::State;
 use chinwag_base::limits::{CELL_SYMBOLS_MAX, REQUESTED_CELLS_MAX};

@@ -1,4 +1,4 @@
-//! The sending side of a state transfer (rungs 3 and 4). Between requests, the server keeps only the unsent pieces of a
+//! The sending side of a state transfer. Between requests, the server keeps only the unsent pieces of a
 //! large context, because all pieces must describe the same moment.
 
 use crate::context::Context;
@@ -75,11 +75,11 @@ fn prepare_context(replica: &Replica, symbols: u32, repair: bool) -> Option<Unse
         return None;
     }
     let symbols = first_symbols(replica, symbols);
-    // Requests by key need a context with all counter-reset markers (floors). A large context is worth sending only for a repair;
+    // Requests by key need a context with all reset baselines. A large context is worth sending only for a repair;
     // otherwise omit the sketch.
     let by_key = (repair || !symbols.is_empty()).then(|| replica.transfer_context_by_key());
     let is_cheap = |context: &TransferContext| {
-        context.floors.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
+        context.baselines.is_empty() || context.weight() <= TRANSFER_CONTEXT_PIECE_BYTES_MAX
     };
     let (context, symbols) = match by_key {
         Some(context) if repair || is_cheap(&context) => (context, symbols),

@@ -122,12 +122,12 @@ pub fn entries() -> (Vec<Entry>, Replica) {
         entries.extend(written.staged().iter().map(|entry| Entry::clone(entry)));
         written.commit();
     }
-    let floors = BTreeMap::from([(replica(3), IncrementRun { start: 1, last: 4, plus: 9, minus: 2 })]);
+    let baselines = BTreeMap::from([(replica(3), IncrementRun { start: 1, last: 4, plus: 9, minus: 2 })]);
     entries.push(Entry {
         dot: Dot::new(replica(3), 9),
         hlc: Hlc::new(NOW.unix_ms(), 7),
         key: key("visits"),
-        effect: Effect::Reset { floors },
+        effect: Effect::Reset { baselines },
         removed: [Dot::new(replica(2), 3), Dot::new(replica(2), 4)].into_iter().collect(),
     });
     (entries, written)

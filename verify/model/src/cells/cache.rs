@@ -142,12 +142,12 @@ impl<R: Rules> StateCache<R> {
             let dots = made.iter().map(|id| tables.sent.writes.get(*id).entry.dot);
             dots.filter(|dot| dot.replica == replica).all(|dot| snapshot.replica().clock().covers(dot))
         };
-        let starts_new_run = |replica: ReplicaId, key: &Key, floor: IncrementRun| {
+        let starts_new_run = |replica: ReplicaId, key: &Key, baseline: IncrementRun| {
             let owner = running.iter().find(|other| other.replica().me() == replica);
             let cell = owner.and_then(|owner| owner.cells.iter().find(|(other, _)| other == key));
             let is_own_run = |part: &Part| match part {
                 Part::Share { replica: whose, run: Some(run), .. } => {
-                    *whose == replica && run.start <= floor.last
+                    *whose == replica && run.start <= baseline.last
                 }
                 _ => false,
             };
@@ -156,9 +156,10 @@ impl<R: Rules> StateCache<R> {
         let (mut droppable_reset_baselines, mut stay) = (BTreeSet::new(), BTreeSet::new());
         for (key, parts) in &snapshot.cells {
             for part in parts {
-                let Part::Share { replica, run: None, floor: Some(floor) } = *part else { continue };
-                let is_droppable =
-                    self.rules.drops_reset_baselines(knows_all(replica), starts_new_run(replica, key, floor));
+                let Part::Share { replica, run: None, baseline: Some(baseline) } = *part else { continue };
+                let is_droppable = self
+                    .rules
+                    .drops_reset_baselines(knows_all(replica), starts_new_run(replica, key, baseline));
                 if is_droppable {
                     droppable_reset_baselines.insert(replica)
                 } else {

@@ -29,7 +29,7 @@ pub struct ContextWithoutResetBaselines;
 
 impl Rules for ContextWithoutResetBaselines {
     fn transfer_context(&self, replica: &Replica) -> TransferContext {
-        TransferContext { floors: Vec::new(), ..replica.transfer_context() }
+        TransferContext { baselines: Vec::new(), ..replica.transfer_context() }
     }
 }
 

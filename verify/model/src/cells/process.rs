@@ -240,8 +240,8 @@ fn part_key(part: &Part) -> PartKey {
     match part {
         Part::Sibling { dot, .. } => (0, dot_key(*dot), None, None),
         Part::Element { dot, .. } => (1, dot_key(*dot), None, None),
-        Part::Share { replica, run, floor } => {
-            (2, dot_key(Dot::new(*replica, 0)), run.as_ref().map(numbers), floor.as_ref().map(numbers))
+        Part::Share { replica, run, baseline } => {
+            (2, dot_key(Dot::new(*replica, 0)), run.as_ref().map(numbers), baseline.as_ref().map(numbers))
         }
         Part::Flag { dot } => (3, dot_key(*dot), None, None),
         Part::Lease { dot, .. } => (4, dot_key(*dot), None, None),
@@ -294,7 +294,7 @@ impl Fingerprint {
     /// This fingerprint without the counter reset baselines that have no run of increments.
     pub(crate) fn without_runless_baselines(mut self) -> Self {
         for (_, parts) in &mut self.cells {
-            parts.retain(|(_, _, run, floor)| run.is_some() || floor.is_none());
+            parts.retain(|(_, _, run, baseline)| run.is_some() || baseline.is_none());
         }
         self.cells.retain(|(_, parts)| !parts.is_empty());
         self

@@ -92,8 +92,10 @@ pub(crate) fn dots(kind: Kind, parts: &[Part]) -> BTreeSet<Dot> {
         match part {
             Part::Sibling { dot, .. } if kind == Kind::Register => drop(dots.insert(*dot)),
             Part::Element { dot, .. } if kind == Kind::Set => drop(dots.insert(*dot)),
-            Part::Share { replica, run: Some(run), floor } if kind == Kind::Counter => {
-                let reset = floor.filter(|floor| floor.start == run.start).map_or(0, |floor| floor.last);
+            Part::Share { replica, run: Some(run), baseline } if kind == Kind::Counter => {
+                let reset = baseline
+                    .filter(|baseline| baseline.start == run.start)
+                    .map_or(0, |baseline| baseline.last);
                 dots.extend((run.start.max(reset + 1)..=run.last).map(|counter| Dot::new(*replica, counter)));
             }
             _ => {}
