@@ -50,6 +50,19 @@
 //! The timestamp in an entry orders *concurrent* register writes and nothing else: a machine whose clock is an hour
 //! ahead can't hide later writes.
 //!
+//! # Components of a replica
+//!
+//! | component | owns | file |
+//! |---|---|---|
+//! | `CellStore` | all cells, and the data derived from them: digest, index, leases, conflicts, sizes | `store.rs`, `cell.rs` |
+//! | `Clock` | the dots whose effects are in the cells | `clock.rs` |
+//! | `Staging` | entries on their way to the disk, and a preview of their effect | `staging.rs`, `preview.rs` |
+//! | `Log` | bundles of entries that peers may still request | `log.rs` |
+//! | `Session` | the clock and the position of a running state transfer | `transfer.rs` |
+//!
+//! Local and received entries take the same steps: `stage_local` or `stage_remote`, then `commit` when they are durable, or `abort`.
+//! Forged entries are refused before that, in the crate `node`, and those of readers in `gossip`.
+//!
 //! # Reading order
 //!
 //! [`dot`], [`clock`], [`entry`], [`bundle`], then `compact_dot` (dots in memory) and the stores of the kinds, then `store`

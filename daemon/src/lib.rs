@@ -21,6 +21,19 @@
 //! | `handle` | starting and stopping a daemon |
 //! | `library` | the interface to `ops` for other programs: [`library::Node`] |
 //! | `process` | the program `chinwagd`: signals, detaching, the service manager |
+//!
+//! # Features that span layers
+//!
+//! | feature | modules |
+//! |---|---|
+//! | admission | `net::transport::admission`, `engine::authorizer` |
+//! | joining, and its retries | `ops::join`, `net::transport::redeem`, `tasks::pending_join` |
+//! | discovery on a local network | `net::mdns::discovery`, `tasks::discovery` |
+//! | files | `ops::files`, `store::dht::blob_files` |
+//! | services and the catalog | `tasks::services`, `ops::services`, `ops::catalog` |
+//! | health | `engine::health`, `tasks::health`, `doctor` |
+//! | a line of the log | `events::reporter::describe`, under load `events::reporter::throttle`, as text `events::log::line` |
+//! | a metric | `events::sink` counts events by name, and `http::metrics` reads the cores' getters |
 
 // Only the complete build shows which code is unused.
 #![cfg_attr(not(all(feature = "port-mapping", feature = "rendezvous")), allow(dead_code))]

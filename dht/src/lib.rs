@@ -45,6 +45,25 @@
 //! # Components
 //! [`Dht`] routes inputs to three components: the `Coordinator` runs the operations of this node's clients, the `Owner` stores
 //! records and answers requests, and `Handoff` synchronises them with the other owners. All three read `Members`.
+//! They never call each other: `Dht` passes the results of one to the next.
+//!
+//! | component | owns | returns | file |
+//! |---|---|---|---|
+//! | `Members` | members, connected peers, roles, the `Placement`, the members that are full or recently offline | whether the placement changed | `members.rs`, `placement.rs` |
+//! | `Coordinator` | the open puts, gets and finds of this node | requests to this node's own store | `coordinator.rs` |
+//! | · `Operation` | ranking, quorum, the answers so far | the next action | `coordinator/operation.rs` |
+//! | · `CellWriter` | hybrid clock, dot counters, recently seen cells | signed changes of cells | `coordinator/writer.rs` |
+//! | · `Latencies` | round-trip times of peers | timeouts | `coordinator/latency.rs` |
+//! | `Owner` | the records on this node; the scrub | changed digests, results of puts, damaged blobs | `owner.rs` |
+//! | · `Store` | index, staged changes, quotas; the other components may read it | | `owner/store.rs` |
+//! | · `Commits` | the queue for the disk, puts that wait for it | finished puts | `owner/commit.rs` |
+//! | · `PinIndex` | the blobs of files by pin, and the pins' states, which `node` derives from the replica | | `owner/store/pin_index.rs` |
+//! | · `Expiry` | when records are hidden, tombstones deleted and blobs collected | changed records | `owner/expiry.rs` |
+//! | `Handoff` | when to compare, and which owner is next | members in sync, strays to delete | `handoff.rs` |
+//! | · `DigestSums` | per member, the sum of the shared records' digests | | `handoff/sums.rs` |
+//! | · `Strays` | records that this node holds and doesn't own | | `handoff/strays.rs` |
+//! | · `Session` | offers and records on their way to one owner | | `handoff/session.rs` |
+//! | `SpaceAnnouncer` | the last announcement of this node's room for blobs | whether the next is due | `space.rs` |
 //!
 //! # Invariants
 //! - A [`Store`] accepts only a [`ValidRecord`], which only [`Record::validate`] creates.

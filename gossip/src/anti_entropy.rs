@@ -3,6 +3,17 @@
 //!
 //! Step 1 compares digests, step 2 clocks (`exchange`), after which missing entries are fetched from the peer's log (`pull`).
 //! Step 3 is a state transfer (`transfer`) of the differing cells or of all cells.
+//!
+//! ```text
+//! 1  digests    Compare -> Same             30 bytes; ends most exchanges
+//!       | differ
+//! 2  clocks     Report <-> Report           which dots each side has, as changes since the last report
+//!    entries    Want -> Chunk, again        exactly the missing ones, from the peer's log
+//!       | no log has them any more
+//! 3  cells      Open -> Context             the transfer context, and a sketch of the peer's cells
+//!               Cells -> Slice, again       the cells that differ, without their history
+//!               NextSlice -> Slice, again   or, if most of them differ, all cells in key order
+//! ```
 
 use crate::context::Context;
 use crate::exchange::Exchanges;

@@ -66,6 +66,32 @@
 //! a message arrives here. Every receiver checks the role of the *author*: writes of a reader are refused, whichever peer
 //! sends them, and are never requested. Roles are known for members only. Entries of other authors, which are mostly former
 //! members, are accepted from peers that may write themselves, and so are those of a reader that once could write.
+//!
+//! # Components
+//!
+//! [`Gossip`] owns the components. They never call each other: `Gossip::handle` changes one, then `Gossip::run_follow_up_work` lets
+//! all of them continue. Each changes its own fields, and adds outputs to the `Context` (time, settings, random numbers).
+//!
+//! | component | owns | may also change | file |
+//! |---|---|---|---|
+//! | `State` | the replica, the members, each one's known clock | | `state.rs`, `peer.rs`, `acknowledged.rs` |
+//! | `Commits` | queue for the disk, clients that wait for members | `State`: stages entries, records wrong clocks | `commit.rs` |
+//! | `Checkpoints` | when to write a checkpoint | the replica: marks its cells as written | `checkpoints.rs` |
+//! | `Broadcast` | the tree on which new entries travel | | `broadcast.rs` |
+//! | `Agreement` | which members are in sync, and since when one lacks a write | `State`: records the clock of a peer in sync | `agreement.rs` |
+//! | `IndirectAgreement` | in a partial mesh, the peers' bitmaps of members in sync | `State`: records those members | `indirect_agreement.rs` |
+//! | `StuckSyncDetector` | whether each difference makes progress | | `stuck.rs` |
+//! | `CatchUp` | how many writes go each way when members meet again | | `catch_up.rs` |
+//! | `Traces` | how the latest writes arrived | | `trace.rs` |
+//! | `AntiEntropy` | the five components below | `State`: peers' reports and back-offs | `anti_entropy.rs` |
+//! | · `Summaries` | when to send summaries | | `summaries.rs` |
+//! | · `Exchanges` | when to compare clocks, and with which peer | | `exchange.rs` |
+//! | · `Pull` | requests for missing entries | | `pull.rs` |
+//! | · `Transfer` | incoming state transfers, and repair of damaged cells | the replica: applies durable cells | `transfer.rs` |
+//! | · `CellServer` | outgoing state transfers | | `transfer/server.rs` |
+//!
+//! Entries that `Pull` has requested go to `Commits`, like any received entry. The intervals are in `config.rs`, and the contract of
+//! the disk is in `store.rs`.
 
 mod acknowledged;
 mod agreement;

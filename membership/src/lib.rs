@@ -35,6 +35,28 @@
 //! - A member behind a NAT is reached by hole punching or through a relay (`nat`).
 //! - An operator's reach query asks every member which others it hears (`reach`).
 //!
+//! # Components
+//!
+//! [`Membership`] owns the components. Each takes the `Context` (time, settings, random numbers, timers, open connections, outputs)
+//! and the `View`, and never calls another component: it reports an `Effect` (`context.rs`), which `Membership::apply` routes to
+//! the components that it concerns. Only three of them change the `View`: `LocalMember` our own entry, `ViewSync` whether it is
+//! complete, and `AccessSync` the access list. Others may read the detector's `Links` (round trips, last frames).
+//!
+//! | component | owns | file |
+//! |---|---|---|
+//! | `View` | the members, the access list, the rings, which members to dial | `view.rs` |
+//! | `LocalMember` | our record, incarnation and stalls | `view/local.rs` |
+//! | `Snapshots` | when the view is stored | `view/snapshots.rs` |
+//! | `Detector` | the subjects, measurements and investigations | `detector.rs` |
+//! | `BroadcastQueue` | updates to piggyback and push | `dissemination/broadcast.rs` |
+//! | `ViewSync` | requested records, reconciliation by digests | `dissemination/view_sync.rs` |
+//! | `AccessSync` | which peers have the newest access change | `dissemination/access_sync.rs` |
+//! | `PendingLeaves` | our leave, and those of peers that wait for the disk | `dissemination/leave.rs` |
+//! | `Dialer` | planned and running dials, their pace, seeds | `connect/dialer.rs` |
+//! | `Mesh` | connections on demand in a partial mesh | `connect/mesh.rs` |
+//! | `NatTraversal` | hole punching, the choice of relays | `connect/nat.rs` |
+//! | `ReachQueries` | the queries of `chinwag doctor --reach` | `connect/reach.rs` |
+//!
 //! # Usage
 //!
 //! [`Membership`] is a [`Core`](chinwag_base::Core). Pass frames that have arrived before a late [`Input::Tick`]: only

@@ -135,6 +135,13 @@ fn pages() -> Vec<PathBuf> {
     files(&book_source_dir(), "md")
 }
 
+/// The book's pages, and the pages for contributors.
+fn pages_with_guides() -> Vec<PathBuf> {
+    let mut all = pages();
+    all.extend(["ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+    all
+}
+
 /// Every file below `dir` with this extension.
 fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -209,7 +216,7 @@ fn summary_lists_every_page_and_all_links_resolve() {
     all.retain(|path| !path.ends_with("SUMMARY.md"));
     assert_eq!(linked, all, "SUMMARY.md lists each page once");
     let mut dead = Vec::new();
-    for path in pages() {
+    for path in pages_with_guides() {
         let text = std::fs::read_to_string(&path).unwrap();
         for link in links(&text).into_iter().filter(|link| !link.starts_with("http")) {
             if let Some(why) = link_error(&path, &text, &link) {
@@ -250,7 +257,7 @@ fn every_file_and_every_limit_that_the_book_names_exists() {
     let limit = Regex::new(r"`([A-Z][A-Z0-9]+(?:_[A-Z0-9]+)+)`").unwrap();
     let limits = std::fs::read_to_string(root().join("base/src/limits.rs")).unwrap();
     let (mut files, mut named) = (0, 0);
-    for path in pages() {
+    for path in pages_with_guides() {
         let text = std::fs::read_to_string(&path).unwrap();
         for found in file.captures_iter(&text) {
             assert!(root().join(&found[1]).exists(), "{}: there is no {}", path.display(), &found[1]);

@@ -5,7 +5,17 @@
 //! - `rendezvous` encrypts the addresses that members exchange through the BitTorrent DHT when all have moved.
 //! - `report` describes the result for `status` and `doctor`.
 //!
-//! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`.
+//! Hole punching and the choice of relays are in `chinwag_membership`, circuits in `transport::relay`. The steps, of which none
+//! runs on one LAN:
+//!
+//! | when | step | module |
+//! |---|---|---|
+//! | a peer across the internet connects | it reports our observed address, which enters our record | `external_addresses` |
+//! | a member with a DNS name is dialled | the name is resolved beside the dial, and new addresses join it | `net::dns` |
+//! | a dial has run for 500 ms | a hole-punch request makes the peer dial too; a circuit is dialled | `transport::relay` |
+//! | a better connection opens | it takes over the peer's queues | `transport::links` |
+//! | no direct connection for 3 s | the router is asked for a port | `mapper` |
+//! | a member is missing, with `--rendezvous` | addresses are exchanged through the BitTorrent DHT | `tasks::rendezvous` |
 
 mod announced_host;
 mod external_addresses;
