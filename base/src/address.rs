@@ -15,7 +15,6 @@ use std::str::FromStr;
 #[error("not an address: expected /ip4/A/tcp/PORT or /ip4/A/udp/PORT/quic-v1 (or /ip6/…)")]
 pub struct AddressError;
 
-/// The transport of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Transport {
     /// TCP with Noise and Yamux.
@@ -27,14 +26,12 @@ pub enum Transport {
 /// An address of a daemon: an IP socket address and a transport, printed as a multiaddr.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
-    /// The transport.
     pub transport: Transport,
     /// The IP address and port.
     pub socket: SocketAddr,
 }
 
 impl Address {
-    /// The address of `socket` over `transport`.
     pub const fn new(transport: Transport, socket: SocketAddr) -> Self {
         Address { transport, socket }
     }

@@ -24,7 +24,6 @@ impl Blob {
         Blob { hash: BlobHash::of(&bytes), bytes: Arc::new(bytes) }
     }
 
-    /// The hash of the bytes.
     pub fn hash(&self) -> BlobHash {
         self.hash
     }
@@ -108,17 +107,14 @@ impl Visitor<'_> for BlobVisitor {
 pub struct BlobHash([u8; 32]);
 
 impl BlobHash {
-    /// The hash of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
         BlobHash(blake3::hash(bytes).into())
     }
 
-    /// The hash with this value.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         BlobHash(bytes)
     }
 
-    /// The value of the hash.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }

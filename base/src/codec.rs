@@ -10,7 +10,6 @@ use self::no_prealloc::NoPrealloc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Why decoding failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The input exceeds the limit.
@@ -18,7 +17,6 @@ pub enum DecodeError {
     TooLong {
         /// Length of the input.
         len: usize,
-        /// The limit.
         max: usize,
     },
     /// Truncated input, another type, or an invalid value.

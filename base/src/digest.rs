@@ -14,7 +14,6 @@ use std::str::FromStr;
 pub struct Digest(u128);
 
 impl Digest {
-    /// The digest of the empty set.
     pub const EMPTY: Digest = Digest(0);
 
     /// The digest of one item. `domain` separates different kinds of items.

@@ -9,7 +9,6 @@ use std::str::FromStr;
 /// Why a text is not a file's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileNameError {
-    /// The name is empty.
     #[error("a file name needs at least one character")]
     Empty,
     /// The name is longer than [`FILE_NAME_BYTES_MAX`].

@@ -23,7 +23,6 @@ pub struct HostNameError;
 pub struct HostName(String);
 
 impl HostName {
-    /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -67,9 +66,7 @@ impl fmt::Display for HostName {
 /// A DNS name and a port at which a daemon accepts TCP and QUIC. Printed as `home.example.org:7171`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostAddress {
-    /// The name.
     pub name: HostName,
-    /// The port.
     pub port: u16,
 }
 

@@ -40,7 +40,6 @@ impl NodeId {
         NodeId(bytes)
     }
 
-    /// The public key's bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -114,17 +113,14 @@ impl<'de> Deserialize<'de> for NodeId {
     }
 }
 
-/// An Ed25519 signature.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Signature([u8; 64]);
 
 impl Signature {
-    /// A signature of these bytes.
     pub const fn from_bytes(bytes: [u8; 64]) -> Self {
         Signature(bytes)
     }
 
-    /// The signature's bytes.
     pub const fn as_bytes(&self) -> &[u8; 64] {
         &self.0
     }
@@ -204,12 +200,10 @@ impl fmt::Debug for Keypair {
 pub struct Generation(u64);
 
 impl Generation {
-    /// The generation with this number.
     pub const fn new(number: u64) -> Self {
         Generation(number)
     }
 
-    /// The number.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -244,17 +238,14 @@ impl fmt::Display for Generation {
 pub struct Incarnation(u64);
 
 impl Incarnation {
-    /// The incarnation with this number.
     pub const fn new(number: u64) -> Self {
         Incarnation(number)
     }
 
-    /// The number.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// The next incarnation.
     pub const fn next(self) -> Self {
         Incarnation(self.0.saturating_add(1))
     }
@@ -269,7 +260,6 @@ impl fmt::Display for Incarnation {
 /// The author of dots: one generation of one node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ReplicaId {
-    /// The node.
     pub node: NodeId,
     /// The run of the node's process.
     pub generation: Generation,
@@ -301,12 +291,10 @@ impl OverlayId {
         OverlayId(id)
     }
 
-    /// The id with these bytes.
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         OverlayId(bytes)
     }
 
-    /// The id's bytes.
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }

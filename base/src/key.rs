@@ -13,7 +13,6 @@ use std::sync::Arc;
 /// Why a key or a value is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The key is empty.
     #[error("a key needs at least one character")]
     Empty,
     /// The key is longer than [`KEY_BYTES_MAX`].
@@ -89,7 +88,6 @@ impl PartialOrd for Key {
 }
 
 impl Key {
-    /// The whole key.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -276,7 +274,6 @@ impl Value {
         Ok(Value(bytes))
     }
 
-    /// The bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

@@ -12,7 +12,6 @@ pub struct MemberHealth(u8);
 pub enum HealthKind {
     /// Nothing is recorded: the local daemon was off or paused, or did not know the member yet.
     Blank,
-    /// The member is stopped.
     Stopped,
     /// Other members report the member as alive. The local daemon is not connected to it.
     Indirect,
@@ -22,22 +21,18 @@ pub enum HealthKind {
     Behind,
     /// The member is alive in the member list, but has not answered for some seconds.
     Silent,
-    /// The member is suspected.
     Suspect,
-    /// The member is down.
     Down,
 }
 
 impl MemberHealth {
     /// Nothing is recorded.
     pub const BLANK: MemberHealth = MemberHealth(0x00);
-    /// The member is stopped.
     pub const STOPPED: MemberHealth = MemberHealth(0x10);
     /// Other members report the member as alive; the local daemon is not connected to it.
     pub const INDIRECT: MemberHealth = MemberHealth(0x20);
     /// The member has every write.
     pub const IN_SYNC: MemberHealth = MemberHealth(0x30);
-    /// The member is down.
     pub const DOWN: MemberHealth = MemberHealth(0x60);
 
     /// The state of a member that lacks `writes` writes. The degree is 1 + log₂(`writes`).

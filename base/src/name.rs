@@ -9,10 +9,8 @@ use std::sync::Arc;
 /// Why a name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// The name is empty.
     #[error("a name needs at least one character")]
     Empty,
-    /// The name is too long.
     #[error("a name has at most {max} bytes, this one has {len}")]
     TooLong {
         /// The name's length in bytes.
@@ -89,7 +87,6 @@ impl fmt::Display for Name {
 pub struct OverlayName(String);
 
 impl OverlayName {
-    /// The name's text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

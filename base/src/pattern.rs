@@ -41,7 +41,6 @@ pub struct PatternError {
 }
 
 impl Pattern {
-    /// The pattern of all keys.
     pub fn all() -> Self {
         Pattern::compile("*")
     }
@@ -65,7 +64,6 @@ impl Pattern {
         key.replace('*', r"\*").replace('?', r"\?")
     }
 
-    /// The pattern as text.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -80,7 +78,6 @@ impl Pattern {
         self.parts.iter().all(|part| matches!(part, Part::Literal(_))).then_some(&self.prefix)
     }
 
-    /// Whether the key matches.
     pub fn matches(&self, key: &str) -> bool {
         let (mut pattern, mut text) = (self.parts.as_slice(), key);
         // The backtracking point: the pattern after the last star, and the text that this star has not consumed yet.

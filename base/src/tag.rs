@@ -28,12 +28,9 @@ pub enum TagError {
     TooMany(usize),
 }
 
-/// One tag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Tag {
-    /// The tag's name.
     pub name: String,
-    /// The tag's value.
     pub value: String,
 }
 

@@ -86,7 +86,6 @@ impl WallTime {
         self.unix_ms
     }
 
-    /// This time plus `ms` milliseconds.
     pub const fn plus_ms(self, ms: u64) -> Self {
         WallTime { unix_ms: self.unix_ms.saturating_add(ms) }
     }
@@ -105,7 +104,6 @@ impl Uptime {
     /// The node's first start.
     pub const ZERO: Uptime = Uptime { nanos: 0 };
 
-    /// This uptime plus `ms` milliseconds.
     pub const fn plus_ms(self, ms: u64) -> Self {
         Uptime { nanos: self.nanos.saturating_add(ms.saturating_mul(1_000_000)) }
     }

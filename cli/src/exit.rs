@@ -5,7 +5,6 @@ use chinwag_api::Failure;
 /// The reason why a command ends early.
 #[derive(Debug)]
 pub(crate) enum Abort {
-    /// The command failed.
     Failure(Failure),
     /// The reader of the output has closed it, as in `chinwag keys | head`. This is no error.
     BrokenPipe,

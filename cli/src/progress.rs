@@ -20,7 +20,6 @@ pub(crate) fn cells_bar(context: &Context, from: &str) -> ProgressBar {
     bar(context, Some(0), CELLS_TEMPLATE).with_message(printable(from).into_owned())
 }
 
-/// A spinner with a message.
 pub(crate) fn spinner_with_message(context: &Context) -> ProgressBar {
     bar(context, None, MESSAGE_TEMPLATE)
 }

@@ -13,16 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Maximum number of faults that an audit lists; further ones are only counted.
 const FAULTS_LISTED_MAX: usize = 16;
 
-/// The result of an audit.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Audit {
     /// Number of cells, including those without live values.
     pub cells: usize,
-    /// Number of live keys.
     pub keys: usize,
     /// Number of pending removals: dots that were removed before they arrived.
     pub pending_removals: usize,
-    /// Number of log entries.
     pub entries: usize,
     /// The first inconsistencies.
     pub faults: Vec<Fault>,
@@ -35,10 +32,7 @@ pub struct Audit {
 pub enum Fault {
     /// A cell's content doesn't match its stored digest.
     #[error("the digest of {key} does not match its content")]
-    Cell {
-        /// The cell's key.
-        key: Key,
-    },
+    Cell { key: Key },
     /// The state digest doesn't match the cells and pending removals.
     #[error("the digest of the state does not match its cells and pending removals")]
     State,
@@ -50,18 +44,11 @@ pub enum Fault {
     Clock,
     /// A cell contains a dot that the clock doesn't cover, so that peers would send that write again.
     #[error("{key} holds {dot}, which the clock does not cover")]
-    Uncovered {
-        /// The cell's key.
-        key: Key,
-        /// The uncovered dot.
-        dot: Dot,
-    },
+    Uncovered { key: Key, dot: Dot },
     /// A cell contains a dot that a log entry has removed.
     #[error("{key} holds {dot}, which {by} in the log has removed")]
     Survived {
-        /// The cell's key.
         key: Key,
-        /// The removed dot.
         dot: Dot,
         /// The log entry that removed the dot.
         by: Dot,

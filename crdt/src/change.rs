@@ -6,7 +6,6 @@ use chinwag_base::{Key, Value};
 /// The effect of one write or transferred cell on what readers see, which may be no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// The key that was written.
     pub key: Key,
     /// The write that caused the change. `None` for removals found in a state transfer, which doesn't name their writer.
     pub dot: Option<Dot>,
@@ -23,7 +22,6 @@ pub struct Change {
 pub enum ChangeKind {
     /// A register received a value.
     Set {
-        /// The written value.
         value: Value,
         /// The values that the new value replaced on this replica.
         was: Vec<Value>,
@@ -41,14 +39,11 @@ pub enum ChangeKind {
         /// Whether the key still has concurrently written values of this kind.
         survives: bool,
     },
-    /// A counter changed.
     Incremented {
         /// The change of the total on this replica. Entries carry sums, so one entry may include several increments.
         by: i128,
-        /// The new total.
         total: i128,
     },
-    /// A counter was reset.
     Reset {
         /// The amount removed.
         taken: i128,
@@ -57,15 +52,12 @@ pub enum ChangeKind {
     },
     /// A set received a new element.
     Added {
-        /// The element.
         element: Value,
     },
     /// An element was removed from a set.
     Removed {
-        /// The element.
         element: Value,
     },
-    /// A flag was enabled.
     Enabled,
     /// No visible change: the entry's content had already been replaced, removed or counted.
     NoEffect,

@@ -27,7 +27,6 @@ pub enum Condition {
 /// A summary of what a key contains, reported when a write's condition isn't met.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActualContent {
-    /// No value.
     Nothing,
     /// A register, with the value that readers see.
     Register {

@@ -8,7 +8,6 @@ use std::fmt;
 /// because each process start has a new generation and is therefore a new replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dot {
-    /// The writing replica.
     pub replica: ReplicaId,
     /// The number of the write, starting at 1.
     pub counter: u64,

@@ -112,7 +112,6 @@ impl Dots {
         }
     }
 
-    /// Whether the set contains the dot.
     pub fn contains(&self, dot: Dot) -> bool {
         self.of(dot.replica).binary_search(&dot.counter).is_ok()
     }
@@ -123,12 +122,10 @@ impl Dots {
         self.groups().flat_map(|(replica, counters)| counters.iter().map(move |&c| Dot::new(replica, c)))
     }
 
-    /// Number of dots.
     pub fn len(&self) -> usize {
         self.groups().map(|(_, counters)| counters.len()).sum()
     }
 
-    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         matches!(&self.0, DotsStorage::Groups(groups) if groups.is_empty())
     }

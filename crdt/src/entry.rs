@@ -12,11 +12,9 @@ use std::collections::BTreeMap;
 /// One write: the content that it adds under its dot, and the dots that it has seen and removes, all under one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// The dot of this write.
     pub dot: Dot,
     /// The write's timestamp, which orders concurrent writes.
     pub hlc: Hlc,
-    /// The key that the entry writes.
     pub key: Key,
     /// The content that the write adds.
     pub effect: Effect,
@@ -30,15 +28,9 @@ pub enum Effect {
     /// Adds no content: the entry's removed dots delete a register, a set or a flag.
     Delete,
     /// A value of a register.
-    Set {
-        /// The value.
-        value: Value,
-    },
+    Set { value: Value },
     /// An element of a set.
-    Add {
-        /// The element.
-        element: Value,
-    },
+    Add { element: Value },
     /// Adds no content: the entry's removed dots remove one element from a set.
     Remove,
     /// An increment of a counter: the running sum of the writer's increments up to this dot, so the entry includes the earlier
@@ -58,7 +50,6 @@ pub enum Effect {
     Leased {
         /// The leased value, element or flag.
         content: LeasedContent,
-        /// The lease.
         lease: Lease,
     },
 }
@@ -115,10 +106,7 @@ pub enum Refusal {
     RemovesItself,
     /// A run of counter increments starts before dot 1 or after its own end, or does not end at its entry's own dot.
     #[error("a counter's run from {} to {} is not possible", run.start, run.last)]
-    RunImpossible {
-        /// The invalid run of increments.
-        run: IncrementRun,
-    },
+    RunImpossible { run: IncrementRun },
     /// A set element exceeds the size limit.
     #[error("an element has at most {ELEMENT_BYTES_MAX} bytes, this one has {len}")]
     ElementTooLong {
@@ -127,10 +115,7 @@ pub enum Refusal {
     },
     /// The entry removes more dots of one replica than any correct write does.
     #[error("it removes {count} dots of one replica, at most {REMOVED_DOTS_MAX} are allowed")]
-    RemovesTooMany {
-        /// The number of dots.
-        count: usize,
-    },
+    RemovesTooMany { count: usize },
     /// The entry exceeds [`ENTRY_BYTES_MAX`].
     #[error("it has up to {bytes} bytes, at most {ENTRY_BYTES_MAX} are allowed")]
     TooLarge {

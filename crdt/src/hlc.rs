@@ -21,7 +21,6 @@ const MILLIS_MAX: u64 = u64::MAX >> LOGICAL_BITS;
 pub struct Hlc(u64);
 
 impl Hlc {
-    /// The lowest timestamp.
     pub const ZERO: Hlc = Hlc(0);
 
     /// The timestamp for this millisecond and counter. Milliseconds beyond 48 bits (the year 10889) are clamped.
@@ -35,12 +34,10 @@ impl Hlc {
         self.0 >> LOGICAL_BITS
     }
 
-    /// The timestamp's logical counter.
     pub const fn logical(self) -> u16 {
         self.0 as u16
     }
 
-    /// The timestamp's wall-clock part.
     pub const fn wall(self) -> WallTime {
         WallTime::from_unix_ms(self.millis())
     }

@@ -33,7 +33,6 @@ use index::LeaseExpiry;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The requested duration of a lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseDuration {
     /// A ttl in milliseconds.
@@ -56,14 +55,10 @@ pub enum Lease {
     Ephemeral,
 }
 
-/// The content that a lease applies to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeasedContent {
-    /// A register's value.
     Value(Value),
-    /// A set's element.
     Element(Value),
-    /// An enabled flag.
     Flag,
 }
 

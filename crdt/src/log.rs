@@ -19,7 +19,6 @@ pub(crate) struct Log {
     last: u64,
     /// The log position (row number) up to which bundles have been dropped.
     floor: u64,
-    /// Number of entries.
     len: usize,
     bytes: usize,
     /// See [`Log::logged`].
@@ -133,12 +132,10 @@ impl Log {
         self.bytes
     }
 
-    /// Number of entries.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// The bundle of an entry.
     pub(crate) fn bundle(&self, dot: Dot) -> Option<&Arc<Bundle>> {
         self.entries.get(&dot.replica)?.get(dot.counter)
     }

@@ -14,12 +14,7 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     /// Writes a value to a register, replacing all values that this replica has.
-    Set {
-        /// The register.
-        key: Key,
-        /// Its value.
-        value: Value,
-    },
+    Set { key: Key, value: Value },
     /// Deletes a register, a set, a flag or a map, or resets a counter. Removes only the writes that this replica has seen.
     Delete {
         /// The key that the operation changes.
@@ -29,47 +24,24 @@ pub enum Op {
     },
     /// Adds to a counter, which starts at 0.
     Increment {
-        /// The counter.
         key: Key,
         /// The amount; negative to subtract.
         by: i64,
     },
     /// Adds an element to a set. Adding an existing element is still a write, and wins over a concurrent remove.
-    Add {
-        /// The set.
-        key: Key,
-        /// The element.
-        element: Value,
-    },
+    Add { key: Key, element: Value },
     /// Removes an element from a set.
-    Remove {
-        /// The set.
-        key: Key,
-        /// The element.
-        element: Value,
-    },
+    Remove { key: Key, element: Value },
     /// Enables a flag. Enabling an enabled flag is still a write, and wins over a concurrent disable.
-    Enable {
-        /// The flag.
-        key: Key,
-    },
+    Enable { key: Key },
     /// Disables a flag. A disabled flag doesn't exist.
-    Disable {
-        /// The flag.
-        key: Key,
-    },
+    Disable { key: Key },
     /// Writes a value, an element or a flag with a lease.
-    Leased {
-        /// The lease's duration.
-        term: LeaseDuration,
-        /// The wrapped operation.
-        op: Box<Op>,
-    },
+    Leased { term: LeaseDuration, op: Box<Op> },
     /// Performs an operation only if a condition is true. The condition sees the effects of all earlier staged writes.
     If {
         /// The condition on the key's current content.
         condition: Condition,
-        /// The wrapped operation.
         op: Box<Op>,
     },
     /// Performs a delete, remove or disable. If its target is absent, it writes nothing instead of failing its batch.
@@ -79,10 +51,7 @@ pub enum Op {
     },
     /// Performs an operation as if its writer had seen neither the register's values nor the key's other kinds, which
     /// therefore stay. This restores a conflict: the entries are those that concurrent writers would have made.
-    Concurrent {
-        /// The wrapped operation.
-        op: Box<Op>,
-    },
+    Concurrent { op: Box<Op> },
 }
 
 impl Op {
@@ -284,7 +253,6 @@ pub enum Kind {
     Register,
     /// A number that all members can add to.
     Counter,
-    /// A set of elements.
     Set,
     /// A flag that is on; a disabled one doesn't exist.
     Flag,

@@ -158,7 +158,6 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// The decoder for the output of an [`Encoder`].
 #[derive(Debug)]
 struct Decoder {
     table: ReplicaTable,

@@ -14,14 +14,12 @@ pub enum Part {
         dot: Dot,
         /// When the value was written, by the writer's clock.
         hlc: Hlc,
-        /// The value.
         value: Value,
     },
     /// An element of a set, with one of the writes that added it.
     Element {
         /// The dot of the write that created this part.
         dot: Dot,
-        /// The element.
         element: Value,
     },
     /// One replica's contribution to a counter: the running sum of its increments, a reset baseline, or both.
@@ -42,7 +40,6 @@ pub enum Part {
     Lease {
         /// The write that created both the lease and the leased part.
         dot: Dot,
-        /// The lease.
         lease: Lease,
     },
 }
@@ -52,13 +49,9 @@ pub enum Part {
 pub enum PartId {
     /// A register value.
     Sibling(Dot),
-    /// A set element.
     Element(Dot),
-    /// A share of a counter.
     Share(ReplicaId),
-    /// A flag.
     Flag(Dot),
-    /// A lease.
     Lease(Dot),
 }
 

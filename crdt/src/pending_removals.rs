@@ -64,7 +64,6 @@ impl PendingRemovals {
         self.digest
     }
 
-    /// Recomputes the digest of all pending removals.
     pub(crate) fn recompute_digest(&self) -> Digest {
         self.iter().fold(Digest::EMPTY, |sum, (dot, key)| sum + term(key, dot))
     }

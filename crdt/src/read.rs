@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 /// The visible content of a key, as a read returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyContent {
-    /// A register.
     Register {
         /// The value shown among concurrent ones: the highest timestamp, then the highest replica id.
         value: Value,
@@ -53,10 +52,8 @@ impl KeyContent {
 /// One of a register's concurrent values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sibling {
-    /// The value.
     pub value: Value,
     /// When the value was written, by the writer's clock.
     pub hlc: Hlc,
-    /// The dot of the write.
     pub dot: Dot,
 }

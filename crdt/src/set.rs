@@ -69,7 +69,6 @@ impl Set {
         self.elements.contains_key(element)
     }
 
-    /// Estimated memory in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.iter().map(|(_, element)| bytes_of(element)).sum()
     }

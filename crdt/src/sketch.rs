@@ -38,7 +38,6 @@ use std::ops::{AddAssign, Neg, SubAssign};
 /// The sum of some items of a set, or of the difference of two. All three sums wrap, so every value is valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Symbol {
-    /// The sum of the items.
     pub sum: u64,
     /// The sum of the items' keyed hashes.
     pub check: u64,

@@ -24,7 +24,6 @@ use std::ops::{Bound, RangeBounds};
 /// for too long.
 const LAZY_SKETCH_CELLS_MAX: usize = 2_048;
 
-/// The cells of a replica.
 #[derive(Debug, Default)]
 pub(crate) struct CellStore {
     cells: BTreeMap<Key, Cell>,
@@ -142,7 +141,6 @@ impl CellStore {
         cells.take_while(|(beneath, _)| beneath.is_beneath(key))
     }
 
-    /// Number of cells.
     pub(crate) fn len(&self) -> usize {
         self.cells.len()
     }

@@ -11,7 +11,6 @@ pub async fn start(config: Config) -> Result<Node> {
     Handle::start(config).await.map(Node::new)
 }
 
-/// The id of the node's overlay.
 pub async fn overlay(node: &Node) -> Option<OverlayId> {
     Some(node.handle().overlay().await.ok()??.overlay())
 }

@@ -179,12 +179,10 @@ impl Coordinator {
         self.on_reply(cx, from, rpc, Answer::Get(result));
     }
 
-    /// Handles the result of a [`LocalRequest::Put`].
     pub(crate) fn on_local_put(&mut self, cx: &Context, attempt: AttemptId, result: PutResult) {
         self.on_answer(cx, attempt, Answer::Put(result));
     }
 
-    /// Handles the result of a [`LocalRequest::Get`].
     pub(crate) fn on_local_get(&mut self, cx: &Context, attempt: AttemptId, result: GetResult) {
         self.on_answer(cx, attempt, Answer::Get(result));
     }

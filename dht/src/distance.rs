@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fmt;
 
-/// The number of bits in an id.
 pub(crate) const ID_BITS: u32 = 256;
 
 /// A position in Kademlia's id space: the SHA-256 of a key or node id. Ordered as a big-endian number.
@@ -25,12 +24,10 @@ impl Id {
         Id::hash(&node.to_peer_id_bytes())
     }
 
-    /// The id with these bytes.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Id(bytes)
     }
 
-    /// The id's bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }

@@ -22,13 +22,11 @@ pub struct BatchId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LoadId(pub u64);
 
-/// Settings of the DHT.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// Number of owners per record. All members of an overlay should use the same; otherwise the largest number
     /// applies.
     pub owners: usize,
-    /// Limits of this node's store.
     pub limits: StoreLimits,
     /// Interval at which owners compare the digest sums of their shared records.
     pub compare_every: Duration,
@@ -53,7 +51,6 @@ impl Default for Config {
 /// A member of the overlay, with the properties that the DHT uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The member's id.
     pub node: NodeId,
     /// Whether the member is online, which includes suspects. Only online members are owners and count in quorums.
     pub alive: bool,
@@ -70,23 +67,18 @@ pub struct Member {
 pub enum Input {
     /// The time that `next_deadline` returned has passed.
     Tick,
-    /// A message from a peer.
     Message {
-        /// The sender.
         from: NodeId,
-        /// The message.
         message: Message,
     },
     /// A peer is connected and admitted.
     PeerUp {
-        /// The peer.
         peer: NodeId,
         /// The peer's role. Used until membership reports the peer as a member.
         role: Role,
     },
     /// The role of a connected peer has changed.
     PeerRole {
-        /// The peer.
         peer: NodeId,
         /// The peer's new role.
         role: Role,
@@ -96,20 +88,16 @@ pub enum Input {
     Writers(BTreeSet<NodeId>),
     /// The last connection to a peer closed; open requests to it stay unanswered.
     PeerDown {
-        /// The peer.
         peer: NodeId,
     },
     /// The last message wasn't sent, because the bulk lane to its receiver is full.
     SendRefused {
-        /// The peer.
         to: NodeId,
     },
     /// All members, online or not, including this node.
     Members {
-        /// The members.
         members: Vec<Member>,
     },
-    /// Changes of the set of members.
     MembersChanged {
         /// New or changed members.
         members: Vec<Member>,
@@ -138,26 +126,21 @@ pub enum Input {
     Request {
         /// Request id, repeated in the reply.
         request: RequestId,
-        /// The operation.
         op: RecordOp,
         /// Latest time of the reply.
         until: Moment,
     },
     /// The client disconnected.
     Cancel {
-        /// The client's request id.
         request: RequestId,
     },
     /// A batch of record changes is durable.
     Persisted {
-        /// The id of the batch.
         batch: BatchId,
     },
     /// A batch of record changes is certainly not durable.
     PersistFailed {
-        /// The id of the batch.
         batch: BatchId,
-        /// The reason.
         why: String,
     },
     /// A blob's bytes as read from disk; `None` if missing. The core compares their hash with the blob's name.
@@ -172,11 +155,8 @@ pub enum Input {
 /// A client's operation on one record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordOp {
-    /// Change a cell.
     Put {
-        /// The cell's key.
         key: Key,
-        /// The change.
         edit: Edit,
         /// When the new value expires; `None` for never.
         expires: Option<WallTime>,
@@ -185,7 +165,6 @@ pub enum RecordOp {
     },
     /// Store a blob under its hash.
     PutBlob {
-        /// The blob's bytes.
         bytes: Blob,
         /// The blob's expiry; `None` for never.
         expires: Option<WallTime>,
@@ -194,25 +173,19 @@ pub enum RecordOp {
     },
     /// Store a blob of a file under its hash, until `pin` is released. An owner that has the blob adds the pin to it.
     PutChunk {
-        /// The blob's bytes.
         bytes: Blob,
         /// The pin of the file's upload.
         pin: Dot,
         /// Number of owners that must store the blob and the pin durably before the reply; `None` for a majority.
         quorum: Option<usize>,
     },
-    /// Read a record.
     Get {
-        /// The record's key.
         key: RecordKey,
         /// Number of owners of a cell that must answer; `None` for a majority. For a blob, one holder is enough.
         quorum: Option<usize>,
     },
     /// Ask every owner for the digest of its copy.
-    Find {
-        /// The record's key.
-        key: RecordKey,
-    },
+    Find { key: RecordKey },
 }
 
 /// An action that [`Dht`](crate::Dht) needs from its driver.
@@ -220,35 +193,27 @@ pub enum RecordOp {
 pub enum Output {
     /// Send a message on the bulk lane.
     Send {
-        /// The receiver.
         to: NodeId,
-        /// The message.
         message: Message,
     },
     /// Write these changes durably and atomically, then answer `Persisted` or `PersistFailed`. One batch at a time.
     Persist {
-        /// The id of the batch.
         batch: BatchId,
         /// The changes by id.
         changes: Vec<(Id, Change)>,
     },
     /// A connection to this member is needed, for a request or a handoff.
     Connect {
-        /// The member.
         peer: NodeId,
     },
     /// Read the bytes of this blob, then answer `Loaded`.
     Load {
         /// The id of the disk read.
         load: LoadId,
-        /// The blob.
         id: Id,
     },
-    /// Answer a client.
     Reply {
-        /// The client's request id.
         request: RequestId,
-        /// The answer.
         reply: Reply,
     },
     /// An event, for logs and metrics.
@@ -258,7 +223,6 @@ pub enum Output {
 /// The answer to a client's request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reply {
-    /// The result.
     pub result: Result<Outcome, DhtError>,
     /// The members asked, in order.
     pub trace: Vec<Attempt>,
@@ -272,12 +236,10 @@ pub struct Reply {
 pub enum Outcome {
     /// The put is durable on enough members.
     Stored {
-        /// The record's key.
         key: RecordKey,
         /// Number of members that have stored the record durably so far, including non-owners that were asked in place of late
         /// owners.
         holders: usize,
-        /// Number of owners.
         owners: usize,
     },
     /// The merged record of the owners; `None` if nothing is live. See [`Reply::unasked`].
@@ -297,7 +259,6 @@ pub struct Attempt {
     pub after: Duration,
     /// Time from the request to the member's answer; `None` if the member hasn't answered.
     pub took: Option<Duration>,
-    /// The member's answer.
     pub status: AttemptStatus,
 }
 
@@ -312,7 +273,6 @@ pub enum AttemptStatus {
     Unreachable,
     /// The member has stored the put durably.
     Stored,
-    /// The member has the record.
     HasRecord,
     /// The member has an outdated record, and is sent the merged record (read repair).
     Stale,
@@ -329,10 +289,7 @@ pub enum AttemptStatus {
 pub enum DhtError {
     /// Too many open requests. Nothing was done.
     #[error("{open} requests are open, and no more are taken")]
-    Busy {
-        /// Number of open requests.
-        open: usize,
-    },
+    Busy { open: usize },
     /// The node's role is reader, which can't write. Nothing was done.
     #[error("a reader may not put records")]
     Reader,
@@ -341,17 +298,11 @@ pub enum DhtError {
     Quorum {
         /// The requested quorum.
         asked: usize,
-        /// Number of owners.
         owners: usize,
     },
     /// Too few owners answered in time.
     #[error("{answered} of the {needed} owners needed have answered in time")]
-    Timeout {
-        /// Number of answers.
-        answered: usize,
-        /// Number of answers needed.
-        needed: usize,
-    },
+    Timeout { answered: usize, needed: usize },
     /// So many owners refused that the remaining owners can't form a quorum.
     #[error("the owners refused: {why}")]
     Refused {

@@ -14,7 +14,6 @@ use chinwag_base::{Moment, NodeId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A connected peer.
 #[derive(Debug, Clone, Default)]
 struct Peer {
     /// The peer's role, from the grant that was verified at admission.
@@ -170,7 +169,6 @@ impl Members {
         self.members.keys().copied()
     }
 
-    /// The connected peers.
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.peers.keys().copied()
     }
@@ -179,7 +177,6 @@ impl Members {
         self.peers.contains_key(node)
     }
 
-    /// Whether this node is leaving.
     pub(crate) fn is_leaving(&self) -> bool {
         self.is_leaving
     }

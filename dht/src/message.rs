@@ -24,32 +24,24 @@ pub enum Message {
         /// Whether an owner forwards the record in a handoff or read repair. Otherwise the sender is the record's publisher.
         forwarded: bool,
     },
-    /// The result of a `Put`.
     PutReply {
-        /// The id of the request.
         rpc: RpcId,
-        /// The result.
         result: PutResult,
     },
-    /// Requests a record.
     Get {
         /// Repeated in the reply.
         rpc: RpcId,
-        /// The record's key.
         key: RecordKey,
         /// Whether the whole record or only its digest is requested.
         want: Want,
     },
-    /// The answer to a `Get`.
     GetReply {
-        /// The id of the request.
         rpc: RpcId,
         /// The record, if any.
         result: GetResult,
     },
     /// The digest sum of all records that both sender and receiver own. A receiver with a different sum offers its records.
     Compare {
-        /// Number of records.
         records: u64,
         /// The sum of their digests.
         digest: Digest,
@@ -67,7 +59,6 @@ pub enum Message {
     Offer {
         /// Repeated in the reply.
         rpc: RpcId,
-        /// Ids and digests.
         records: OfferedRecords,
         /// Whether the sender is leaving. Repeated here, because a full lane may have dropped its `Compare`.
         leaving: bool,
@@ -95,7 +86,6 @@ impl Message {
     }
 }
 
-/// The result of a put.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum PutResult {
     /// The put is durable, and the owner's cell contains nothing that the put hadn't seen.
@@ -103,7 +93,6 @@ pub enum PutResult {
     /// The put is durable, but the owner's cell has values that the put hadn't seen. Contains the whole cell, so that
     /// the writer can replace those values too.
     Merged(Record),
-    /// The owner refused the put.
     Refused(Refusal),
 }
 
@@ -116,7 +105,6 @@ pub enum Refusal {
     /// Too many pending disk operations.
     #[error("its disk is busy")]
     Busy,
-    /// The owner's disk failed.
     #[error("its disk refused: {0}")]
     Disk(Text),
     /// The sender's role is reader.
@@ -139,7 +127,6 @@ pub enum Refusal {
 pub struct Text(String);
 
 impl Text {
-    /// Maximum length in bytes.
     pub const BYTES_MAX: usize = 240;
 
     /// The text, truncated at a character boundary.
@@ -166,7 +153,6 @@ impl<'de> Deserialize<'de> for Text {
 /// The part of a record that a get requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Want {
-    /// The whole record.
     Record,
     /// The record's digest, without a blob's bytes.
     Digest,
@@ -179,7 +165,6 @@ pub enum GetResult {
     Record(Record),
     /// The digest of an existing record.
     Digest(Digest),
-    /// No record.
     Absent,
     /// The owner can't answer.
     Refused(Refusal),

@@ -46,7 +46,6 @@ impl Placement {
         }
     }
 
-    /// Number of members.
     pub(crate) fn len(&self) -> usize {
         self.members.len()
     }

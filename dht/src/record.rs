@@ -35,10 +35,8 @@ const CELL_PREFIX: &[u8] = b"/chinwag/cell/";
 /// The expiry of a blob that only its pins keep. It is the earliest time, so any other expiry wins in a join.
 pub(crate) const KEPT_BY_PINS_ONLY: Option<WallTime> = Some(WallTime::from_unix_ms(0));
 
-/// The key of a record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum RecordKey {
-    /// A blob, by the hash of its bytes.
     Blob(BlobHash),
     /// A cell, by a chosen name. Keys with fields are refused here.
     Cell(#[serde(deserialize_with = "without_fields")] Key),
@@ -103,7 +101,6 @@ impl fmt::Display for RecordKey {
     }
 }
 
-/// The content of a record.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
     /// Immutable bytes, named by their hash.
@@ -124,9 +121,7 @@ impl fmt::Debug for Content {
 /// A record as sent between members. It may be forged: see [`Record::validate`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// The key.
     pub key: RecordKey,
-    /// The content.
     pub content: Content,
     /// For a blob, the member that put it. For a cell, the member whose quota it uses: see [`Cell::publisher`].
     pub publisher: NodeId,
@@ -143,10 +138,7 @@ pub struct Record {
 pub enum RecordError {
     /// A blob's bytes don't match the hash in its key.
     #[error("the blob's bytes have the hash {actual}, not the one in its key")]
-    WrongHash {
-        /// The actual hash.
-        actual: BlobHash,
-    },
+    WrongHash { actual: BlobHash },
     /// A blob under a name, or a cell under a hash.
     #[error("the record's value is of another kind than its key")]
     WrongKind,
@@ -159,7 +151,6 @@ pub enum RecordError {
     /// The cell contains nothing.
     #[error("the cell is empty")]
     Empty,
-    /// The record has expired.
     #[error("the record has expired {since_ms} ms ago")]
     Expired {
         /// Time since the record's expiry.
@@ -216,7 +207,6 @@ impl Record {
         self
     }
 
-    /// Whether the record is a tombstone.
     pub fn is_tombstone(&self) -> bool {
         self.content.cell().is_some_and(Cell::is_deleted)
     }
@@ -289,18 +279,15 @@ impl Content {
         }
     }
 
-    /// Whether the content is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// A record that has passed [`Record::validate`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidRecord(Record);
 
 impl ValidRecord {
-    /// The record, for sending.
     pub fn into_record(self) -> Record {
         self.0
     }

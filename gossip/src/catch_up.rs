@@ -29,7 +29,6 @@ pub(crate) struct CatchUp {
     open: Option<ActiveCatchUp>,
 }
 
-/// A catch-up in progress.
 #[derive(Debug)]
 struct ActiveCatchUp {
     began: Moment,

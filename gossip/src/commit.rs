@@ -216,7 +216,6 @@ impl Commits {
         self.in_flight.is_none()
     }
 
-    /// Writes rows of a state transfer.
     pub(crate) fn write_rows(&mut self, cx: &mut Context, replica: &Replica, transferred: TransferRows) {
         let rows = transferred.rows.iter().map(|(_, row)| row.clone()).collect();
         let mut batch = self.new_batch(cx);

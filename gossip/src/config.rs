@@ -71,7 +71,6 @@ impl Default for Config {
     }
 }
 
-/// State recovered from disk.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Recovered {
     /// The last checkpoint.

@@ -119,7 +119,6 @@ impl Context {
         self.output(Output::Reply { request, reply });
     }
 
-    /// Answers a write request.
     pub(crate) fn reply_to_write(&mut self, request: RequestId, result: Result<Written, WriteError>) {
         self.reply(request, Reply::Written(result));
     }

@@ -10,7 +10,6 @@ use std::time::Duration;
 pub enum Event {
     /// An entry has become durable and visible on this node.
     Applied {
-        /// The resulting change.
         change: Change,
         /// The path by which the entry arrived.
         path: Path,
@@ -19,7 +18,6 @@ pub enum Event {
     },
     /// Values of a cell may have been hidden or shown again, because a lease has expired or their writer went down or came back.
     VisibilityChanged {
-        /// The key or field.
         key: Key,
         /// The cell contents that a watcher may have inferred from earlier changes: see
         /// [`chinwag_crdt::Replica::take_keys_hidden_or_shown_by_leases`].
@@ -27,7 +25,6 @@ pub enum Event {
     },
     /// An anti-entropy exchange that this node started is complete: this node has every entry that the peer reported.
     ExchangeDone {
-        /// The peer.
         peer: NodeId,
         /// Whether both sides were equal from the start.
         equal: bool,
@@ -56,12 +53,7 @@ pub enum Event {
         after: Duration,
     },
     /// An anti-entropy exchange, or a request for entries or cells, was abandoned.
-    ExchangeAbandoned {
-        /// The peer.
-        peer: NodeId,
-        /// The reason.
-        why: AbandonReason,
-    },
+    ExchangeAbandoned { peer: NodeId, why: AbandonReason },
     /// All members are online and known to have this node's state; emitted once per change. It requires a connection to
     /// every member, because unconnected members send no summaries.
     Converged {
@@ -85,7 +77,6 @@ pub enum Event {
     /// A difference with a connected peer has made no progress for
     /// [`SYNC_STUCK_MS`](chinwag_base::limits::SYNC_STUCK_MS). Reported once until there is progress again.
     Stuck {
-        /// The peer.
         peer: NodeId,
         /// Number of local writes that the peer isn't known to have.
         they_lack: u64,
@@ -102,7 +93,6 @@ pub enum Event {
     /// A peer's clock shows that the peer lacks local entries, which it will request. Emitted once until the peer is in sync
     /// again; [`Gossip::peers`](crate::Gossip::peers) has the current number.
     Behind {
-        /// The peer.
         peer: NodeId,
         /// Number of missing entries.
         ops: u64,
@@ -110,7 +100,6 @@ pub enum Event {
     /// A peer has applied exactly the same entries as this node but has a different state. Either side's memory or disk is
     /// corrupt, or the two nodes run incompatible versions.
     Corrupt {
-        /// The peer.
         peer: NodeId,
         /// Our digest.
         ours: Digest,
@@ -124,11 +113,8 @@ pub enum Event {
         /// How far the timestamp is ahead, in milliseconds.
         ms: u64,
     },
-    /// A received entry was refused.
     EntryRefused {
-        /// The sender.
         from: NodeId,
-        /// The entry.
         dot: Dot,
         /// The reason, as human-readable text.
         why: String,
@@ -136,7 +122,6 @@ pub enum Event {
     /// Progress of a state transfer, which happens when no log has the missing entries any more. At most once
     /// a second.
     TransferProgress {
-        /// The sender.
         from: NodeId,
         /// Cells received so far.
         cells: usize,
@@ -147,7 +132,6 @@ pub enum Event {
     TransferDone {
         /// The sender of the last cells.
         from: NodeId,
-        /// Number of cells received.
         cells: usize,
         /// Duration of the transfer.
         after: Duration,
@@ -169,7 +153,6 @@ pub enum Event {
     },
     /// This node refused the cells or the causal context that a peer sent in a state transfer.
     TransferRefused {
-        /// The sender.
         from: NodeId,
         /// The reason, as human-readable text.
         why: String,
@@ -196,19 +179,9 @@ pub enum Event {
         why: String,
     },
     /// A message was refused because it violates the protocol.
-    MessageRefused {
-        /// The sender.
-        from: NodeId,
-        /// The violation.
-        why: Refusal,
-    },
+    MessageRefused { from: NodeId, why: Refusal },
     /// Received entries were dropped, because the queue for the disk is full. Anti-entropy will fetch them again.
-    Overflow {
-        /// The sender.
-        from: NodeId,
-        /// Number of entries.
-        entries: usize,
-    },
+    Overflow { from: NodeId, entries: usize },
     /// Writing a batch failed. The batch's clients have received an error, and its received entries will be requested again.
     StorageFailed {
         /// Number of entries, or of rows of a state transfer, that aren't durable.
@@ -234,10 +207,7 @@ pub enum Path {
         by: NodeId,
     },
     /// Fetched in an exchange.
-    Synced {
-        /// The peer.
-        from: NodeId,
-    },
+    Synced { from: NodeId },
     /// Contained in a state transfer, because no log has the entry any more.
     Transferred {
         /// The peer that sent the cell.

@@ -36,7 +36,6 @@ impl Summary {
 pub enum Message {
     /// Gossip lane: entries written by the sender, as soon as they are durable.
     Push {
-        /// The entries, in bundles.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
@@ -47,7 +46,6 @@ pub enum Message {
     },
     /// Gossip lane: a summary of the sender's durable state, sent shortly after a change.
     Summary {
-        /// The summary.
         summary: Summary,
         /// Whether the sender requests the receiver's summary, because it doesn't know whether the two states are equal.
         ask: bool,
@@ -64,7 +62,6 @@ pub enum Message {
     },
     /// Bulk lane, digest comparison: both sides have the same state, which ends the exchange.
     Same {
-        /// The number of the exchange.
         exchange: u32,
         /// See [`Summary::unsettled`].
         unsettled: bool,
@@ -93,7 +90,6 @@ pub enum Message {
     },
     /// Bulk lane, state transfer: opens the transfer by requesting the receiver's causal context.
     Open {
-        /// Identifies the request.
         number: u32,
         /// Number of sketch symbols requested as well; 0 if all cells are to be sent.
         symbols: u32,
@@ -118,7 +114,6 @@ pub enum Message {
     },
     /// Bulk lane, transfer of differing cells: requests specific cells.
     Cells {
-        /// Identifies the request.
         number: u32,
         /// Cells of the receiver, by id.
         #[serde(with = "packed::ids")]
@@ -128,7 +123,6 @@ pub enum Message {
     },
     /// Bulk lane, transfer of all cells: requests the next cells of the whole state.
     NextSlice {
-        /// Identifies the request.
         number: u32,
         /// The position in key order after which to continue; `None` for the beginning.
         after: Option<Cursor>,
@@ -137,7 +131,6 @@ pub enum Message {
     Slice {
         /// The `number` of the request that this message answers.
         number: u32,
-        /// The cells.
         #[serde(with = "packed::slice")]
         slice: Slice,
         /// Requested keys whose cells didn't fit. If no cell fits, the first cell exceeds a frame, and the transfer falls
@@ -147,12 +140,7 @@ pub enum Message {
         stale: bool,
     },
     /// Bulk lane: asks how and when a write arrived at the receiver, for `chinwag trace`.
-    Trace {
-        /// Identifies the request.
-        number: u32,
-        /// The write.
-        dot: Dot,
-    },
+    Trace { number: u32, dot: Dot },
     /// Bulk lane: the answer to a `Trace`.
     Traced {
         /// The `number` of the request that this message answers.
@@ -165,7 +153,6 @@ pub enum Message {
     /// Gossip lane: entries of any author that travel along the broadcast tree. A receiver forwards the entries that it hasn't
     /// seen before.
     Relay {
-        /// The entries, in bundles.
         #[serde(with = "packed::bundles")]
         bundles: Vec<Arc<Bundle>>,
     },
@@ -175,7 +162,6 @@ pub enum Message {
     Graft,
     /// Bulk lane, transfer of differing cells: requests more symbols of a sketch.
     MoreSymbols {
-        /// Identifies the request.
         number: u32,
         /// Number of symbols already received.
         have: u32,
@@ -203,13 +189,9 @@ pub enum Message {
         piece: TransferContext,
     },
     /// Bulk lane, state transfer: requests the next part of a transfer context that exceeds one frame.
-    NextPiece {
-        /// Identifies the request.
-        number: u32,
-    },
+    NextPiece { number: u32 },
     /// Gossip lane, in a partial mesh: the members that are known to have the sender's state.
     Agreeing {
-        /// The members.
         bitmap: AgreementBitmap,
         /// Whether the sender requests the receiver's bitmap, because its own is incomplete.
         ask: bool,
@@ -352,7 +334,6 @@ impl Message {
 /// Space for everything in a frame besides the bundles: tag, lengths, and the node's envelope.
 const FRAME_OVERHEAD_BYTES: usize = 256;
 
-/// Whether a bundle fits a frame of this lane.
 pub(crate) fn fits(bundle: &Bundle, lane: Lane) -> bool {
     packed::bundles::weight(bundle) <= lane.frame_bytes_max() - FRAME_OVERHEAD_BYTES
 }

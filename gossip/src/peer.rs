@@ -302,7 +302,6 @@ impl Peer {
 /// Public description of a connected peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerView {
-    /// The peer.
     pub peer: NodeId,
     /// The last state digest received from the peer.
     pub digest: Option<Digest>,

@@ -119,7 +119,6 @@ impl Pull {
         ends.chain(self.paused_until).min()
     }
 
-    /// Whether any request is open.
     pub(crate) fn has_open_requests(&self) -> bool {
         !self.open.is_empty()
     }
@@ -132,7 +131,6 @@ impl Pull {
         })
     }
 
-    /// Whether a request to this peer is open.
     pub(crate) fn has_open_request_to(&self, peer: NodeId) -> bool {
         self.open.contains_key(&peer)
     }
@@ -142,7 +140,6 @@ impl Pull {
         self.next_chunk - 1
     }
 
-    /// Whether a dot was refused recently.
     pub(crate) fn is_refused(&self, dot: Dot) -> bool {
         self.refused.dots().contains(dot) || self.early.dots().contains(dot)
     }

@@ -61,7 +61,6 @@ impl Queue {
         self.bytes
     }
 
-    /// Queued client writes.
     pub(crate) fn writes(&self) -> &VecDeque<Write> {
         &self.writes
     }

@@ -18,7 +18,6 @@ impl Spans {
         self.0.is_empty()
     }
 
-    /// Number of runs.
     pub fn runs(&self) -> usize {
         self.0.values().map(BTreeMap::len).sum()
     }
@@ -45,7 +44,6 @@ impl Spans {
         Some(dots)
     }
 
-    /// Whether the set contains this dot.
     pub fn contains(&self, dot: Dot) -> bool {
         self.run_of(dot.replica, dot.counter).is_some()
     }

@@ -52,7 +52,6 @@ pub enum TraceStatus {
 pub struct Trace {
     /// The key that was written: the requested key, or one of its fields.
     pub key: Key,
-    /// The write.
     pub dot: Dot,
     /// The time of the write, by its writer's clock.
     pub hlc: Hlc,
@@ -60,7 +59,6 @@ pub struct Trace {
     pub members: BTreeMap<NodeId, TraceStatus>,
 }
 
-/// Why a trace failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TraceError {
     /// No record of a write to that key.

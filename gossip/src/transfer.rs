@@ -104,10 +104,8 @@ enum TransferMethod {
     ByRange,
 }
 
-/// Progress of a state transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransferProgress {
-    /// The sender.
     pub from: NodeId,
     /// Cells received.
     pub cells: usize,

@@ -50,7 +50,6 @@ struct OpenWait {
 }
 
 impl Waits {
-    /// Number of open waits.
     pub(crate) fn len(&self) -> usize {
         self.open.len()
     }

@@ -107,14 +107,12 @@ impl Config {
     }
 }
 
-/// This node's identity.
 #[derive(Debug, Clone)]
 pub struct Identity {
     /// Our key; its public half is our id.
     pub keypair: Keypair,
     /// The grant that admits this node.
     pub grant: Grant,
-    /// Display name.
     pub name: Name,
     /// Generation of this process; higher than any earlier one.
     pub generation: Generation,

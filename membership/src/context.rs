@@ -115,7 +115,6 @@ impl Context {
         &self.config
     }
 
-    /// The protocol period.
     pub(crate) fn period(&self) -> Duration {
         self.config.profile.period()
     }

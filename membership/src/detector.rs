@@ -383,7 +383,6 @@ impl Detector {
         self.schedule.observers()
     }
 
-    /// Whether the detector uses the connection to this peer.
     pub(crate) fn needs_connection_to(&self, peer: &NodeId) -> bool {
         self.schedule.is_observer(peer) || self.is_investigating(peer) || self.indirect_probes.contains(peer)
     }

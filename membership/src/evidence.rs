@@ -19,11 +19,9 @@ pub enum Evidence {
     },
     /// The member's connection to this node broke.
     ConnectionLost,
-    /// A dial failed.
     DialFailed(DialFailure),
     /// These members were asked for an indirect probe.
     IndirectProbesSent(Vec<NodeId>),
-    /// The result of an indirect probe.
     IndirectProbeResult {
         /// The prober.
         by: NodeId,
@@ -108,7 +106,6 @@ pub struct LoggedEvidence {
     pub last: Moment,
     /// Number of occurrences.
     pub times: u32,
-    /// The evidence.
     pub evidence: Evidence,
 }
 

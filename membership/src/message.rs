@@ -78,7 +78,6 @@ pub enum Purpose {
     Check,
 }
 
-/// A ping.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Ping {
     /// Repeated in the ack.
@@ -94,7 +93,6 @@ pub struct Ping {
     pub updates: Vec<Update>,
 }
 
-/// The answer to a ping.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Ack {
     /// Sequence number of the ping.
@@ -125,11 +123,9 @@ pub struct PingReqReply {
     pub subject: NodeId,
     /// Nonce of the request.
     pub nonce: u64,
-    /// The result of the prober's ping.
     pub result: ProbeResult,
 }
 
-/// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ProbeResult {
@@ -144,7 +140,6 @@ pub enum ProbeResult {
 /// A gossiped item about one member: its record, its version, or an accusation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Update {
-    /// A member's signed record.
     Record(Arc<Record>),
     /// A reference to a member's record. A receiver that lacks the record requests it.
     Version(MemberVersion),
@@ -157,7 +152,6 @@ pub enum Update {
 /// A member's id and version, without the signed record or the claim that supports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberVersion {
-    /// The member.
     pub id: NodeId,
     /// The member's generation, incarnation and state.
     pub version: Version,
@@ -168,9 +162,7 @@ pub struct MemberVersion {
 pub struct Claim {
     /// The accused.
     pub id: NodeId,
-    /// The member's generation.
     pub generation: Generation,
-    /// The member's incarnation.
     pub incarnation: Incarnation,
     /// Whether the member is accused of being suspect or down.
     pub verdict: Verdict,
@@ -185,7 +177,6 @@ pub struct Claim {
 pub enum Verdict {
     /// The member doesn't answer.
     Suspect,
-    /// The member is down.
     Down,
 }
 
@@ -247,21 +238,18 @@ pub struct ReachQuery {
     pub number: u64,
 }
 
-/// A reply to a [`ReachQuery`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReachReply {
     /// The member that started the query.
     pub origin: NodeId,
     /// The number of the query.
     pub number: u64,
-    /// The replying member's report.
     pub report: ReachReport,
 }
 
 /// One member's report on which peers it receives frames from.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReachReport {
-    /// The report's author.
     pub by: NodeId,
     /// Number of members that the author receives frames from.
     pub heard: u32,
@@ -274,7 +262,6 @@ pub struct ReachReport {
 /// A member from which the author of a reach report receives no frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreachablePeer {
-    /// The member.
     pub id: NodeId,
     /// Why no frames arrive from the member.
     pub why: UnreachableReason,
@@ -288,7 +275,6 @@ pub enum UnreachableReason {
     Silent,
     /// Dialling failed.
     Unconnected,
-    /// The member is down.
     Down,
 }
 

@@ -24,11 +24,9 @@ pub(crate) enum Timer {
     Dial,
     /// Send this peer a hole-punch request, and dial it through relays.
     NatTraversal(NodeId),
-    /// Check the relayed connections.
     CheckRelays,
     /// Gossip the queued updates about members.
     Push,
-    /// Reconcile views that differ.
     Reconcile,
     /// Refute an accusation that arrived too soon after the last refutation.
     Refute,

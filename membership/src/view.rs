@@ -53,7 +53,6 @@ pub(crate) struct View {
 
 /// Changes of the view.
 impl View {
-    /// An empty view of the node `me`.
     pub(crate) fn new(me: NodeId, access: Access, is_partial: bool) -> Self {
         View {
             me,
@@ -256,7 +255,6 @@ impl View {
         self.entries.values().map(Entry::record)
     }
 
-    /// The records of former members.
     pub(crate) fn former_records(&self) -> impl Iterator<Item = &Arc<Record>> {
         self.former.values()
     }

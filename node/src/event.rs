@@ -6,21 +6,10 @@ use chinwag_base::{Lane, NodeId};
 /// An event of membership, replication or the DHT, or of the node itself.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// A membership event.
     Membership(chinwag_membership::Event),
-    /// A replication event.
     Gossip(chinwag_gossip::Event),
-    /// A DHT event.
     Dht(chinwag_dht::Event),
-    /// A received frame was refused.
-    FrameRefused {
-        /// The sender.
-        from: NodeId,
-        /// The lane.
-        lane: Lane,
-        /// The reason.
-        why: FrameError,
-    },
+    FrameRefused { from: NodeId, lane: Lane, why: FrameError },
 }
 
 /// The reason why a frame was refused.

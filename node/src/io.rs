@@ -15,15 +15,12 @@ pub use chinwag_membership::Identity;
 pub struct Config {
     /// Settings of the membership protocol.
     pub membership: chinwag_membership::Config,
-    /// Settings of gossip.
     pub gossip: chinwag_gossip::Config,
-    /// Settings of the DHT.
     pub dht: chinwag_dht::Config,
     /// Checks the signatures of received entries. Clones share a cache, so another thread can verify frames in advance.
     pub verifier: Verifier,
 }
 
-/// State recovered from disk.
 #[derive(Debug, Clone, Default)]
 pub struct Recovered {
     /// The replicated state: a checkpoint, and the log rows after it.
@@ -53,40 +50,24 @@ pub enum Input {
     Tick,
     /// A frame arrived from a peer that the transport has authenticated and admitted.
     Frame {
-        /// The sender.
         from: NodeId,
-        /// The lane.
         lane: Lane,
         /// The frame's bytes, without the length prefix.
         bytes: Vec<u8>,
     },
     /// Like [`Input::Frame`], for a frame that [`wire::verify_ahead`](crate::wire::verify_ahead) has returned.
-    DecodedFrame {
-        /// The sender.
-        from: NodeId,
-        /// The lane.
-        lane: Lane,
-        /// The frame.
-        frame: Box<crate::wire::Frame>,
-    },
+    DecodedFrame { from: NodeId, lane: Lane, frame: Box<crate::wire::Frame> },
     /// The first connection to a peer opened.
     Connected {
-        /// The peer.
         peer: NodeId,
         /// The peer's grant, verified by admission. The node derives the peer's role from this grant for as long as the peer
         /// is connected.
         grant: Box<Grant>,
     },
     /// The last connection to a peer closed.
-    Disconnected {
-        /// The peer.
-        peer: NodeId,
-        /// The cause.
-        reason: DisconnectCause,
-    },
+    Disconnected { peer: NodeId, reason: DisconnectCause },
     /// A frame could not be queued for a peer.
     SendRefused {
-        /// The peer.
         to: NodeId,
         /// The lane that was full.
         lane: Lane,
@@ -115,10 +96,7 @@ pub enum Input {
         until: Option<Moment>,
     },
     /// Cancels the request of a client that disconnected, in whichever core has the request.
-    Cancel {
-        /// The id of the cancelled request.
-        request: RequestId,
-    },
+    Cancel { request: RequestId },
     /// An input for the membership core: a client's request, addresses, tags, a failed dial or a stall of this process.
     Membership(chinwag_membership::Input),
     /// An input for the replication core: a client's request, or the end of a commit or of a checkpoint.
@@ -148,11 +126,8 @@ impl From<chinwag_dht::Input> for Input {
 /// An output of the node: a frame, a dial, a disk operation, a reply or an event.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Send a frame.
     Send {
-        /// The receiver.
         to: NodeId,
-        /// The lane.
         lane: Lane,
         /// The replacement slot: on the probe lane, a new frame replaces a queued frame with the same slot.
         slot: u8,
@@ -161,7 +136,6 @@ pub enum Output {
     },
     /// Open a connection. Answered by `Connected` or the membership's `DialFailed`.
     Dial {
-        /// The member.
         peer: NodeId,
         /// The member's addresses, best first.
         addresses: Vec<Address>,
@@ -169,19 +143,14 @@ pub enum Output {
     /// Open a connection through the first of these relays that reaches the member, replacing any existing relayed
     /// connection. Answered by `Connected`, or not at all.
     DialThrough {
-        /// The member.
         peer: NodeId,
         /// Directly connected members, best first.
         relays: Vec<NodeId>,
     },
     /// Close all connections to a peer.
-    Close {
-        /// The peer.
-        peer: NodeId,
-    },
+    Close { peer: NodeId },
     /// Write these log rows durably and atomically, then answer gossip with `Persisted` or `PersistFailed`.
     Persist {
-        /// The batch.
         batch: BatchId,
         /// The log position of the batch's first row.
         first: u64,
@@ -201,7 +170,6 @@ pub enum Output {
     },
     /// Write these record changes durably and atomically, then answer the DHT with `Persisted` or `PersistFailed`.
     PersistRecords {
-        /// The batch.
         batch: chinwag_dht::BatchId,
         /// The changes to DHT records, by id.
         changes: Vec<(chinwag_dht::Id, chinwag_dht::Change)>,
@@ -210,26 +178,15 @@ pub enum Output {
     LoadBlob {
         /// The id of this read, repeated in `Loaded`.
         load: chinwag_dht::LoadId,
-        /// The blob.
         id: chinwag_dht::Id,
     },
     /// Atomically replace the stored snapshot of members and access list, then answer the membership with `Stored`. An older
     /// snapshot that still waits for the disk may be skipped.
-    Store {
-        /// The snapshot's serial number.
-        serial: u64,
-        /// The snapshot.
-        members: Arc<StoredMembers>,
-    },
+    Store { serial: u64, members: Arc<StoredMembers> },
     /// These changes were added to the access list, which may change the set of peers that are allowed to connect.
     AccessChanged(Vec<Arc<AccessChange>>),
     /// The answer to a client's request.
-    Reply {
-        /// The request id.
-        request: RequestId,
-        /// The answer.
-        reply: Reply,
-    },
+    Reply { request: RequestId, reply: Reply },
     /// An event, for logs and metrics.
     Event(Event),
     /// The shutdown is announced: flush the lanes, then the process may exit.
@@ -243,10 +200,7 @@ pub enum Reply {
     Visible(Option<bool>),
     /// Whether this node has left.
     Left(Result<Left, LeaveError>),
-    /// A reply of the membership core.
     Membership(chinwag_membership::Reply),
-    /// A reply of the replication core.
     Gossip(chinwag_gossip::Reply),
-    /// A reply of the DHT.
     Dht(chinwag_dht::Reply),
 }

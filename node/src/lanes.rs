@@ -84,7 +84,6 @@ impl LaneQueues {
         }
     }
 
-    /// Whether all lanes are empty.
     pub fn is_empty(&self) -> bool {
         self.probe.is_empty() && self.gossip.is_empty() && self.bulk.is_empty()
     }

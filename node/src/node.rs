@@ -16,7 +16,6 @@ use chinwag_gossip::{Gossip, Message};
 use chinwag_membership::Membership;
 use std::collections::{BTreeMap, VecDeque};
 
-/// One overlay node.
 pub struct Node {
     membership: Membership,
     gossip: Gossip,
@@ -225,17 +224,14 @@ impl Core for Node {
 }
 
 impl Node {
-    /// The membership core.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The replication core.
     pub fn gossip(&self) -> &Gossip {
         &self.gossip
     }
 
-    /// The DHT core.
     pub fn dht(&self) -> &Dht {
         &self.dht
     }

@@ -11,18 +11,15 @@ use serde::{Deserialize, Serialize};
 /// A frame between two nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Frame {
-    /// A message of the membership protocol.
     Membership(chinwag_membership::Message),
     /// A message of the replication protocol.
     Gossip(chinwag_gossip::Message),
-    /// A message of the DHT.
     Dht(chinwag_dht::Message),
 }
 
 /// The reason why a frame can't be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// The frame is empty.
     #[error("an empty frame")]
     Empty,
     /// The version byte differs from the protocol version agreed on at admission.
@@ -118,7 +115,6 @@ impl Frame {
         }
     }
 
-    /// Whether this kind of frame is allowed on `lane`.
     pub fn is_allowed_on(&self, lane: Lane) -> bool {
         use chinwag_membership::Message::{Ack, HolePunch, Ping, PingReq, PingReqReply};
         match self {

@@ -17,7 +17,6 @@ pub fn now() -> Moment {
     Moment::from_nanos(imp::nanos_since_boot())
 }
 
-/// The wall-clock time.
 pub fn wall() -> WallTime {
     // Through the C library, so that libfaketime works in tests.
     let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

@@ -202,7 +202,6 @@ impl Access {
         imp::Access::of(path, metadata).map(Access)
     }
 
-    /// The owning user.
     pub fn owner(&self) -> User {
         self.0.owner()
     }

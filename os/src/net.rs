@@ -11,7 +11,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 /// An IP address of a network interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InterfaceAddress {
-    /// The address.
     pub ip: IpAddr,
     /// The index of the interface that has this address.
     pub interface: u32,

@@ -19,7 +19,6 @@ pub enum ProcessSignal {
     Hangup,
 }
 
-/// A listener for several signals.
 #[derive(Debug)]
 pub struct Signals(Vec<imp::Listener>);
 

@@ -11,7 +11,6 @@ use std::fmt;
 pub struct User(imp::Id);
 
 impl User {
-    /// The user of this process.
     pub fn current() -> Self {
         User(imp::current())
     }

@@ -38,7 +38,6 @@ fn fixtures(extension: &str) -> Vec<(String, String, String)> {
     fixtures
 }
 
-/// The path relative to the repository's root.
 fn repo_relative_path(path: &Path) -> String {
     path.strip_prefix(repo_root()).unwrap_or(path).display().to_string().replace('\\', "/")
 }

@@ -14,7 +14,6 @@ enum Pattern {
     Suffix(&'static str),
     /// An identifier anywhere.
     Identifier(&'static str),
-    /// A macro call.
     Macro(&'static str),
 }
 

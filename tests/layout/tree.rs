@@ -3,7 +3,6 @@
 use crate::repo_root;
 use std::path::{Path, PathBuf};
 
-/// A member of the workspace.
 pub(crate) struct Member {
     /// The crate's name without the prefix `chinwag-`.
     pub(crate) folder: String,

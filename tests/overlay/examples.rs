@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-/// Time limit for an example.
 const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `chinwag lab`'s self-check, which is the smoke test from the README.
@@ -55,7 +54,6 @@ async fn embed_example_runs_two_members_in_one_program() {
     );
 }
 
-/// A running `chat` example.
 struct Chat {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,

@@ -12,7 +12,6 @@ pub(crate) async fn port(daemon: &Daemon, transport: Transport) -> SocketAddr {
     addresses.iter().find(|address| address.transport == transport).unwrap().socket
 }
 
-/// Pseudo-random bytes for a seed.
 pub(crate) fn random_bytes(seed: u64, bytes: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = || {
@@ -24,7 +23,6 @@ pub(crate) fn random_bytes(seed: u64, bytes: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(bytes).collect()
 }
 
-/// A daemon's resident memory.
 pub(crate) fn resident_kib(daemon: &Daemon) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", daemon.pid())).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;

@@ -62,12 +62,10 @@ impl fmt::Debug for Secret {
 pub struct InviteKey([u8; 32]);
 
 impl InviteKey {
-    /// The key with these bytes.
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         InviteKey(bytes)
     }
 
-    /// The key's bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }

@@ -67,12 +67,10 @@ impl Removal {
         bytes
     }
 
-    /// The removed node.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The name of the removed node.
     pub fn name(&self) -> &Name {
         &self.name
     }
@@ -82,7 +80,6 @@ impl Removal {
         self.at
     }
 
-    /// The signer.
     pub fn signer(&self) -> NodeId {
         self.by.node()
     }

@@ -22,7 +22,6 @@ pub(crate) struct CompletionsArgs {
     shell: String,
 }
 
-/// The supported shells.
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 impl CompletionsArgs {

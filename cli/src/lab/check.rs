@@ -30,7 +30,6 @@ const STOP_BUDGET: Duration = Duration::from_millis(2_000);
 const RECORD_KEY: &str = "check/record";
 const RECORD_VALUE: &str = "held by its owners";
 
-/// The result of one step.
 #[derive(Debug, Serialize)]
 struct StepResult {
     step: Step,
@@ -148,7 +147,6 @@ impl Check<'_> {
         }
     }
 
-    /// Records a passed step with its duration.
     fn record_passed_step(
         &mut self,
         what: String,

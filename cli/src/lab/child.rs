@@ -19,7 +19,6 @@ pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most log lines that are queued for printing. Further lines wait in the daemon's pipe.
 const LOG_LINES_MAX: usize = 4_096;
 
-/// A daemon's process.
 pub(super) struct Child {
     name: String,
     process: tokio::process::Child,

@@ -22,13 +22,9 @@ pub(crate) enum Color {
 /// The meaning of a piece of text, which decides its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// Success.
     Good,
-    /// A warning.
     Warning,
-    /// A failure.
     Bad,
-    /// The heading of a table.
     Heading,
     /// Secondary text.
     Faint,
@@ -61,7 +57,6 @@ impl Tone {
     }
 }
 
-/// The output of a command.
 pub(crate) struct Output {
     data: Box<dyn Write + Send>,
     message: Box<dyn Write + Send>,
@@ -123,7 +118,6 @@ impl Output {
         Output { is_terminal: false, ..self }
     }
 
-    /// Whether standard output is a terminal.
     pub(crate) fn is_terminal(&self) -> bool {
         self.is_terminal
     }
@@ -144,7 +138,6 @@ impl Output {
         }
     }
 
-    /// Whether `--json` is set.
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }

@@ -66,7 +66,6 @@ pub(crate) struct Transfer {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MemberView {
-    /// The member's name.
     pub(crate) name: String,
     /// Whether this member is the queried daemon.
     #[serde(rename = "self", default)]

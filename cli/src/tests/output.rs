@@ -2,7 +2,6 @@
 
 use super::*;
 
-/// A closed pipe.
 struct ClosedPipe;
 
 impl Write for ClosedPipe {

@@ -21,7 +21,6 @@ pub(crate) struct Replies {
     pub(crate) writes: Vec<LatestWrite>,
 }
 
-/// The request of a detail screen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DetailRequest {
     /// The evidence about the member with this id.

@@ -56,7 +56,6 @@ impl Sort {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     Draw,
-    /// Fetch the screen's data.
     Fetch,
     Quit,
 }
@@ -135,7 +134,6 @@ impl Model {
         self.now = now;
     }
 
-    /// Whether the daemon is unresponsive.
     pub(crate) fn is_daemon_unresponsive(&self) -> bool {
         self.lost.is_some()
     }
@@ -281,7 +279,6 @@ impl Model {
         (shown, healthy)
     }
 
-    /// Handles a key press.
     pub(crate) fn press(&mut self, key: KeyEvent) -> Action {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return if key.code == KeyCode::Char('c') { Action::Quit } else { Action::Draw };

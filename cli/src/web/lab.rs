@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 /// The lab that the page controls.
 pub(crate) trait LabControl: Daemons {
-    /// Returns the state of the lab's processes.
     fn state(&self) -> impl Future<Output = Result<LabState, Failure>> + Send;
     /// Asks each member for the keys that [`LabAction::Write`] changes.
     fn values(&self) -> impl Future<Output = Result<LabValues, Failure>> + Send;

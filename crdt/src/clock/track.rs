@@ -29,7 +29,6 @@ impl Track {
         self.islands().last().map_or(self.base, |(_, end)| end)
     }
 
-    /// Number of gaps.
     pub(super) fn gaps(&self) -> usize {
         self.islands.as_ref().map_or(0, |islands| islands.len())
     }

@@ -13,7 +13,6 @@ pub enum OpError {
     /// The key has a value of another kind.
     #[error("`{key}` is a {is}, not a {wanted}")]
     WrongKind {
-        /// The key of the refused operation.
         key: Key,
         /// The actual kind.
         is: Kind,
@@ -26,21 +25,16 @@ pub enum OpError {
         list(kinds)
     )]
     Conflict {
-        /// The key of the refused operation.
         key: Key,
         /// The actual kinds.
         kinds: Vec<Kind>,
     },
     /// The key to delete has no value.
     #[error("there is no `{key}`")]
-    NoSuchKey {
-        /// The key of the refused operation.
-        key: Key,
-    },
+    NoSuchKey { key: Key },
     /// The key has no value of the kind to delete.
     #[error("`{key}` is a {}, not a {kind}", list(kinds))]
     KindNotLive {
-        /// The key of the refused operation.
         key: Key,
         /// The kind to delete.
         kind: Kind,
@@ -49,58 +43,38 @@ pub enum OpError {
     },
     /// The set doesn't contain the element to remove.
     #[error("`{key}` has no element {element:?}")]
-    NoSuchElement {
-        /// The set's key.
-        key: Key,
-        /// The element.
-        element: Value,
-    },
+    NoSuchElement { key: Key, element: Value },
     /// A set element exceeds the size limit.
     #[error("an element of a set has at most {ELEMENT_BYTES_MAX} bytes, this one for `{key}` has {len}")]
     ElementTooLong {
-        /// The set's key.
         key: Key,
         /// The element's length in bytes.
         len: usize,
     },
     /// The set has the maximum number of elements.
     #[error("`{key}` is full: a set has at most {SET_ELEMENTS_MAX} elements")]
-    SetFull {
-        /// The set's key.
-        key: Key,
-    },
+    SetFull { key: Key },
     /// An [`Op::Concurrent`](crate::Op::Concurrent) would add one value too many to a register.
     #[error("`{key}` is full: one daemon writes at most {RESTORED_VALUES_MAX} concurrent values")]
-    RegisterFull {
-        /// The register's key.
-        key: Key,
-    },
+    RegisterFull { key: Key },
     /// The map has the maximum number of fields.
     #[error("`{key}` is full: a map has at most {MAP_FIELDS_MAX} fields, those of its fields included")]
-    MapFull {
-        /// The map's key.
-        key: Key,
-    },
+    MapFull { key: Key },
     /// The map has more fields than one write can delete, because it grew by concurrent writes.
     #[error(
         "`{key}` has {len} fields, and one write deletes at most {BATCH_OPS_MAX}: delete some of them first"
     )]
     TooManyFields {
-        /// The map's key.
         key: Key,
         /// Number of fields.
         len: usize,
     },
     /// Increments and removals can't have a lease.
     #[error("`{key}` cannot expire after this operation: only a value, an element or a flag can")]
-    NotLeasable {
-        /// The key of the refused operation.
-        key: Key,
-    },
+    NotLeasable { key: Key },
     /// The operation's condition does not hold.
     #[error("the condition on `{key}` is not met: {found}")]
     Unmet {
-        /// The key of the refused operation.
         key: Key,
         /// The actual content.
         found: ActualContent,
@@ -110,17 +84,13 @@ pub enum OpError {
     /// The write doesn't fit an entry, because it replaces the values of very many concurrent writers.
     #[error("writing `{key}` takes up to {bytes} bytes, and an entry has at most {ENTRY_BYTES_MAX}")]
     EntryTooLarge {
-        /// The key of the refused operation.
         key: Key,
         /// An upper bound of the entry's size in bytes.
         bytes: usize,
     },
     /// The sum of one replica's increments exceeds 64 bits.
     #[error("`{key}` would overflow: what one daemon adds to a counter between resets is below 2^64")]
-    Overflow {
-        /// The counter's key.
-        key: Key,
-    },
+    Overflow { key: Key },
     /// The memory limit is reached.
     #[error("the replicated state is full: it has {bytes} bytes of at most {max}")]
     StateFull {
@@ -129,7 +99,6 @@ pub enum OpError {
         /// The memory limit in bytes.
         max: usize,
     },
-    /// The batch has too many operations.
     #[error("a batch has at most {BATCH_OPS_MAX} operations, this one has {len}")]
     BatchTooLong {
         /// Number of operations.

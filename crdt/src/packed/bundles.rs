@@ -9,7 +9,6 @@ use serde::ser::SerializeSeq as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use std::sync::Arc;
 
-/// An encoded entry.
 #[derive(Serialize, Deserialize)]
 struct WireEntry<'a> {
     dot: WireDot,
@@ -21,7 +20,6 @@ struct WireEntry<'a> {
     removed: Vec<i64>,
 }
 
-/// An encoded [`Effect`].
 #[derive(Serialize, Deserialize)]
 enum WireEffect {
     Delete,

@@ -49,7 +49,6 @@ impl CellStoreBuilder {
         }
     }
 
-    /// Appends the cells of another builder.
     pub fn append(&mut self, mut further: CellStoreBuilder) {
         for CellStoreBuilder { runs, derived, .. } in [&mut *self, &mut further] {
             derived.index.settle();
@@ -60,7 +59,6 @@ impl CellStoreBuilder {
         self.newest = self.newest.max(further.newest);
     }
 
-    /// The cells, each with its parts.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, Vec<Part>)> {
         self.runs.iter().flatten().map(|(key, cell)| (key, cell.parts().collect()))
     }

@@ -49,7 +49,6 @@ impl Replica {
         self.store().damaged().iter()
     }
 
-    /// Number of cells.
     pub fn cells(&self) -> usize {
         self.store().len()
     }

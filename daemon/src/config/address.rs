@@ -86,7 +86,6 @@ pub(super) fn deserialize_gateway<'de, D: Deserializer<'de>>(d: D) -> Result<Vec
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Announce {
-    /// An IP address.
     Ip(Listen),
     /// A DNS name.
     Host(HostAddress),

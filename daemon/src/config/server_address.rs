@@ -15,7 +15,6 @@ use std::str::FromStr;
 pub struct ServerAddress(SocketAddr);
 
 impl ServerAddress {
-    /// The address to bind.
     pub fn socket(self) -> SocketAddr {
         self.0
     }

@@ -49,7 +49,6 @@ const DATABASES: [Database; 3] = [
     },
 ];
 
-/// Examines the databases in `dir`.
 pub(super) fn examine(dir: &Path) -> Vec<Finding> {
     DATABASES.iter().filter_map(|database| database.examine(dir)).chain(orphans_finding(dir)).collect()
 }

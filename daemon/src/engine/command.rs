@@ -7,7 +7,6 @@ use chinwag_base::{Digest, Generation, Moment, RequestId};
 use chinwag_node::{Input, Node, Reply};
 use tokio::sync::oneshot;
 
-/// A command to the driver.
 #[expect(clippy::large_enum_variant, reason = "a box would cost each input an allocation")]
 pub(crate) enum Command {
     /// Give the node its recovered state, and log the given events about damaged rows.
@@ -71,7 +70,6 @@ pub(crate) enum StopReason {
 pub(crate) enum EngineError {
     /// The driver's queue is full.
     Busy,
-    /// The node is stopping.
     Stopping,
 }
 

@@ -119,7 +119,6 @@ struct Driver {
     exit: PendingStopReasons,
 }
 
-/// The pending reasons for the driver to stop.
 #[derive(Default)]
 struct PendingStopReasons {
     is_superseded: bool,

@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// The hint for a hung disk.
 pub(crate) fn check_disk_hint() -> String {
     format!(
         "{}    shows errors of the disk; a network disk may have lost its server",

@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
-/// The locked [`Registry`].
 pub(crate) type RegistryGuard = OwnedMutexGuard<Registry>;
 
 /// The registry with its file, and the catalog with the signal that invalidates it.

@@ -80,7 +80,6 @@ impl Backlog {
     }
 }
 
-/// The backlog's file.
 #[derive(Debug)]
 pub(super) struct BacklogFile {
     path: PathBuf,

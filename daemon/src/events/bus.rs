@@ -184,7 +184,6 @@ impl Ring {
 }
 
 impl Buffer {
-    /// The offset of the oldest item.
     fn oldest_offset(&self) -> u64 {
         self.count - self.items.len() as u64
     }
@@ -272,7 +271,6 @@ impl EventBus {
         }
     }
 
-    /// Whether an event of this level has a subscriber.
     pub(crate) fn has_event_subscribers(&self, level: Level) -> bool {
         self.events[..=level as usize].iter().any(Ring::has_subscribers)
     }
@@ -282,7 +280,6 @@ impl EventBus {
         self.events[level as usize].subscribe()
     }
 
-    /// Subscribes to future changes.
     pub(crate) fn changes(&self) -> Subscription {
         self.changes.subscribe()
     }

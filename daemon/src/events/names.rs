@@ -25,7 +25,6 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    /// Records a member's name.
     pub(crate) fn insert(&mut self, id: NodeId, name: &Name) {
         if self.by_id.get(&id) != Some(name) {
             self.mark_removed(&id);

@@ -12,10 +12,8 @@ use chinwag_api::{Failure, Kind};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
-/// The daemon's state.
 pub(super) type Daemon = axum::extract::State<Arc<State>>;
 
-/// The parsed query string.
 pub(super) struct Query<T>(pub(super) T);
 
 impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
@@ -26,7 +24,6 @@ impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
     }
 }
 
-/// Parses the query string of `uri`.
 pub(crate) fn parse_query<T: DeserializeOwned>(uri: &Uri) -> Result<T, Failure> {
     let query = axum::extract::Query::try_from_uri(uri);
     query.map(|query| query.0).map_err(|rejection| invalid_query(&rejection.body_text()))

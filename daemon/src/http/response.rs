@@ -35,7 +35,6 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// The result of a handler.
 pub(super) type ApiResult = Result<Response, ApiError>;
 
 /// Converts the result of an operation to that of a handler.

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Binds the API's socket.
 pub(crate) fn bind(path: &Path) -> Result<LocalListener, Failure> {
     let failed = |e: io::Error| {
         Failure::new(Kind::Permission, format!("cannot listen on {}", path.display())).because(e.to_string())

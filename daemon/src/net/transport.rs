@@ -108,7 +108,6 @@ const COMMANDS_MAX: usize = 1_024;
 /// The program's name in libp2p's identify protocol.
 pub(crate) const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 
-/// The configuration for [`start`].
 pub struct NetworkConfig {
     /// The node's key, also its identity on the wire.
     pub keypair: Keypair,
@@ -132,7 +131,6 @@ pub enum NetworkError {
     Listen {
         /// The configured address.
         address: Address,
-        /// The system's error.
         source: std::io::Error,
     },
     /// The key, the TLS or the Noise configuration is unusable.

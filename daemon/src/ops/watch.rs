@@ -24,7 +24,6 @@ const RESERVE_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Reserves memory for a large cell of this many bytes; `None` if too much is reserved already.
 pub(crate) type Reserve = Arc<dyn Fn(usize) -> Option<Permit> + Send + Sync>;
 
-/// An item of a watch.
 pub(crate) enum WatcherOutput {
     /// All earlier changes or current values were returned.
     Ready(Ready),

@@ -4,7 +4,6 @@ use chinwag_api::{Bytes, Cell, CellKind, Content, Count, Expiry, Sibling};
 use chinwag_base::{Key, NodeId};
 use chinwag_crdt::{Dot, KeyContent, Kind, Lease};
 
-/// The length of an [`id_suffix`].
 pub(crate) const ID_SUFFIX_CHARS: usize = 4;
 
 /// The API cell of a key or field, without a version.

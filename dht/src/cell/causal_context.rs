@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 /// A range of consecutive dot counters: the first and the last, inclusive.
 type Run = (u64, u64);
 
-/// A set of dots.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize)]
 #[serde(transparent)]
 pub struct CausalContext(BTreeMap<ReplicaId, Vec<Run>>);
@@ -26,14 +25,12 @@ impl CausalContext {
         CausalContext(BTreeMap::new())
     }
 
-    /// Whether the set contains the dot.
     pub fn contains(&self, dot: Dot) -> bool {
         let Some(runs) = self.0.get(&dot.replica) else { return false };
         let after = runs.partition_point(|(first, _)| *first <= dot.counter);
         after > 0 && runs[after - 1].1 >= dot.counter
     }
 
-    /// Adds a dot.
     pub fn insert(&mut self, dot: Dot) {
         self.insert_run(dot.replica, (dot.counter, dot.counter));
     }
@@ -43,7 +40,6 @@ impl CausalContext {
         self.insert_run(dot.replica, (1, dot.counter));
     }
 
-    /// Removes a dot.
     pub fn remove(&mut self, dot: Dot) {
         let Some(runs) = self.0.get_mut(&dot.replica) else { return };
         let Some(at) = runs.iter().position(|(first, last)| (*first..=*last).contains(&dot.counter)) else {
@@ -69,7 +65,6 @@ impl CausalContext {
         })
     }
 
-    /// Number of dots.
     pub fn len(&self) -> u64 {
         let run = |(first, last): &Run| last.saturating_sub(*first).saturating_add(1);
         self.0.values().flatten().map(run).fold(0, u64::saturating_add)
@@ -95,7 +90,6 @@ impl CausalContext {
         self.0.len() * REPLICA_BYTES + self.runs() * size_of::<Run>()
     }
 
-    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -23,7 +23,6 @@ pub enum CellError {
     /// The edit is for a register and the cell is a set, or the reverse.
     #[error("the record is a {is}, not a {wanted}")]
     WrongKind {
-        /// The actual kind.
         is: Kind,
         /// The kind that the edit needs.
         wanted: Kind,

@@ -62,7 +62,6 @@ impl Strays {
         self.strays.values().filter(|stray| !stray.is_handed_off).count()
     }
 
-    /// Number of strays that no owner has confirmed.
     pub(super) fn count_confirmed_by_no_owner(&self) -> usize {
         self.strays.values().filter(|stray| stray.confirmed_by.is_empty()).count()
     }

@@ -24,7 +24,6 @@ pub(crate) enum PutSource {
     },
     /// An operation that this node coordinates.
     Local(AttemptId),
-    /// The repair of a damaged blob.
     BlobRepair,
     /// The read repair of this node's copy, which expects no acknowledgement.
     ReadRepair,

@@ -59,7 +59,6 @@ impl DifferingCells {
     }
 }
 
-/// The result of decoding a sketch.
 #[derive(Debug)]
 pub(crate) enum SketchResult {
     DifferingCells(DifferingCells),

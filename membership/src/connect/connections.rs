@@ -77,7 +77,6 @@ impl Connections {
         self.contains(peer) && self.last_relay(peer).is_none()
     }
 
-    /// The route of the open connection to a peer.
     pub(crate) fn route(&self, peer: &NodeId) -> Option<Route> {
         self.contains(peer).then(|| self.last_route(peer))
     }

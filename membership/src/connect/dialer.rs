@@ -48,7 +48,6 @@ struct PlannedDial {
     failures: u32,
 }
 
-/// Running and planned dials.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
     plans: PriorityMap<NodeId, PlannedDial>,

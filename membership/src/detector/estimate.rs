@@ -20,7 +20,6 @@ const LOSS_MIN: f64 = 0.01;
 const LOSS_MAX: f64 = 0.5;
 /// Upper bound for the advertised mean stall, so that a crash stays detectable.
 pub(crate) const STALL_MEAN_MAX: Duration = Duration::from_secs(2);
-/// Half-life of a recorded stall.
 const STALL_HALF_LIFE: Duration = Duration::from_secs(600);
 /// The advertised mean is the longest recorded stall divided by this ratio, so that such a stall alone reaches a phi of 3.5.
 const LONGEST_TO_MEAN_STALL_RATIO: u32 = 8;

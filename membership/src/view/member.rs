@@ -7,9 +7,7 @@ use std::time::Duration;
 /// The liveness fields of a [`Member`]: whether the member is alive, and how sure this node is.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Liveness {
-    /// The member's id.
     pub id: NodeId,
-    /// The member's state.
     pub state: State,
     /// Whether the member is known only from an earlier run of this node. Such a member counts as down until a sign of life
     /// arrives.
@@ -18,7 +16,6 @@ pub struct Liveness {
     pub phi: f64,
     /// Time since the member's last frame arrived here.
     pub heard: Option<Duration>,
-    /// Whether a connection to the member is open.
     pub connected: bool,
     /// Whether this node is one of the member's observers, which ping it regularly.
     pub observed: bool,
@@ -27,13 +24,10 @@ pub struct Liveness {
 /// One member as this node sees it at one moment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Member {
-    /// The member's id.
     pub id: NodeId,
-    /// The member's name.
     pub name: Name,
     /// Whether another live member has the same name.
     pub name_conflict: bool,
-    /// The member's state.
     pub state: State,
     /// Whether the member counts as down by silence alone, or wasn't heard since this node started. Such a down state is not
     /// gossiped.
@@ -41,9 +35,7 @@ pub struct Member {
     /// Time for which the member has been stopped or down, by this node's monotonic clock and summed over this node's
     /// restarts; `None` if the member is online.
     pub offline_for: Option<Duration>,
-    /// The member's generation.
     pub generation: Generation,
-    /// The member's incarnation.
     pub incarnation: Incarnation,
     /// Phi, -log10 of the probability that a live member is silent for this long; 0 for members that this node doesn't observe.
     pub phi: f64,
@@ -62,7 +54,6 @@ pub struct Member {
     pub host: Option<HostAddress>,
     /// Timeout of a ping to the member.
     pub rto: Duration,
-    /// The member's tags.
     pub tags: Tags,
     /// The member's current role: see [`AccessList::rights`](chinwag_base::AccessList::rights). A removed node sees
     /// itself as a reader.
@@ -73,7 +64,6 @@ pub struct Member {
     pub down_in: Option<Duration>,
     /// The mean length of its process's stalls (pauses) that the member advertises.
     pub stall_mean: Duration,
-    /// Whether a connection to the member is open.
     pub connected: bool,
     /// Whether this node is one of the member's observers, which ping it regularly.
     pub observed: bool,

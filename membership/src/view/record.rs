@@ -32,17 +32,14 @@ pub enum AnnouncedState {
 /// The signed content of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement {
-    /// The overlay.
     pub overlay: OverlayId,
     /// The subject: the member that the statement describes and that signs it.
     pub id: NodeId,
-    /// The subject's generation.
     pub generation: Generation,
     /// Version number of this statement; rises with every change and every refutation.
     pub incarnation: Incarnation,
     /// Running or shutting down.
     pub state: AnnouncedState,
-    /// Display name.
     pub name: Name,
     /// The subject's listen addresses.
     pub addresses: Vec<Address>,
@@ -130,13 +127,11 @@ pub enum RecordError {
     /// No grant admits the record's subject any more.
     #[error("the node is no longer a member")]
     Evicted,
-    /// The view is full.
     #[error("the overlay has as many members as a view holds")]
     Full,
 }
 
 impl Record {
-    /// Signs a record for `me`.
     pub(crate) fn sign(
         config: &Config,
         me: &Identity,
@@ -211,7 +206,6 @@ impl Record {
         self.statement.id
     }
 
-    /// The signed statement.
     pub fn statement(&self) -> &Statement {
         &self.statement
     }

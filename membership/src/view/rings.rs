@@ -90,7 +90,6 @@ impl Rings {
         Rings { me, positions: positions(&me), members: 0, rings: [Successors::NONE; RINGS] }
     }
 
-    /// Adds a member.
     pub(crate) fn insert(&mut self, id: NodeId) {
         self.members += 1;
         self.add_successor(id);

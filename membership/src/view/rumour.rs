@@ -18,7 +18,6 @@ use crate::view::version::{State, Version};
 use chinwag_base::Incarnation;
 use chinwag_base::limits::INCARNATION_STEP_MAX;
 
-/// The decision on a received record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RecordDecision {
     /// Ignore the record, because it isn't newer than the known version.
@@ -29,12 +28,9 @@ pub enum RecordDecision {
     Accept,
 }
 
-/// The decision on a received claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ClaimDecision {
-    /// Ignore the claim.
     Ignore,
-    /// Request the record that the claim refers to.
     RequestRecord,
     /// Accept the claim, unless our own evidence contradicts it.
     Accept,
@@ -50,7 +46,6 @@ pub enum SelfDecision {
     /// Refuse the version, because this node never had that incarnation. Refuting it would let one liar raise our incarnation
     /// in steps that peers refuse.
     UnknownIncarnation,
-    /// Refute the accusation.
     Refute,
 }
 

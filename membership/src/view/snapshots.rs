@@ -33,7 +33,6 @@ pub struct StoredMembers {
     pub is_partial: bool,
 }
 
-/// One member in [`StoredMembers`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredMember {
     /// The member's newest record.

@@ -43,7 +43,6 @@ impl fmt::Display for State {
 /// A member's generation, incarnation and state. Of two versions, the larger wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// The member's generation.
     pub generation: Generation,
     /// The member's SWIM incarnation number within that generation.
     pub incarnation: Incarnation,

@@ -9,7 +9,6 @@ use chinwag_membership::{Record, Update};
 
 pub(super) const S: Duration = Duration::from_secs(1);
 
-/// The misbehaving peer.
 fn hostile_peer() -> NodeId {
     keypair(9).id()
 }

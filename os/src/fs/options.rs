@@ -25,43 +25,36 @@ impl PrivateOptions {
         PrivateOptions { options: OpenOptions::new(), create: false, create_new: false }
     }
 
-    /// See [`OpenOptions::read`].
     pub fn read(&mut self, read: bool) -> &mut Self {
         self.options.read(read);
         self
     }
 
-    /// See [`OpenOptions::write`].
     pub fn write(&mut self, write: bool) -> &mut Self {
         self.options.write(write);
         self
     }
 
-    /// See [`OpenOptions::append`].
     pub fn append(&mut self, append: bool) -> &mut Self {
         self.options.append(append);
         self
     }
 
-    /// See [`OpenOptions::truncate`].
     pub fn truncate(&mut self, truncate: bool) -> &mut Self {
         self.options.truncate(truncate);
         self
     }
 
-    /// See [`OpenOptions::create`].
     pub fn create(&mut self, create: bool) -> &mut Self {
         self.create = create;
         self
     }
 
-    /// See [`OpenOptions::create_new`].
     pub fn create_new(&mut self, create_new: bool) -> &mut Self {
         self.create_new = create_new;
         self
     }
 
-    /// See [`OpenOptions::open`].
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let creation = match (self.create_new, self.create) {
             (true, _) => CreateMode::New,

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A listening local socket.
 #[derive(Debug)]
 pub struct LocalListener(imp::Listener);
 

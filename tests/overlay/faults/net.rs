@@ -14,11 +14,8 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tun_rs::{DeviceBuilder, SyncDevice};
 
-/// Number of machines.
 pub(crate) const MACHINES: usize = 5;
-/// The indices of all machines.
 pub(crate) const ALL: [usize; MACHINES] = [0, 1, 2, 3, 4];
-/// The daemons' names.
 pub(crate) const NAMES: [&str; MACHINES] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 const TUN: &str = "/dev/net/tun";
 
@@ -51,7 +48,6 @@ impl Net {
         Ok(Net { router: Router::new(devices, seed), machines })
     }
 
-    /// The address of a machine.
     pub(crate) fn address(machine: usize) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, machine as u8 + 1)
     }
@@ -61,7 +57,6 @@ impl Net {
         pairs(from, to).for_each(|(from, to)| self.router.change(from, to, &change));
     }
 
-    /// Changes all links.
     pub(crate) fn change_all(&self, change: impl Fn(&mut Link)) {
         self.change(&ALL, &ALL, change);
     }
@@ -91,7 +86,6 @@ impl Net {
         self.machines[machine].command_prefix()
     }
 
-    /// Starts the daemon of a machine.
     pub(crate) async fn start(&self, env: &TestEnv, machine: usize, first_start_flags: &[&str]) -> Daemon {
         let address = Self::address(machine);
         // Some machines use one transport only, so that both are tested.

@@ -69,7 +69,6 @@ impl Recorder {
         self.record(Fact::WriteAnswered { request, answer });
     }
 
-    /// Records that a write was refused.
     pub(crate) fn record_refusal(&self, request: Request) {
         self.record(Fact::WriteAnswered { request, answer: Answer::Refused });
     }

@@ -18,7 +18,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Maximum packet size.
 pub(crate) const MTU: usize = 1_400;
 /// Maximum number of packets in flight per link; a full queue drops new ones.
 const IN_FLIGHT_MAX: usize = 4_096;
@@ -30,7 +29,6 @@ const UDP: u8 = 17;
 /// The link from one machine to another.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Link {
-    /// Delay of a packet.
     pub(crate) delay: Duration,
     /// Lost packets per thousand.
     pub(crate) loss_permille: u64,

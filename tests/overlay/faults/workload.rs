@@ -78,7 +78,6 @@ impl Load {
         tokio::time::sleep(uptime.tail).await;
     }
 
-    /// Stops the writers.
     pub(crate) async fn stop(self) -> Vec<Writer> {
         self.stops.iter().for_each(|stop| stop.store(true, Ordering::Relaxed));
         let mut writers = Vec::new();

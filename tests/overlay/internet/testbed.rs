@@ -27,7 +27,6 @@ pub(super) enum Site {
     EasyNat,
     /// A router whose NAT picks a random source port for each destination.
     HardNat,
-    /// A router that blocks UDP.
     UdpBlocked,
 }
 

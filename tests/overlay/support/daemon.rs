@@ -111,7 +111,6 @@ impl Daemon {
         kill_process(pid, signal).unwrap();
     }
 
-    /// Kills the daemon with `SIGKILL`.
     pub(crate) fn kill_9(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -134,12 +133,10 @@ impl Daemon {
         self.signal(Signal::TERM);
     }
 
-    /// The daemon's exit status, if it has exited.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    /// Waits until the daemon exits.
     pub(crate) async fn wait_exit(&mut self) -> ExitStatus {
         let name = self.name.clone();
         let child = &mut self.child;

@@ -13,13 +13,10 @@ pub struct FakeRequest {
     pub method: String,
     /// The path with its query.
     pub path: String,
-    /// The body as text.
     pub body: String,
-    /// The body's bytes.
     pub bytes: Vec<u8>,
 }
 
-/// A scripted response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FakeResponse {
     /// A reply with this status and body.
@@ -81,7 +78,6 @@ impl Fake {
         Fake { socket: socket.to_owned(), requests, task }
     }
 
-    /// The path of the socket.
     pub fn socket(&self) -> &Path {
         &self.socket
     }

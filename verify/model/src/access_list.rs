@@ -24,7 +24,6 @@ pub enum ChangeKind {
 /// A signed change of the access list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessChange {
-    /// The node that signed the change.
     pub signer: usize,
     /// The node that the change admits or evicts.
     pub subject: usize,

@@ -66,21 +66,16 @@ pub struct Bounds {
     pub keys: &'static [&'static str],
     /// The operations that clients may perform.
     pub ops: &'static [ClientOp],
-    /// The replicas that write.
     pub writers: &'static [usize],
     /// The replicas that start sessions.
     pub receivers: &'static [usize],
-    /// Number of writes.
     pub writes: u8,
-    /// Number of sessions.
     pub sessions: u8,
     /// Number of abandoned sessions.
     pub breaks: u8,
     /// Number of times that counter reset baselines are dropped.
     pub drops: u8,
-    /// Number of checkpoints.
     pub checkpoints: u8,
-    /// Number of restarts.
     pub restarts: u8,
 }
 
@@ -112,7 +107,6 @@ impl<R> Clone for Replicas<R> {
     }
 }
 
-/// The state of an execution.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ModelState {
     /// The replicas, by the ids of their states in the cache.

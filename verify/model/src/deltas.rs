@@ -84,7 +84,6 @@ impl<R: Rules> Clone for Replicas<R> {
     }
 }
 
-/// The state of an execution.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ModelState {
     /// The replicas, by the ids of their states in the cache.

@@ -59,7 +59,6 @@ use serde::Serialize;
 use std::any::Any;
 use std::time::Duration;
 
-/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
     /// The name of the checker that reported the violation.
@@ -72,7 +71,6 @@ pub struct Violation {
 
 /// Reads the observations of one run in order, and reports violations.
 pub trait Checker: Any {
-    /// The checker's name.
     fn name(&self) -> &'static str;
 
     /// Handles the next observation. Violations are pushed to `violations`.
@@ -135,7 +133,6 @@ impl Checkers {
         Checkers { all, violations: Vec::new() }
     }
 
-    /// Passes an observation to all checkers.
     pub fn observe(&mut self, observation: &Observation) {
         let mut violations = Vec::new();
         for checker in &mut self.all {
@@ -160,7 +157,6 @@ impl Checkers {
         self.all.iter().find_map(|checker| (checker.as_ref() as &dyn Any).downcast_ref())
     }
 
-    /// The coverage counts of all checkers.
     pub fn coverage(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         self.all.iter().flat_map(|checker| checker.coverage())
     }

@@ -35,13 +35,9 @@ pub struct Metrics {
 /// Median, 99th percentile and maximum of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Percentiles {
-    /// Number of values.
     pub count: usize,
-    /// Median.
     pub median: u64,
-    /// 99th percentile.
     pub p99: u64,
-    /// Maximum.
     pub max: u64,
 }
 
@@ -101,7 +97,6 @@ pub struct PropagationRecorder {
 }
 
 impl PropagationRecorder {
-    /// Handles the next observation.
     pub fn observe(&mut self, observation: &Observation) {
         match &observation.fact {
             Fact::Started { host } => {

@@ -11,7 +11,6 @@ use std::time::Duration;
 /// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Outcome {
-    /// The plan's seed.
     pub seed: u64,
     /// Hash of all events. Equal plans give equal hashes in every process.
     pub trace_hash: u64,
@@ -27,7 +26,6 @@ pub struct Outcome {
     pub checked: Tally,
     /// Detection times, propagation times and traffic per host.
     pub metrics: Metrics,
-    /// Network statistics.
     pub traffic: Traffic,
 }
 
@@ -62,7 +60,6 @@ const FAULTS: [&str; 16] = [
     "unsynced_writes_lost",
 ];
 
-/// Runs a plan to its end.
 pub fn run(plan: &Plan) -> Outcome {
     run_in(World::new(plan.clone()))
 }
@@ -72,7 +69,6 @@ pub fn run_traced(plan: &Plan, tracer: Tracer) -> Outcome {
     run_in(World::new(plan.clone()).with_tracer(tracer))
 }
 
-/// Runs a world to its end.
 pub fn run_in(world: World) -> Outcome {
     run_observed(world, &mut |_, _| {})
 }

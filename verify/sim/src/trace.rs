@@ -15,13 +15,11 @@ use chinwag_node::{Event, Input};
 pub enum LineKind {
     /// An input of a node: a frame, a connection.
     Input,
-    /// An event of a node.
     Event,
     /// A client operation, a fault, or a change of a node's state.
     Fact,
 }
 
-/// The kind of a frame as one word.
 pub(crate) fn frame_kind(lane: chinwag_base::Lane, bytes: &[u8]) -> Option<&'static str> {
     Some(match wire::decode(lane, bytes).ok()? {
         Frame::Membership(message) => match message {

@@ -49,7 +49,6 @@ use twox_hash::XxHash3_64;
 /// Receives the lines of a run's trace.
 pub type Tracer = Box<dyn FnMut(Moment, LineKind, &str)>;
 
-/// A run in progress.
 pub struct World {
     pub(crate) plan: Plan,
     pub(crate) now: Moment,
@@ -216,7 +215,6 @@ impl World {
         self.events
     }
 
-    /// Network statistics.
     pub fn traffic(&self) -> Traffic {
         self.traffic
     }
@@ -231,7 +229,6 @@ impl World {
         self.hash.finish()
     }
 
-    /// The plan of this world.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -251,22 +248,18 @@ impl World {
         self.machines[host.index()].moment(self.now)
     }
 
-    /// The id of a host.
     pub fn id_of(&self, host: Host) -> NodeId {
         self.machines[host.index()].id
     }
 
-    /// The host with this id.
     pub fn host_of(&self, id: &NodeId) -> Option<Host> {
         self.index.get(id).copied()
     }
 
-    /// The hosts with a running process.
     pub fn running_hosts(&self) -> Vec<Host> {
         self.hosts().filter(|host| self.machines[host.index()].is_running()).collect()
     }
 
-    /// All hosts.
     pub fn hosts(&self) -> impl Iterator<Item = Host> + use<> {
         (0..self.machines.len() as u32).map(Host)
     }
@@ -589,7 +582,6 @@ impl World {
         self.queue.put(at, SimEvent::Tick(host, machine.process));
     }
 
-    /// Allocates the id for a new process.
     pub(crate) fn next_process_id(&mut self) -> ProcessId {
         self.processes += 1;
         self.processes

@@ -62,7 +62,6 @@ impl<C: Core, E> Hosts<C, E> {
         host
     }
 
-    /// Number of hosts.
     pub fn len(&self) -> usize {
         self.hosts.len()
     }
@@ -72,7 +71,6 @@ impl<C: Core, E> Hosts<C, E> {
         self.hosts.is_empty()
     }
 
-    /// The current time.
     pub fn now(&self) -> Moment {
         self.now
     }
@@ -82,12 +80,10 @@ impl<C: Core, E> Hosts<C, E> {
         &mut self.rng
     }
 
-    /// The id of a host.
     pub fn id(&self, host: usize) -> NodeId {
         self.hosts[host].id
     }
 
-    /// The host with this id.
     pub fn host_of(&self, id: &NodeId) -> Option<usize> {
         self.index.get(id).copied()
     }

@@ -23,10 +23,8 @@ pub trait World {
     /// A delayed event at a host, such as the arrival of a frame.
     type Event;
 
-    /// The hosts of this world.
     fn hosts(&mut self) -> &mut Hosts<Self::Core, Self::Event>;
 
-    /// Performs an output of a host's core.
     fn perform(&mut self, host: usize, output: <Self::Core as Core>::Output);
 
     /// Executes a due event of a running host.
@@ -74,7 +72,6 @@ pub trait World {
         panic!("the deadline of host {host} stays expired");
     }
 
-    /// Executes an input or event that is due at a host.
     fn execute(&mut self, host: usize, due: Due<<Self::Core as Core>::Input, Self::Event>) {
         match due {
             Due::Input(input) => self.handle(host, input),

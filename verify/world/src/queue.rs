@@ -21,7 +21,6 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Adds an event.
     pub fn put(&mut self, at: Moment, event: T) {
         self.serial += 1;
         let index = self.vacant.pop().unwrap_or_else(|| {

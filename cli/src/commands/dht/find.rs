@@ -29,7 +29,6 @@ pub(super) struct FindArgs {
     timeout: Option<Duration>,
 }
 
-/// The record to find.
 #[derive(Debug, PartialEq, Eq)]
 enum Target<'a> {
     Cell(&'a str),

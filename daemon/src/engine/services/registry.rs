@@ -139,7 +139,6 @@ impl Registry {
             .hint("chinwag services")
     }
 
-    /// The TTL check with this id.
     pub(crate) fn ttl_check(&self, id: &str) -> Result<CheckDefinition, Failure> {
         let mut checks = self.0.values().flat_map(|service| &service.registration.checks);
         match checks.find(|check| check_id(check) == id) {

@@ -35,7 +35,6 @@ const fn column_bytes(members: usize) -> usize {
     8 + members + 2 + CHECKSUM_BYTES
 }
 
-/// The content of the history file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct HistoryFileContent {
     pub(crate) members: Vec<NodeId>,

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 /// Time for one member to connect and answer: enough for a dial through a relay. libp2p-kad would wait for ten seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A request for a lookup.
 pub(crate) struct LookupRequest {
     /// The record's Kademlia key.
     pub(crate) key: Vec<u8>,
@@ -29,7 +28,6 @@ pub(crate) struct LookupRequest {
     pub(crate) permit: OwnedSemaphorePermit,
 }
 
-/// The result of a lookup.
 #[derive(Debug)]
 pub(crate) struct Lookup {
     /// The members that were asked, in the order of their answers.

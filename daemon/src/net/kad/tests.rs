@@ -98,7 +98,6 @@ impl Client {
         Client { swarm: Swarm::new(transport, kad, me, config) }
     }
 
-    /// Connects to the gateway.
     async fn dial(&mut self, gateway: &KadGateway) -> Result<(), String> {
         let tcp = gateway.status().addresses.into_iter().find(|address| address.contains("/tcp/")).unwrap();
         let address: Multiaddr = tcp.parse().unwrap();
@@ -161,7 +160,6 @@ impl Client {
     }
 }
 
-/// The key of a blob.
 fn blob_key(value: &[u8]) -> Vec<u8> {
     RecordKey::Blob(BlobHash::of(value)).to_bytes()
 }

@@ -21,7 +21,6 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// The membership protocol's view of an announced peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PeerStatus {
-    /// A connected member.
     Connected,
     /// A known member without a connection.
     Member,

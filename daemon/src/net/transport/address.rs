@@ -7,7 +7,6 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// The multiaddr of `address`.
 pub(crate) fn to_multiaddr(address: &Address) -> Multiaddr {
     let ip = match address.socket.ip() {
         IpAddr::V4(ip) => Protocol::Ip4(ip),

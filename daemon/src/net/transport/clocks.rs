@@ -52,7 +52,6 @@ pub struct ClockOffset {
     pub ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if unknown.
     pub error_ms: Option<u64>,
-    /// The age of the reading.
     pub age: Duration,
 }
 

@@ -14,7 +14,6 @@ use tokio::sync::oneshot;
 /// Whether and how a connection closes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CloseMode {
-    /// The connection stays open.
     Open,
     /// Another connection to the same peer replaces this one, which closes once both ends have had time to open the replacement.
     Retired,

@@ -165,7 +165,6 @@ impl ConnectionManager {
         }
     }
 
-    /// Queues an event for the driver.
     pub(super) fn emit(&mut self, queued: QueuedEvent) {
         self.queue_action(ToSwarm::GenerateEvent(queued));
     }

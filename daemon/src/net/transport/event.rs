@@ -4,7 +4,6 @@ use super::admission::RefusalReason;
 use chinwag_base::{Address, Grant, Lane, NodeId, Removal};
 use chinwag_membership::Route;
 
-/// Why a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DisconnectReason {
     /// The connection ended without a goodbye frame: the peer's process died, or the network cut the connection.
@@ -33,7 +32,6 @@ pub enum DisconnectReason {
     Misbehaved(&'static str),
 }
 
-/// Why a dial failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialFailure {
     /// The remote system refused: no program listens on the port.
@@ -91,7 +89,6 @@ pub enum NetEvent {
     /// The lanes (probe, gossip and bulk streams) to a peer are open. Not sent again for that peer before a
     /// [`NetEvent::Disconnected`].
     Connected {
-        /// The peer.
         peer: NodeId,
         /// The route and address of the connection.
         path: Path,
@@ -100,7 +97,6 @@ pub enum NetEvent {
     },
     /// Another connection to an already connected peer now carries the frames.
     Rerouted {
-        /// The peer.
         peer: NodeId,
         /// The route and address of the new connection.
         path: Path,
@@ -115,42 +111,29 @@ pub enum NetEvent {
     /// A network interface has gained or lost an address. Dials in progress are forgotten, and report no failure.
     Moved,
     /// The last connection to a peer is gone, and all its frames have been delivered.
-    Disconnected {
-        /// The peer.
-        peer: NodeId,
-        /// The cause.
-        reason: DisconnectReason,
-    },
+    Disconnected { peer: NodeId, reason: DisconnectReason },
     /// A dial failed on all addresses, and there is no other connection to the peer.
     DialFailed {
-        /// The peer.
         peer: NodeId,
         /// The most informative failure.
         why: DialFailure,
     },
     /// A Kademlia lookup wants to ask a node that isn't connected.
     LookupDial {
-        /// The node.
         peer: NodeId,
         /// The node's addresses according to the k-buckets and to other members, unverified.
         addresses: Vec<Address>,
     },
-    /// A frame arrived.
     Frame {
-        /// The sender.
         peer: NodeId,
-        /// The lane.
         lane: Lane,
         /// The frame, at most [`Lane::frame_bytes_max`] long and never empty.
         bytes: Vec<u8>,
     },
     /// A frame with a blob arrived. The connection's task has decoded it, and so hashed the blob.
     DecodedFrame {
-        /// The sender.
         peer: NodeId,
-        /// The lane.
         lane: Lane,
-        /// The frame.
         frame: Box<chinwag_node::wire::Frame>,
         /// The length of the encoded frame in bytes.
         len: usize,
@@ -161,7 +144,6 @@ pub enum NetEvent {
         address: Option<Address>,
         /// The peer, if it has proved its key.
         peer: Option<NodeId>,
-        /// The cause.
         why: RefusalReason,
     },
 }

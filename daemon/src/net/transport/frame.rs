@@ -17,7 +17,6 @@ const BATCH_BYTES: usize = 16 * 1024;
 pub(super) const TRUNCATED: &str = "a frame was cut short";
 const TOO_LONG: &str = "it announced a frame above its lane's limit";
 
-/// Reads one lane's frames.
 pub(super) struct Reader {
     lane: Lane,
     head: [u8; LENGTH_PREFIX_BYTES],

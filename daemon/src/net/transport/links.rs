@@ -17,7 +17,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// One established connection.
 pub(super) struct Link {
     id: ConnectionId,
     connection: Arc<Connection>,

@@ -45,7 +45,6 @@ pub enum RedeemError {
     /// The invite's DNS name has no address, and its IP addresses have failed too.
     #[error("{host} does not resolve: {why}")]
     Unresolved {
-        /// The name.
         host: HostName,
         /// The resolver's error.
         why: String,
@@ -60,7 +59,6 @@ pub enum RedeemError {
 pub struct Redeemed {
     /// The joiner's grant, which names the overlay.
     pub grant: Grant,
-    /// The inviter.
     pub inviter: NodeId,
     /// The address at which the inviter answered.
     pub address: Address,

@@ -7,7 +7,6 @@ use crate::engine::Engine;
 use chinwag_api::{Failure, Kind, Wait};
 use chinwag_dht::RecordKey;
 
-/// The owners of one record.
 pub(in crate::ops) struct Owners {
     online: usize,
     /// The number of owners while every member is online.

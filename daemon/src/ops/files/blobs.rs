@@ -17,7 +17,6 @@ use std::time::Duration;
 const ATTEMPTS_MAX: u32 = 6;
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The result of [`store`].
 pub(super) enum StoreResult {
     /// The blob is durable on `copies` members. The members in `refusing` had no room.
     Stored { copies: usize, refusing: Vec<String> },
@@ -25,7 +24,6 @@ pub(super) enum StoreResult {
     Full(BTreeSet<String>),
 }
 
-/// The result of [`fetch`].
 enum FetchResult {
     Found(Blob),
     /// No member that was asked has the blob. Those in `unasked` may have it.
@@ -124,7 +122,6 @@ pub(super) struct Tree {
 #[derive(Clone)]
 pub(super) struct FileSource {
     root: BlobHash,
-    /// The file's name, if it has one.
     name: Option<String>,
     timeout_ms: Option<u64>,
 }

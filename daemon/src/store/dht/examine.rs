@@ -8,7 +8,6 @@ use chinwag_dht::{BlobHash, Id, RecordKey};
 use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata};
 use std::path::Path;
 
-/// The result of examining the records.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ExaminedRecords {
     pub(crate) counts: CheckedRecords,

@@ -89,7 +89,6 @@ fn read_table_definitions(db: &Database) -> Result<(), ReadError> {
     Ok(())
 }
 
-/// An error while reading a database.
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Disk(redb::Error),

@@ -28,7 +28,6 @@ pub(crate) struct Snapshot {
     readers: Arc<()>,
 }
 
-/// The result of examining a store.
 #[derive(Debug, Default)]
 pub(crate) struct ExaminedStore {
     /// Row counts, and a summary of the recovered state.

@@ -26,7 +26,6 @@ impl Offer {
     pub(crate) const MEMBER: Offer = Offer { role: Role::Member, for_ms: None };
 }
 
-/// An open invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OpenInvite {
     /// The grant for each joiner.
@@ -55,7 +54,6 @@ impl OpenInvite {
 pub(crate) struct JoinerProof {
     /// The proof, computed from the invite's key and the ids `joiner` and `inviter`.
     pub(crate) proof: InviteProof,
-    /// The joiner.
     pub(crate) joiner: NodeId,
     /// This node.
     pub(crate) inviter: NodeId,
@@ -69,7 +67,6 @@ pub(crate) enum RedeemOutcome {
     Admitted(Offer, WallTime, InviteProof),
     /// No stored invite has this secret.
     Unknown,
-    /// The invite has expired.
     Expired,
     /// Other nodes have taken all uses of the invite.
     Used,

@@ -34,7 +34,6 @@ impl CommitMetrics {
         self.rows.observe(rows as f64);
     }
 
-    /// Records a checkpoint.
     pub(super) fn checkpoint(&self, elapsed: Duration) {
         self.checkpoint_seconds.observe(elapsed.as_secs_f64());
     }

@@ -216,7 +216,6 @@ impl Storage {
     }
 }
 
-/// The result of a compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Compacted {
     /// The file's size in bytes before the compaction.

@@ -44,7 +44,6 @@ impl Rules for RemovesValuesOutsideSlice {
     }
 }
 
-/// The clock is extended after the first slice.
 #[derive(Debug, Clone, Copy)]
 pub struct ExtendsClockAfterFirstSlice;
 
@@ -54,7 +53,6 @@ impl Rules for ExtendsClockAfterFirstSlice {
     }
 }
 
-/// Slices are accepted from any replica.
 #[derive(Debug, Clone, Copy)]
 pub struct AnyReplicaSendsSlices;
 
@@ -64,7 +62,6 @@ impl Rules for AnyReplicaSendsSlices {
     }
 }
 
-/// Abandoned sessions aren't logged.
 #[derive(Debug, Clone, Copy)]
 pub struct AbandonIsNotLogged;
 

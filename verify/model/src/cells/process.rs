@@ -16,12 +16,10 @@ pub type ContextId = usize;
 /// The index of a slice among the sent messages.
 pub type SliceId = usize;
 
-/// A step of one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Step {
     /// A client's operation, durable at once.
     Local {
-        /// The operation.
         op: ClientOp,
         /// The index of its key.
         key: usize,
@@ -40,9 +38,7 @@ pub enum Step {
     Break,
     /// The counter reset baselines of these replicas' runs of increments are dropped.
     DropResetBaselines(BTreeSet<ReplicaId>),
-    /// A checkpoint is written.
     Checkpoint,
-    /// The process restarts.
     Restart,
 }
 
@@ -120,7 +116,6 @@ pub(crate) struct SentMessages {
     pub(crate) slices: Interner<Slice>,
 }
 
-/// A running process.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) replica: Replica,
@@ -248,7 +243,6 @@ fn part_key(part: &Part) -> PartKey {
     }
 }
 
-/// The progress of a session.
 type SessionProgress = Option<(Key, Option<(u8, DotKey)>)>;
 
 fn cursor_key(place: &Cursor) -> (Key, Option<(u8, DotKey)>) {
@@ -306,7 +300,6 @@ pub(crate) fn parts(replica: &Replica) -> Vec<(Key, Vec<Part>)> {
     replica.slice_after(None, usize::MAX).cells
 }
 
-/// Whether `slice` is the last slice of a transfer.
 pub(crate) fn is_last(slice: &Slice) -> bool {
     matches!(slice.extent, Extent::Range { until: None, .. })
 }

@@ -25,12 +25,10 @@ pub trait Rules: Clone + Send + Sync + 'static {
         vec![slice.clone()]
     }
 
-    /// Whether `slice` is the last slice of a transfer.
     fn is_last(&self, slice: &Slice) -> bool {
         process::is_last(slice)
     }
 
-    /// Whether abandoned sessions are logged.
     fn logs_abandoned_sessions(&self) -> bool {
         true
     }

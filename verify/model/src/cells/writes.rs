@@ -12,12 +12,10 @@ use std::sync::Arc;
 /// The index of a write, which is the same in all states of one model.
 pub type WriteId = usize;
 
-/// One write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
     /// The write's log entry, as the replica made it.
     pub entry: Arc<Entry>,
-    /// The operation.
     pub op: ClientOp,
     /// The dots that the write replaces: all dots that its writer saw.
     pub overwrites: BTreeSet<Dot>,
@@ -49,7 +47,6 @@ impl Writes {
         })
     }
 
-    /// Returns the write with this id.
     pub(crate) fn get(&self, id: WriteId) -> &Write {
         &self.all[id]
     }

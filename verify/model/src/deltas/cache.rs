@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex};
 /// The index of a replica state in the cache.
 pub type SnapshotId = usize;
 
-/// A step of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Step {
     /// An entry is recovered at start-up.
@@ -46,7 +45,6 @@ pub struct Snapshot {
     committed: Vec<WriteId>,
     /// The committed entries as a set.
     pub delivered: BTreeSet<WriteId>,
-    /// The staged entries.
     pub staged: Vec<WriteId>,
     /// The result of comparing the replica's read with the reference definition.
     pub comparison: SpecComparison,

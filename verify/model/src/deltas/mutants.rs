@@ -47,7 +47,6 @@ impl Rules for ForgetsPendingRemovals {
     }
 }
 
-/// Removals in entries are ignored.
 #[derive(Debug, Clone, Copy)]
 pub struct RemovalsAreIgnored;
 
@@ -81,7 +80,6 @@ impl Rules for SendsStagedEntries {
     }
 }
 
-/// The clock covers staged entries.
 #[derive(Debug, Clone, Copy)]
 pub struct ClockCoversStagedEntries;
 
@@ -91,7 +89,6 @@ impl Rules for ClockCoversStagedEntries {
     }
 }
 
-/// A restarted process reuses its generation.
 #[derive(Debug, Clone, Copy)]
 pub struct ReusesGenerationAfterRestart;
 

@@ -26,7 +26,6 @@ pub trait Rules: Clone + Send + Sync + 'static {
         false
     }
 
-    /// The generation after `last`.
     fn next_generation(&self, last: u64) -> u64 {
         last + 1
     }

@@ -62,16 +62,13 @@ fn value(text: &str) -> Value {
     Value::new(text.as_bytes()).expect("a value, because it is short")
 }
 
-/// One write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
     /// The write's log entry, as the replica made it.
     pub entry: Arc<Entry>,
-    /// The operation.
     pub op: ClientOp,
     /// The replica that wrote.
     pub at: usize,
-    /// The writes that this write replaces.
     pub overwrites: BTreeSet<WriteId>,
     /// Earlier increments of the same writer that this entry includes.
     pub includes: BTreeSet<WriteId>,
@@ -95,7 +92,6 @@ impl Writes {
         })
     }
 
-    /// Returns the write with this id.
     pub(crate) fn get(&self, id: WriteId) -> &Write {
         &self.all[id]
     }

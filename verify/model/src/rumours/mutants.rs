@@ -123,7 +123,6 @@ impl Rules for RefutesFutureIncarnations {
     }
 }
 
-/// A restarted process reuses its generation.
 #[derive(Debug, Clone, Copy)]
 pub struct ReusesGenerationAfterRestart;
 

@@ -31,7 +31,6 @@ pub trait Rules: Clone + Send + Sync + 'static {
         rumour::refutation(own, accused)
     }
 
-    /// The generation after `last`.
     fn next_generation(&self, last: Generation) -> Generation {
         Generation::new(last.get() + 1)
     }

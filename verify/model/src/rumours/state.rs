@@ -10,12 +10,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Message {
     /// A record of the subject, genuine or forged.
-    Record {
-        /// The record's version.
-        version: Version,
-        /// The record's signer.
-        signer: Signer,
-    },
+    Record { version: Version, signer: Signer },
     /// An accusation of the subject.
     Claim(Version),
 }
@@ -23,7 +18,6 @@ pub enum Message {
 /// The member that the rumours are about.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Subject {
-    /// Whether the subject's process runs.
     pub is_running: bool,
     /// The version of the subject's latest record.
     pub own: Version,
@@ -42,10 +36,8 @@ pub struct Observer {
     pub last_absent: Option<Version>,
 }
 
-/// The state of an execution.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ModelState {
-    /// The subject.
     pub subject: Subject,
     /// The observers, sorted: they are interchangeable, so an execution and its mirror image are one state.
     pub observers: [Observer; 2],
@@ -74,7 +66,6 @@ impl Observer {
         }
     }
 
-    /// Whether the observer considers the subject online.
     pub(crate) fn sees_subject_online(&self) -> bool {
         matches!(self.known, Some(version) if version.state.is_online())
     }

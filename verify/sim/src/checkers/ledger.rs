@@ -6,12 +6,10 @@ use chinwag_crdt::Op;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequestStatus {
     /// The client got no answer, so the request may or may not have taken effect.
     Open,
-    /// The request was acknowledged.
     Written,
     /// The request was refused and had no effect.
     Refused,

@@ -9,7 +9,6 @@ use chinwag_base::{Key, Moment, Value};
 use chinwag_crdt::{ChangeKind, Kind, Op};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// All writes of all registers.
 #[derive(Debug)]
 pub(super) struct Registers {
     pub(super) ledger: Ledger,

@@ -14,7 +14,6 @@ fn a_seed_gives_the_same_run_twice() {
     assert_ne!(one.trace_hash, another.trace_hash);
 }
 
-/// Tracing doesn't change the run.
 #[test]
 #[ignore = "slow"]
 fn tracing_does_not_change_the_run() {
@@ -26,7 +25,6 @@ fn tracing_does_not_change_the_run() {
     assert!(lines.get() > 100, "{} lines", lines.get());
 }
 
-/// A plan survives serialisation.
 #[test]
 fn a_plan_round_trips_through_toml() {
     for seed in 0..50 {

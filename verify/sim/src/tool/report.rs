@@ -52,7 +52,6 @@ fn append_violations(text: &mut String, failed: &[Violation]) {
     }
 }
 
-/// Describes one run.
 pub(crate) fn describe_run(plan: &Plan, outcome: &Outcome, took: Duration) -> String {
     let mut text = String::new();
     let verdict = if outcome.failed.is_empty() { "passed" } else { "FAILED" };
@@ -111,7 +110,6 @@ fn metrics_to_json(metrics: &Metrics) -> Value {
     Value::Object(map)
 }
 
-/// One run as a JSON object.
 pub(crate) fn run_to_json(outcome: &Outcome, took: Duration) -> String {
     json!({
         "schema": "chinwag-sim/run/1",

@@ -8,7 +8,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The result of one seed.
 pub(crate) struct SeedResult {
     pub(crate) outcome: Outcome,
     pub(crate) took: Duration,

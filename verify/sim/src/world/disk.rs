@@ -15,7 +15,6 @@ use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// One disk.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Disk {
     /// The replicated state.
@@ -38,11 +37,9 @@ pub(crate) struct Disk {
     pub(crate) members: Arc<StoredMembers>,
     /// The index of DHT records.
     pub(crate) records: BTreeMap<Id, IndexEntry>,
-    /// The bytes of blobs.
     pub(crate) blobs: BTreeMap<Id, Blob>,
     /// The ages of expiring values (leases) and of DHT records.
     pub(crate) ages: chinwag_node::Ages,
-    /// Whether the disk is full.
     pub(crate) full: bool,
     /// Duration of a commit in microseconds, if a fault has slowed the disk down.
     pub(crate) slow_us: Option<u64>,

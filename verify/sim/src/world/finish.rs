@@ -31,7 +31,6 @@ const SETTLE_A_YEAR_LATER: Duration = Duration::from_secs(4);
 /// Number of hosts through which each record is read at the end.
 const FINAL_READ_HOSTS: usize = 3;
 
-/// The stages of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// Clients and faults are active.
@@ -42,7 +41,6 @@ pub(crate) enum Stage {
     Converge,
     /// DHT records are being read.
     Read,
-    /// The run is over.
     Over,
 }
 

@@ -23,7 +23,6 @@ use rand_chacha::ChaCha8Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The hostile members of a run.
 pub(super) struct HostileMembers(Vec<Hostile>);
 
 struct Hostile {
@@ -228,7 +227,6 @@ fn entries(rows: &[Row]) -> impl Iterator<Item = &Arc<Entry>> {
     rows.iter().flat_map(|row| if let Row::Bundle(bundle) = row { bundle.entries() } else { &[] })
 }
 
-/// The role that `plan` gives to `host`.
 pub(super) fn role(plan: &crate::plan::Plan, host: Host) -> Role {
     let hostile = plan.hostile.iter().find(|hostile| hostile.host == host);
     match hostile.map(|hostile| hostile.role) {

@@ -46,7 +46,6 @@ pub(crate) struct Connection {
     directions: [Direction; 2],
 }
 
-/// The state of one direction of a connection.
 #[derive(Debug, Default)]
 struct Direction {
     /// Arrival time of the last frame of each lane; the next frame on the same stream can't arrive earlier.
@@ -79,7 +78,6 @@ struct Stall {
     frames: VecDeque<(Lane, Vec<u8>)>,
 }
 
-/// The whole network.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     pub(crate) connections: Vec<Option<Connection>>,

@@ -211,7 +211,6 @@ impl Node {
         .await
     }
 
-    /// Collects all events for `ms` milliseconds.
     pub(super) async fn collect_events_for(&mut self, ms: u64) -> Vec<NetEvent> {
         let mut all = Vec::new();
         let collect = async {
