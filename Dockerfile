@@ -7,7 +7,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin chinwagd --bin chinwag
+RUN cargo build --release --locked --bin chinwag
 
 FROM debian:bookworm-slim
 LABEL org.opencontainers.image.title="chinwag" \
@@ -17,11 +17,11 @@ LABEL org.opencontainers.image.title="chinwag" \
 # it covers.
 RUN useradd --system --uid 10001 --no-create-home --home-dir /var/lib/chinwag chinwag \
     && install -d -o chinwag -g chinwag -m 0700 /var/lib/chinwag /run/chinwag /invite
-COPY --from=build /src/target/release/chinwagd /src/target/release/chinwag /usr/local/bin/
+COPY --from=build /src/target/release/chinwag /usr/local/bin/
 USER chinwag
 ENV CHINWAG_DATA=/var/lib/chinwag CHINWAG_RUNTIME_DIR=/run/chinwag
 VOLUME /var/lib/chinwag
 EXPOSE 7171/tcp 7171/udp
 HEALTHCHECK --interval=30s --timeout=5s --start-period=10s CMD ["chinwag", "status"]
 # As the first process it also reaps orphans: no init is needed.
-ENTRYPOINT ["chinwagd"]
+ENTRYPOINT ["chinwag", "daemon"]

@@ -1,6 +1,6 @@
 //! A member of a chinwag overlay inside your program: replicated keys, a list of live members and a DHT, without a server.
 //!
-//! A [`Node`] is a complete daemon on your tokio runtime. It joins the same overlays as `chinwagd`, and follows the same rules as
+//! A [`Node`] is a complete daemon on your tokio runtime. It joins the same overlays as `chinwag daemon`, and follows the same rules as
 //! the HTTP API.
 //!
 //! ```no_run

@@ -37,11 +37,11 @@ jobs:
     strategy:
       matrix:
         include:
-          # An older runner, because the programs need at least its glibc.
+          # An older runner, because the program needs at least its glibc.
           - { target: x86_64-unknown-linux-gnu, runner: ubuntu-22.04, packages: "" }
           - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm, packages: musl-tools }
           - { target: aarch64-apple-darwin, runner: macos-latest, packages: "" }
-          # With MinGW, like the programs that .ci/cross tests.
+          # With MinGW, like the program that .ci/cross tests.
           - { target: x86_64-pc-windows-gnu, runner: ubuntu-latest, packages: gcc-mingw-w64-x86-64-win32 nasm }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90

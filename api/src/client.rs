@@ -256,7 +256,7 @@ impl Client {
     }
 
     fn unreachable(&self, error: &std::io::Error) -> Failure {
-        Failure::new(Kind::Unreachable, format!("no chinwagd answers on {}", self.socket.display()))
+        Failure::new(Kind::Unreachable, format!("no daemon answers on {}", self.socket.display()))
             .because(error.to_string())
             .hint("chinwag up")
     }

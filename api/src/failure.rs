@@ -82,7 +82,7 @@ pub enum Kind {
     TooLarge,
     /// A counter would leave its range.
     Overflow,
-    /// The server is not a chinwagd, or runs a version that this program cannot talk to.
+    /// The server is not a chinwag daemon, or runs a version that this program cannot talk to.
     Incompatible,
     /// The disk refuses writes; `because` has the reason.
     Storage,

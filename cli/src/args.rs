@@ -35,6 +35,7 @@ pub(crate) enum Command {
     Up(Box<commands::up::UpArgs>),
     Down(commands::down::DownArgs),
     Restart(commands::restart::RestartArgs),
+    Daemon(Box<commands::daemon::ForegroundArgs>),
     Autostart(commands::autostart::AutostartArgs),
     Config(commands::config::ConfigArgs),
     Lab(commands::lab::LabArgs),
@@ -66,17 +67,13 @@ pub(crate) enum Command {
     Dht(commands::dht::DhtArgs),
     Data(commands::data::DataArgs),
     Completions(commands::completions::CompletionsArgs),
-    /// Run a daemon in the foreground, like `chinwagd`
-    // `up`, `lab` and autostart entries run it, so that a machine needs only this program.
-    #[command(hide = true, after_help = "Examples:\n  chinwag daemon --data /var/lib/chinwag")]
-    Daemon(Box<crate::daemon::DaemonArgs>),
     #[command(hide = true)]
     Man(commands::man::ManArgs),
 }
 
 /// The headings of `--help`, each with its commands. A test checks that they cover [`Command`].
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Daemon", &["up", "down", "restart", "autostart", "config", "lab"]),
+    ("Daemon", &["up", "down", "restart", "daemon", "autostart", "config", "lab"]),
     ("Overlay", &["init", "invite", "join", "leave", "grant", "evict"]),
     ("Observe", &["status", "members", "logs", "top", "web", "wait", "explain", "trace", "doctor"]),
     ("Keys", &["get", "set", "del", "incr", "sadd", "srem", "keys", "watch"]),

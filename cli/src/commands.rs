@@ -4,6 +4,7 @@ mod after;
 pub(crate) mod autostart;
 pub(crate) mod completions;
 pub(crate) mod config;
+pub(crate) mod daemon;
 pub(crate) mod data;
 pub(crate) mod del;
 pub(crate) mod dht;

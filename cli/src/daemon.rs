@@ -10,7 +10,7 @@ pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
 pub(crate) use chinwag_daemon::snapshots;
 pub(crate) use chinwag_daemon::{
-    Background, DaemonArgs, command, failure_in_log, last_failure, log_file, program, run,
+    Background, DaemonArgs, failure_in_log, last_failure, log_file, program, run,
 };
 
 /// Creates an overlay in the data directory of `args`, which no daemon uses.

@@ -17,7 +17,7 @@ pub(crate) async fn wait_for_exit(daemon: &StopReply) -> Result<(), Failure> {
     while is_running(daemon.pid) {
         if begun.elapsed() > EXIT_TIMEOUT {
             let what =
-                format!("chinwagd (pid {}) has not ended within {} s", daemon.pid, EXIT_TIMEOUT.as_secs());
+                format!("the daemon (pid {}) has not ended within {} s", daemon.pid, EXIT_TIMEOUT.as_secs());
             return Err(Failure::new(Kind::Timeout, what).hint(chinwag_os::hints::terminate(daemon.pid)));
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -17,7 +17,7 @@ pub(crate) fn run(cli: Cli, started: Instant) -> ExitCode {
     let mut out = Output::standard(global.json, global.color, global.invocation.clone());
     if let Command::Daemon(args) = command {
         // The daemon creates its own tokio runtime.
-        return daemon::run(&args);
+        return args.run(&global).unwrap_or_else(|failure| finish(Err(failure.into()), &mut out));
     }
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -185,7 +185,7 @@ fn not_running_failure(runtime: &Runtime) -> Failure {
     }
     let listing = runtime.list().unwrap_or_default();
     let looked = format!("looked in {}", runtime.path().display());
-    let mut failure = Failure::new(Kind::Unreachable, "no chinwagd is running for this user").because(
+    let mut failure = Failure::new(Kind::Unreachable, "no daemon is running for this user").because(
         match listing.stale.len() {
             0 => format!("{looked}: empty"),
             1 => format!("{looked}: one stale file"),

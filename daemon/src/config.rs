@@ -33,9 +33,9 @@ use serde::{Deserialize, Serialize};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-/// The heading in `chinwagd --help` of the settings for a start without a person, as in a container.
+/// The heading in `chinwag daemon --help` of the settings for a start without a person, as in a container.
 const UNATTENDED: &str = "Unattended start";
-/// The heading in `chinwagd --help` of the settings that few daemons need.
+/// The heading in `chinwag daemon --help` of the settings that few daemons need.
 const TUNING: &str = "Tuning";
 
 /// The configuration of a daemon.

@@ -1,4 +1,4 @@
-//! Starts and stops a daemon, for the program `chinwagd` and for the library.
+//! Starts and stops a daemon, for `chinwag daemon` and for the library.
 
 use crate::config::Config;
 use crate::dns::DnsServer;

@@ -1,6 +1,6 @@
 //! Runs a chinwag node with real sockets, a disk, a clock and tokio.
 //!
-//! [`main`] is the program `chinwagd`. [`library`] runs the same daemon inside another program, and the crate `chinwag` exports it.
+//! [`run`] is the command `chinwag daemon`. [`library`] runs the same daemon inside another program, and the crate `chinwag` exports it.
 //!
 //! # Layers
 //!
@@ -20,7 +20,7 @@
 //! | `http` | the HTTP API: routes to `ops`, event streams, metrics; the server of `--http`, with Consul's API |
 //! | `handle` | starting and stopping a daemon |
 //! | `library` | the interface to `ops` for other programs: [`library::Node`] |
-//! | `process` | the program `chinwagd`: signals, detaching, the service manager |
+//! | `process` | the daemon as a process: signals, detaching, the service manager |
 //!
 //! # Features that span layers
 //!
@@ -56,13 +56,11 @@ mod process;
 mod store;
 mod tasks;
 
-// For `chinwagd`, and for the commands of `chinwag` that start a daemon or read its data directory.
+// For the commands of `chinwag` that start a daemon or read its data directory.
 pub use config::{Config, DaemonArgs};
 pub use events::log;
 pub use ops::snapshots;
-pub use process::{
-    Background, command, failure_in_log, init_overlay, last_failure, log_file, main, program, run,
-};
+pub use process::{Background, failure_in_log, init_overlay, last_failure, log_file, program, run};
 pub use store::data_dir;
 
 // For the benchmark that plays a hostile member. Not a stable interface.

@@ -1,4 +1,4 @@
-//! The daemon as a process: its command line, signals, restarts, and the start in the background.
+//! The daemon as a process: signals, restarts, and the start in the background.
 
 mod background;
 mod launch;
@@ -15,7 +15,6 @@ use chinwag_api::{Exit, Failure, Kind};
 use chinwag_base::{NodeId, OverlayName, RootCode};
 use chinwag_os::autostart::launchd;
 use chinwag_os::{clock, process, reaper};
-use clap::{CommandFactory, Parser};
 use launch::Launch;
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -25,30 +24,7 @@ use std::time::Duration;
 /// The timeout for blocking tasks at exit. The store is closed by then, so abandoning the tasks loses nothing.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Run the chinwag daemon in the foreground
-///
-/// Flags apply to this run only. `chinwag up` starts the daemon in the background, and `chinwag config` saves settings.
-#[derive(Debug, Parser)]
-#[command(name = "chinwagd", version, max_term_width = 100)]
-#[command(after_help = "Examples:
-  chinwagd
-  chinwagd --data /var/lib/chinwag --listen 7171")]
-struct Args {
-    #[command(flatten)]
-    daemon: DaemonArgs,
-}
-
-/// The command line of `chinwagd`, for its manual page.
-pub fn command() -> clap::Command {
-    Args::command()
-}
-
-/// The program `chinwagd`.
-pub fn main() -> ExitCode {
-    run(&Args::parse().daemon)
-}
-
-/// Runs a daemon until it stops: `chinwagd`, and the hidden command `chinwag daemon`.
+/// Runs a daemon until it stops, as the command `chinwag daemon`.
 pub fn run(args: &DaemonArgs) -> ExitCode {
     move_flags_to_environment(args);
     let result = match reaper::is_needed() {

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     pub(super) fn job(program: &str, data: &str) -> Job {
-        let log = format!("{data}/chinwagd.log").into();
+        let log = format!("{data}/chinwag.log").into();
         Job { program: program.into(), data: data.into(), log, runtime_dir: None }
     }
 

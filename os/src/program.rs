@@ -3,7 +3,7 @@
 #[cfg(target_os = "macos")]
 pub use embed_plist::embed_info_plist_bytes;
 
-/// The property list of both programs.
+/// The program's property list.
 pub const INFO_PLIST: &[u8] = include_bytes!("Info.plist");
 
 /// Embeds chinwag's `Info.plist` on macOS. A program can have only one, so call this beside `main` and never in a library.

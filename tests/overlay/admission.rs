@@ -386,7 +386,7 @@ async fn data_dir_of_an_older_format_is_refused_and_unchanged() {
     }
     let output = env.run_daemon("alpha", &[]).await.exits(4);
     output
-        .assert_stderr("overlay.toml was written by an older chinwagd")
+        .assert_stderr("overlay.toml was written by an older chinwag")
         .assert_stderr("chinwag data export")
         .assert_stderr("chinwag data import");
     for (file, text) in OLD_DATA_DIR {

@@ -24,9 +24,9 @@ impl Drop for KillOnDrop {
 /// `unshare` makes the daemon process 1 of a new namespace, as a container does.
 fn spawn_as_pid_1(env: &TestEnv, flags: &[&str]) -> KillOnDrop {
     let mut command = Command::new("unshare");
-    command.args(["--pid", "--fork", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_chinwagd")]);
+    command.args(["--pid", "--fork", "--kill-child", "--mount-proc", env!("CARGO_BIN_EXE_chinwag")]);
     command
-        .args(["--listen", "127.0.0.1:0", "--name", "first", "--data"])
+        .args(["daemon", "--listen", "127.0.0.1:0", "--name", "first", "--data"])
         .arg(env.data_dir("first"))
         .args(flags);
     command.env("CHINWAG_RUNTIME_DIR", env.runtime()).stdin(Stdio::null()).stderr(Stdio::null());
@@ -97,11 +97,11 @@ async fn sudo_reaches_the_calling_users_daemon() {
     chown(&home, Some(USER), Some(USER)).unwrap();
     std::fs::set_permissions(env.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     // Another user may be unable to read the build directory.
-    let program = env.path().join("chinwagd");
+    let program = env.path().join("chinwag");
     // Another process copies it: a child that a parallel test forks would inherit the open file, which then can't be run.
-    assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_chinwagd")).arg(&program).status().unwrap().success());
+    assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_chinwag")).arg(&program).status().unwrap().success());
     let mut command = Command::new(program);
-    command.env_clear().env("HOME", &home).args(["--name", "theirs"]).uid(USER).gid(USER);
+    command.env_clear().env("HOME", &home).args(["daemon", "--name", "theirs"]).uid(USER).gid(USER);
     let daemon =
         KillOnDrop(command.current_dir(&home).stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     eventually("it runs", async || {

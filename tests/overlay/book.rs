@@ -18,7 +18,7 @@ use std::sync::LazyLock;
 
 /// Each reason for which a console block is skipped, with the expected number of such blocks. Update it when you add one.
 const NOT_RUN: [(&str, usize); 13] = [
-    ("not run: it builds the programs that all other transcripts run", 1),
+    ("not run: it builds the program that all other transcripts run", 1),
     ("not run: it is what runs this", 1),
     ("not run: it needs a DNS name", 1),
     ("not run: it needs a public address", 1),
@@ -333,11 +333,11 @@ fn cli_reference_matches_the_help_output() {
     );
 }
 
-/// Generates the command reference page from the help of both programs and of every subcommand.
+/// Generates the command reference page from the help of every command.
 fn generate_cli_reference() -> String {
     let mut page =
         "# Commands\n\nThis page is generated from `--help`. The global options are listed once, under `chinwag`.\n".to_owned();
-    let mut waiting = vec![vec!["chinwagd".to_owned()], vec!["chinwag".to_owned()]];
+    let mut waiting = vec![vec!["chinwag".to_owned()]];
     while let Some(words) = waiting.pop() {
         let mut help = help_text(&words);
         if let (true, Some(start)) = (words.len() > 1, help.find("Global options:")) {
@@ -355,11 +355,7 @@ fn generate_cli_reference() -> String {
 
 /// The output of a command's `--help`.
 fn help_text(words: &[String]) -> String {
-    let program = match words[0].as_str() {
-        "chinwagd" => env!("CARGO_BIN_EXE_chinwagd"),
-        _ => env!("CARGO_BIN_EXE_chinwag"),
-    };
-    let mut command = std::process::Command::new(program);
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_chinwag"));
     command.args(&words[1..]).arg("--help").env_clear();
     let output = command.output().unwrap();
     assert!(output.status.success(), "{words:?}: {output:?}");

@@ -10,7 +10,7 @@ async fn port_in_use_error_names_the_process() {
     let port = alpha.status().await.addresses[0].socket.port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
     output
-        .assert_stderr(&format!("error: port {port} is taken by chinwagd \"alpha\" (pid {})", alpha.pid()))
+        .assert_stderr(&format!("error: port {port} is taken by the daemon \"alpha\" (pid {})", alpha.pid()))
         .assert_stderr("try: omit --listen: the daemon then chooses a free port");
 
     // If a program other than chinwag uses the port, the error can't name the process.
@@ -18,6 +18,19 @@ async fn port_in_use_error_names_the_process() {
     let port = other.local_addr().unwrap().port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
     output.assert_stderr(&format!("error: port {port} is taken by another program")).assert_stderr("try: ");
+}
+
+#[tokio::test]
+async fn daemon_command_refuses_the_global_flags_of_clients() {
+    let env = TestEnv::new();
+    for (line, hint) in [
+        ("--overlay home daemon", "--data DIR"),
+        ("daemon --socket a.sock", "--data DIR"),
+        ("daemon --json", "--log-format json"),
+        ("daemon --color never", "NO_COLOR"),
+    ] {
+        env.run(line).await.exits(2).assert_stderr("`chinwag daemon` doesn't take").assert_stderr(hint);
+    }
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
     for line in ["status", "get k", "set k v", "watch", "leave"] {
         let output = env.run(line).await.exits(3);
         assert_eq!(output.out, "");
-        let expected = "error: no chinwagd is running for this user\n".to_owned() + &searched;
+        let expected = "error: no daemon is running for this user\n".to_owned() + &searched;
         assert_eq!(
             output.err,
             expected
@@ -34,10 +34,7 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
         (error["schema"].as_str(), error["kind"].as_str()),
         (Some("chinwag.error/1"), Some("unreachable"))
     );
-    env.run("--socket nowhere.sock status")
-        .await
-        .exits(3)
-        .assert_stderr("no chinwagd answers on nowhere.sock");
+    env.run("--socket nowhere.sock status").await.exits(3).assert_stderr("no daemon answers on nowhere.sock");
 
     // A killed daemon leaves a stale entry in the runtime directory.
     let mut alpha = env.start("alpha").await;
@@ -132,7 +129,7 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
     let mut err = String::new();
     watch.stderr.take().unwrap().read_to_string(&mut err).unwrap();
     assert_eq!(status.code(), Some(3), "{err}");
-    assert!(err.contains(r#""kind":"gone""#) && err.contains("chinwagd ended"), "{err}");
+    assert!(err.contains(r#""kind":"gone""#) && err.contains("the daemon ended"), "{err}");
 }
 
 /// A watcher that never reads is notified of missed changes, and delays no other client.

@@ -359,11 +359,34 @@ async fn the_generated_completion_script_works_in_bash() {
     .await;
 }
 
+/// `CHINWAG_NAME` selects a daemon, and is set for the commands of `--on-member`.
+#[tokio::test]
+async fn only_the_name_flag_renames_a_daemon_and_not_the_variable() {
+    let env = TestEnv::new();
+    let data = env.data_dir("data");
+    std::fs::create_dir(&data).unwrap();
+    std::fs::write(data.join("config.toml"), "name = 'saved'").unwrap();
+    for (line, name) in [("daemon", "saved"), ("daemon -n after", "after"), ("-n before daemon", "before")] {
+        let mut command = env.chinwag();
+        command.args(line.split(' ')).arg("--stop-on-stdin-close").env("CHINWAG_DATA", &data);
+        command.env("CHINWAG_NAME", "variable").env("CHINWAG_OVERLAY", "other");
+        let mut daemon = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let entry = eventually("it runs", async || {
+            let entry = Runtime::at(env.runtime()).entry_of(daemon.id()).unwrap();
+            entry.ok_or_else(|| "no runtime entry".to_owned())
+        })
+        .await;
+        assert_eq!(entry.name.as_str(), name);
+        // `wait` closes standard input.
+        assert!(daemon.wait().unwrap().success());
+    }
+}
+
 #[tokio::test]
 async fn manual_pages_are_written() {
     let env = TestEnv::new();
     env.run("man --output pages").await.exits(0);
-    for page in ["chinwag.1", "chinwag-get.1", "chinwagd.1"] {
+    for page in ["chinwag.1", "chinwag-get.1", "chinwag-daemon.1"] {
         let meta = std::fs::metadata(env.path().join("pages").join(page)).unwrap();
         assert!(meta.size() > 200, "{page}");
     }

@@ -155,7 +155,7 @@ async fn detached_daemon_serves_requests_until_stopped() {
     let output = env.run("up --data solo --name solo").await.exits(0);
     assert!(output.out.starts_with("✓ solo is running (pid "), "{output:?}");
     let guard = KillOnDrop(&env);
-    let log = std::fs::read_to_string(env.data_dir("solo").join("chinwagd.log")).unwrap();
+    let log = std::fs::read_to_string(env.data_dir("solo").join("chinwag.log")).unwrap();
     assert!(
         log.lines().all(|line| line.starts_with("20") && line[..25].contains("Z ")),
         "each line has a date: {log}"
@@ -194,7 +194,7 @@ async fn init_prints_the_root_code_even_if_the_daemon_cannot_start() {
     let env = TestEnv::new();
     let _guard = KillOnDrop(&env);
     // A directory in place of the log file.
-    let log = env.data_dir("solo").join("chinwagd.log");
+    let log = env.data_dir("solo").join("chinwag.log");
     std::fs::create_dir_all(&log).unwrap();
     let output = env.run("init home --data solo").await.exits(4);
     assert!(output.out.contains("cwroot-"), "{output:?}");

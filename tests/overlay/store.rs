@@ -216,7 +216,7 @@ async fn one_of_two_daemons_with_the_same_key_exits() {
     })
     .await;
     let (loser, winner) = if ended.0.is_some() { (&mut beta, &mut twin) } else { (&mut twin, &mut beta) };
-    let unit = include_str!("../../packaging/chinwagd.service");
+    let unit = include_str!("../../packaging/chinwag.service");
     let code = ended.0.or(ended.1).and_then(|status| status.code()).unwrap();
     assert!(unit.contains(&format!("\nRestartPreventExitStatus={code}\n")), "{ended:?}");
     assert!(loser.log().contains("a newer process has taken over this member's identity"), "{}", loser.log());
@@ -261,8 +261,8 @@ async fn store_of_a_newer_format_is_reported_and_unchanged() {
     txn.commit().unwrap();
     drop(db);
     let output = assert_start_refused(&env, &store).await;
-    let output = output.assert_stderr("was written by a newer chinwagd").assert_stderr("its format is 1000");
-    output.assert_stderr("try: run the newer chinwagd again");
+    let output = output.assert_stderr("was written by a newer chinwag").assert_stderr("its format is 1000");
+    output.assert_stderr("try: run the newer chinwag again");
 
     // Replace the store with a redb database of another program.
     std::fs::remove_file(&store).unwrap();

@@ -134,7 +134,7 @@ impl TestEnv {
     /// Builds a command that runs `program` in this test's directory and with its environment variables.
     pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        // Put the binaries in PATH, or the commands that chinwag suggests would contain their full path.
+        // Put chinwag in PATH, or the commands that it suggests would contain its full path.
         let programs = Path::new(env!("CARGO_BIN_EXE_chinwag")).parent().unwrap().display();
         command
             .env_clear()
@@ -148,14 +148,19 @@ impl TestEnv {
         self.command(env!("CARGO_BIN_EXE_chinwag"))
     }
 
-    fn chinwagd(&self, name: &str) -> Command {
-        let mut command = self.command(env!("CARGO_BIN_EXE_chinwagd"));
-        command.env("CHINWAG_DATA", self.data_dir(name)).args(["--name", name, "--stop-on-stdin-close"]);
+    fn daemon_command(&self, name: &str) -> Command {
+        let mut command = self.chinwag();
+        command.env("CHINWAG_DATA", self.data_dir(name)).args([
+            "daemon",
+            "--name",
+            name,
+            "--stop-on-stdin-close",
+        ]);
         command
     }
 
-    fn chinwagd_under(&self, program: &[&str], name: &str) -> Command {
-        let daemon = self.chinwagd(name);
+    fn daemon_command_under(&self, program: &[&str], name: &str) -> Command {
+        let daemon = self.daemon_command(name);
         let mut command = self.command(program[0]);
         command.args(&program[1..]).arg(daemon.get_program()).args(daemon.get_args());
         command.envs(daemon.get_envs().filter_map(|(name, value)| Some((name, value?))));
@@ -176,20 +181,20 @@ impl TestEnv {
 
     /// Runs a daemon that is expected to end.
     pub(crate) async fn run_daemon(&self, name: &str, flags: &[&str]) -> CmdOutput {
-        let mut command = self.chinwagd(name);
+        let mut command = self.daemon_command(name);
         command.args(flags);
         run_to_exit(command).await
     }
 
     /// Runs a daemon that is expected to end, through another program.
     pub(crate) async fn run_daemon_under(&self, program: &[&str], name: &str) -> CmdOutput {
-        run_to_exit(self.chinwagd_under(program, name)).await
+        run_to_exit(self.daemon_command_under(program, name)).await
     }
 
     /// Like `run_daemon`, but without `--name`.
     pub(crate) async fn run_daemon_unnamed(&self, dir: &str) -> CmdOutput {
-        let mut command = self.command(env!("CARGO_BIN_EXE_chinwagd"));
-        command.arg("--data").arg(self.data_dir(dir)).arg("--stop-on-stdin-close");
+        let mut command = self.chinwag();
+        command.args(["daemon", "--data"]).arg(self.data_dir(dir)).arg("--stop-on-stdin-close");
         run_to_exit(command).await
     }
 
@@ -230,14 +235,14 @@ impl TestEnv {
         first_start_flags: &[&str],
     ) -> Daemon {
         let mut daemon =
-            self.spawn_command(self.chinwagd_under(program, name), name, flags, first_start_flags);
+            self.spawn_command(self.daemon_command_under(program, name), name, flags, first_start_flags);
         daemon.expect_ready().await;
         daemon
     }
 
     /// Starts a daemon without waiting for it.
     pub(crate) fn spawn(&self, name: &str, flags: &[&str], first_start_flags: &[&str]) -> Daemon {
-        self.spawn_command(self.chinwagd(name), name, flags, first_start_flags)
+        self.spawn_command(self.daemon_command(name), name, flags, first_start_flags)
     }
 
     fn spawn_command(

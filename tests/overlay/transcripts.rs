@@ -82,7 +82,7 @@ async fn standalone_text_output_matches_its_transcript() {
         NAME     STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT
         alpha *  alive          –       0  –        –    –
         $ chinwag status
-        alpha    healthy · up [..] · no overlay · chinwagd 0.1.0, protocol 4
+        alpha    healthy · up [..] · no overlay · chinwag 0.1.0, protocol 4
         members  1 alive · 0 suspect · 0 down
         state    3 keys · digest [..] · no other members to sync with
         dht      1 member can own records · 0 records here · 0 B
@@ -145,7 +145,7 @@ async fn standalone_json_output_matches_its_transcript() {
         $ chinwag --json leave --force
         {"schema":"chinwag.leave/1","name":"alpha","pid":[..],"confirmed":false,"lost_writes":6,"lost_records":0,"archive":"[..]"}
         $ chinwag --json leave
-        ! {"schema":"chinwag.error/1","kind":"unreachable","message":"no chinwagd is running for this user","because":["looked in [..]/run: empty"],"try":["chinwag init NAME","chinwag join TOKEN","chinwag up","chinwag lab 3"],"exit":3}
+        ! {"schema":"chinwag.error/1","kind":"unreachable","message":"no daemon is running for this user","because":["looked in [..]/run: empty"],"try":["chinwag init NAME","chinwag join TOKEN","chinwag up","chinwag lab 3"],"exit":3}
         ? 3
         "#,
     )
@@ -171,7 +171,7 @@ async fn three_member_output_matches_its_transcript() {
         $ chinwag -n beta set k w --wait all
         k = "w" · on 3 of 3 members after [..]
         $ chinwag -n beta status
-        beta     healthy · up [..] · overlay home · chinwagd 0.1.0, protocol 4
+        beta     healthy · up [..] · overlay home · chinwag 0.1.0, protocol 4
         members  3 alive · 0 suspect · 0 down[..]
         state    1 key · digest [..] · [..] of 3 members in sync
         dht      3 members can own records · 0 records here · 0 B[..]

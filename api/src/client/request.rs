@@ -139,7 +139,7 @@ impl Client {
 
 /// Builds the failure for a daemon that exited, or closed the connection, before it answered.
 pub(super) fn connection_lost(error: &dyn std::fmt::Display) -> Failure {
-    Failure::new(Kind::Gone, "chinwagd ended, or closed the connection, before it answered")
+    Failure::new(Kind::Gone, "the daemon ended, or closed the connection, before it answered")
         .because(error.to_string())
 }
 
@@ -150,7 +150,7 @@ pub(super) async fn with_timeout<T>(
     tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
         Err(Failure::new(
             Kind::Timeout,
-            format!("chinwagd did not answer within {} s", timeout.as_secs_f64()),
+            format!("the daemon did not answer within {} s", timeout.as_secs_f64()),
         ))
     })
 }
@@ -161,7 +161,7 @@ async fn error_reply(response: Response<Incoming>) -> Failure {
     match read_body(response.into_body(), REPLY_BYTES_MAX).await {
         Err(failure) => failure,
         Ok(body) => parse::<Failure>(&body).unwrap_or_else(|_| {
-            Failure::new(Kind::Incompatible, "the reply does not come from a chinwagd")
+            Failure::new(Kind::Incompatible, "the reply does not come from a chinwag daemon")
                 .because(format!("HTTP status {status}"))
         }),
     }

@@ -128,7 +128,7 @@ impl<T: StreamItem> Stream<T> {
             };
             if let Some(bytes) = frame.data_ref() {
                 let events = self.parser.feed(bytes).map_err(|e| {
-                    Failure::new(Kind::Incompatible, "the stream does not come from a chinwagd")
+                    Failure::new(Kind::Incompatible, "the stream does not come from a chinwag daemon")
                         .because(e.to_string())
                 })?;
                 self.pending.extend(events);

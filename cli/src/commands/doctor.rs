@@ -227,10 +227,10 @@ async fn check_daemon_version(client: &Client) -> Result<Finding, Failure> {
     let theirs = client.version().await?.version;
     let ours = env!("CARGO_PKG_VERSION");
     Ok(match theirs == ours {
-        true => Finding::good("version", format!("chinwag and chinwagd {ours}")),
+        true => Finding::good("version", format!("this program and the daemon are chinwag {ours}")),
         false => Finding::warning(
             "version",
-            format!("this program is chinwag {ours}, and the daemon is chinwagd {theirs}"),
+            format!("this program is chinwag {ours}, and the daemon is chinwag {theirs}"),
             "chinwag restart",
         ),
     })

@@ -25,7 +25,7 @@ pub(crate) struct InitArgs {
     /// Also keep the root key on this machine's disk, where `chinwag config root-code` finds it
     #[arg(long)]
     keep_root: bool,
-    /// Only prepare the data directory, for example for `chinwagd`
+    /// Only prepare the data directory, for example for `chinwag daemon`
     #[arg(long, conflicts_with = "autostart")]
     no_start: bool,
     #[command(flatten)]

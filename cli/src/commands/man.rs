@@ -1,5 +1,4 @@
 use crate::context::Context;
-use crate::daemon;
 use crate::exit::Abort;
 use chinwag_api::Exit;
 use std::path::{Path, PathBuf};
@@ -34,8 +33,7 @@ impl ManArgs {
 pub(crate) fn write(command: clap::Command, out: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(out)?;
     // `command` lacks the grouped list of `--help`, because clap_mangen lists the subcommands itself.
-    clap_mangen::generate_to(command, out)?;
-    clap_mangen::generate_to(daemon::command(), out)
+    clap_mangen::generate_to(command, out)
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ impl RestartArgs {
         let version = match status.version == before.version {
             true => String::new(),
             false => {
-                format!("; chinwagd {} is now {}", printable(&before.version), printable(&status.version))
+                format!("; chinwag {} is now {}", printable(&before.version), printable(&status.version))
             }
         };
         context.out.done(&format!("{} has restarted after {took}{version}", printable(&status.name)))?;

@@ -51,7 +51,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
     let version = printable(&status.version);
     let protocol = status.protocol;
     let mut lines = vec![format!(
-        "{:<8} {health} · up {uptime} · {overlay} · chinwagd {version}, protocol {protocol}",
+        "{:<8} {health} · up {uptime} · {overlay} · chinwag {version}, protocol {protocol}",
         printable(&status.name)
     )];
 

@@ -11,8 +11,8 @@ use std::path::PathBuf;
 /// Start the daemon in the background
 ///
 /// Waits up to two seconds for the first sync with the other members. Succeeds if the daemon is already running. The log goes
-/// to chinwagd.log in the data directory. With autostart on, the service manager runs the daemon.
-/// To run a daemon in the foreground, use the program `chinwagd`.
+/// to chinwag.log in the data directory. With autostart on, the service manager runs the daemon.
+/// `chinwag daemon` runs it in the foreground.
 #[derive(Debug, Default, clap::Args)]
 #[command(
     after_help = "Examples:\n  chinwag up\n  chinwag up --listen 7000 --mdns off  # saved for later starts\n  chinwag up --data work --name atwork  # a second daemon"

@@ -59,7 +59,7 @@ impl LabDir {
         daemon::init_overlay(&args, overlay, true).map(|_| ())
     }
 
-    /// Writes a daemon's `config.toml` unless the file exists, so that `chinwagd --data DIR/NAME` runs the same daemon again.
+    /// Writes a daemon's `config.toml` unless the file exists, so that `chinwag daemon --data DIR/NAME` runs the same daemon again.
     pub(super) fn write_default_config(&self, name: &str) -> Result<(), Failure> {
         let data = self.data(name);
         let path = data.join("config.toml");

@@ -4,6 +4,7 @@ use crate::daemon;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Exit, Failure, Kind};
 use chinwag_os::autostart::{self, Autostart, MANAGER, Request};
+use clap::Args as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -27,7 +28,7 @@ impl Service {
         Some(Service { autostart, manager, program, data: data.to_owned() })
     }
 
-    /// The service whose process is `pid`. A daemon may also run outside its service, for example as `chinwagd`.
+    /// The service whose process is `pid`. A daemon may also run outside its service, for example in a terminal.
     pub(crate) fn of_process(data: &Path, pid: u32) -> Option<Self> {
         Service::of(data).filter(|service| service.autostart.pid() == Some(pid))
     }
@@ -101,7 +102,7 @@ impl Service {
 
 /// A warning if this process has variables with settings, which a daemon that starts at login doesn't inherit.
 pub(crate) fn ignored_variables_warning() -> Option<String> {
-    let command = daemon::command();
+    let command = daemon::DaemonArgs::augment_args(clap::Command::new("daemon"));
     let variables =
         command.get_arguments().filter(|flag| flag.get_id() != "data").filter_map(clap::Arg::get_env);
     let set: Vec<_> = variables

@@ -62,8 +62,8 @@ fn every_command_has_a_manual_page_with_its_help_text() {
         let first = about.split(['-', '.', '\'']).next().unwrap();
         assert!(text.contains(first), "{first:?} is missing from {page}: {text}");
     }
-    assert!(written.contains("chinwag.1") && written.contains("chinwagd.1"), "{written:?}");
+    assert!(written.contains("chinwag.1"), "{written:?}");
     assert!(!written.contains("chinwag-man.1"), "a hidden command has none");
-    let daemon = std::fs::read_to_string(out.join("chinwagd.1")).unwrap();
+    let daemon = std::fs::read_to_string(out.join("chinwag-daemon.1")).unwrap();
     assert!(daemon.contains("CHINWAG_DATA"), "{daemon}");
 }

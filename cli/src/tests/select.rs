@@ -7,7 +7,7 @@ async fn a_command_without_a_daemon_exits_with_3_and_a_hint() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = dir.path().join("none");
     let expected = format!(
-        "error: no chinwagd is running for this user\n  looked in {}: empty\n  try: chinwag init NAME    or: chinwag join TOKEN    or: chinwag up    or: chinwag lab 3\n",
+        "error: no daemon is running for this user\n  looked in {}: empty\n  try: chinwag init NAME    or: chinwag join TOKEN    or: chinwag up    or: chinwag lab 3\n",
         runtime.display()
     );
     assert_eq!(chinwag(&runtime, &["status"]).await, output(3, "", &expected));

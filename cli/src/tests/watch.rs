@@ -11,7 +11,7 @@ async fn a_watch_whose_daemon_dies_ends_with_an_error() {
     let env = TestEnv::with_daemon(move |_| FakeResponse::Stream(text.clone()));
     let result = env.chinwag(&["watch", "greet*"]).await;
     assert!(result.out.ends_with("  set    greeting  \"hello\"  alpha  +0 ms\n"), "{}", result.out);
-    assert!(result.err.starts_with("error: chinwagd ended, or closed the connection"), "{}", result.err);
+    assert!(result.err.starts_with("error: the daemon ended, or closed the connection"), "{}", result.err);
     assert_eq!(result.exit, "3");
     assert_eq!(env.chinwag(&["watch", "--count", "1"]).await.exit, "0");
     let json = env.chinwag(&["watch", "--json", "-c", "1"]).await;

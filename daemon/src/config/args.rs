@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-/// The flags of `chinwagd`. They last for one run.
+/// The flags of `chinwag daemon`. They last for one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct DaemonArgs {
     /// Keep the daemon's data in this directory [default: $XDG_DATA_HOME/chinwag or ~/.local/share/chinwag]
@@ -45,12 +45,11 @@ impl DaemonArgs {
     /// If a `CHINWAG_` variable has an invalid value.
     pub fn from_env(name: Option<&Name>, init: Option<&OverlayName>) -> Result<Self, Failure> {
         let words = [
-            Some("chinwagd".to_owned()),
+            Some("daemon".to_owned()),
             name.map(|name| format!("--name={name}")),
             init.map(|init| format!("--init={init}")),
         ];
-        let command =
-            DaemonArgs::augment_args(Command::new("chinwagd")).mut_arg("join", |join| join.env(None));
+        let command = DaemonArgs::augment_args(Command::new("daemon")).mut_arg("join", |join| join.env(None));
         let matches = command.try_get_matches_from(words.into_iter().flatten());
         matches.and_then(|matches| DaemonArgs::from_arg_matches(&matches)).map_err(|error| {
             Failure::new(Kind::BadRequest, "a CHINWAG_ environment variable has an invalid value")
@@ -112,6 +111,10 @@ impl FromArgMatches for Overrides {
             if matches.value_source(id) == Some(ValueSource::DefaultValue) {
                 let _ = matches.try_clear_id(id);
             }
+        }
+        // clap copies the CLI's global `--name` to this flag, even if it comes from `CHINWAG_NAME`.
+        if matches.value_source("name") == Some(ValueSource::EnvVariable) {
+            let _ = matches.try_clear_id("name");
         }
         Ok(Overrides(Some(matches)))
     }

@@ -108,7 +108,7 @@ fn parse_value(flag: &Arg, text: &str) -> Result<Config, String> {
 /// The flags of `chinwag up`, `init` and `join` that are saved in `config.toml`.
 ///
 /// They have no environment variables, because only what a person has typed should last. The help omits the settings that have
-/// a heading of their own in `chinwagd --help`.
+/// a heading of their own in `chinwag daemon --help`.
 #[derive(Debug, Clone, Default)]
 pub struct SettingFlags(Vec<(String, String)>);
 

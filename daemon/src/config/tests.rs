@@ -3,7 +3,7 @@ use clap::{Command, FromArgMatches as _};
 use std::path::Path;
 
 fn command() -> Command {
-    DaemonArgs::augment_args(Command::new("chinwagd"))
+    DaemonArgs::augment_args(Command::new("daemon"))
 }
 
 fn parse_file(text: &str) -> Result<Config, String> {
@@ -13,7 +13,7 @@ fn parse_file(text: &str) -> Result<Config, String> {
 /// The configuration from a `config.toml` in `dir` and from flags.
 fn load_in(dir: &Path, file: impl AsRef<[u8]>, flags: &str) -> Result<Config, String> {
     std::fs::write(dir.join("config.toml"), file).unwrap();
-    let words = ["chinwagd", "--data", dir.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
+    let words = ["daemon", "--data", dir.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
     // Environment variables of the test process must not affect the result.
     let matches = command().mut_args(|flag| flag.env(None)).try_get_matches_from(words);
     let args = DaemonArgs::from_arg_matches(&matches.map_err(|e| e.to_string())?).unwrap();
@@ -90,8 +90,8 @@ fn an_env_variable_overrides_the_config_file_and_a_flag_overrides_both() {
         DaemonArgs::from_arg_matches(&matches).unwrap().settings.apply(&mut config);
         config.on_member.unwrap()
     };
-    assert_eq!(hook(&["chinwagd"]), std::env::var("CARGO_PKG_NAME").as_deref().unwrap_or("file"));
-    assert_eq!(hook(&["chinwagd", "--on-member", "flag"]), "flag");
+    assert_eq!(hook(&["daemon"]), std::env::var("CARGO_PKG_NAME").as_deref().unwrap_or("file"));
+    assert_eq!(hook(&["daemon", "--on-member", "flag"]), "flag");
 }
 
 #[test]

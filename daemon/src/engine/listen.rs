@@ -163,7 +163,7 @@ fn listen_failure(config: &Config, error: NetworkError) -> Failure {
         })
         .map_or_else(
             || "another program".to_owned(),
-            |entry| format!("chinwagd \"{}\" (pid {})", entry.name, entry.pid),
+            |entry| format!("the daemon \"{}\" (pid {})", entry.name, entry.pid),
         );
     Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
         .hint("omit --listen: the daemon then chooses a free port")

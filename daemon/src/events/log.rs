@@ -1,7 +1,7 @@
 //! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
 //!
 //! The log is written to standard error. For a background daemon that is a file, which is rotated by copying it to
-//! `chinwagd.log.1` and truncating it. After a rename, a panic's message would end up in the old file.
+//! `chinwag.log.1` and truncating it. After a rename, a panic's message would end up in the old file.
 
 mod line;
 
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn rotation_bounds_the_log_and_keeps_the_newest_lines() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("chinwagd.log");
+        let path = dir.path().join("chinwag.log");
         fs::write(&path, "before\n").unwrap();
         let mut log = LogFile::new(path.clone());
         let mut handle = OpenOptions::new().append(true).open(&path).unwrap();
@@ -249,10 +249,10 @@ mod tests {
             handle.write_all(line.as_bytes()).unwrap();
         }
         let lines = |file: &str| fs::read_to_string(dir.path().join(file)).unwrap();
-        let kept = lines("chinwagd.log.3")
-            + &lines("chinwagd.log.2")
-            + &lines("chinwagd.log.1")
-            + &lines("chinwagd.log");
+        let kept = lines("chinwag.log.3")
+            + &lines("chinwag.log.2")
+            + &lines("chinwag.log.1")
+            + &lines("chinwag.log");
         let expected: String = (100 - kept.lines().count()..100).map(|n| format!("line {n:02}\n")).collect();
         assert_eq!(kept, expected, "no gap");
         assert!(kept.len() > 3 * 70 && kept.len() <= 4 * 80, "{}", kept.len());

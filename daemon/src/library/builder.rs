@@ -11,7 +11,7 @@ use std::str::FromStr;
 
 /// The settings of a node that is about to start; see [`Node::builder`].
 ///
-/// All other settings come from `config.toml` in the data directory, as for `chinwagd`. Environment variables are ignored.
+/// All other settings come from `config.toml` in the data directory, as for `chinwag daemon`. Environment variables are ignored.
 #[must_use = "call `start`"]
 pub struct Builder {
     data: PathBuf,

@@ -27,7 +27,7 @@ const ERROR_BYTES_MAX: u64 = 16 * 1024;
 
 /// The log file of a background daemon.
 pub fn log_file(data: &Path) -> PathBuf {
-    data.join("chinwagd.log")
+    data.join("chinwag.log")
 }
 
 /// A daemon that is to run in the background. Its methods block.

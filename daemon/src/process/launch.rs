@@ -40,7 +40,6 @@ impl Launch {
     }
 
     /// The command `chinwag daemon` with these flags, but without settings: a flag would override later changes of `config.toml`.
-    /// This process must be the program `chinwag`.
     ///
     /// # Errors
     /// As [`of_process`](Self::of_process).

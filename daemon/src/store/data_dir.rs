@@ -66,15 +66,15 @@ pub(crate) struct DataDir {
 /// The error for a file of a data directory whose format is `found`, where this build reads only `ours`.
 pub(crate) fn format_mismatch_failure(path: &Path, found: u64, ours: u64) -> Failure {
     let (version, hint) = if found > ours {
-        ("a newer", "run the newer chinwagd again, or another data directory: --data DIR")
+        ("a newer", "run the newer chinwag again, or another data directory: --data DIR")
     } else {
         (
             "an older",
-            "with the older programs run `chinwag data export > FILE`; then start this one with a new directory \
+            "with the older program run `chinwag data export > FILE`; then start this one with a new directory \
              (--data DIR), create or join an overlay, and run `chinwag data import FILE`",
         )
     };
-    Failure::new(Kind::Storage, format!("{} was written by {version} chinwagd", path.display()))
+    Failure::new(Kind::Storage, format!("{} was written by {version} chinwag", path.display()))
         .because(format!("its format is {found}, this build reads {ours}"))
         .because("it was not changed")
         .hint(hint)

@@ -42,7 +42,7 @@ pub(super) fn alternatives(up: &str) -> Vec<String> {
     }
     // cron ends a command at an unescaped `%`.
     hints.push(format!("add this line with crontab -e: @reboot {}", up.replace('%', r"\%")));
-    hints.push("run chinwagd from your init system".to_owned());
+    hints.push("run `chinwag daemon` from your init system".to_owned());
     hints
 }
 

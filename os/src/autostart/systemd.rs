@@ -82,7 +82,7 @@ mod tests {
         for line in [
             r#"ExecStart="/my bin/chinwag" daemon --data "/é \"%%h\" $$HOME\\" --runtime-dir "/r r""#,
             r#"WorkingDirectory=/é "%%h" $HOME\/"#,
-            r#"StandardError=append:/é "%%h" $HOME\/chinwagd.log"#,
+            r#"StandardError=append:/é "%%h" $HOME\/chinwag.log"#,
         ] {
             assert!(unit.lines().any(|found| found == line), "{line} is missing from {unit}");
         }

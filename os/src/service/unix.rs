@@ -9,7 +9,7 @@ pub(super) const VARIABLES: &[&str] = &[NOTIFY_SOCKET_ENV, "WATCHDOG_USEC", "WAT
 const NOTIFY_SOCKET_ENV: &str = "NOTIFY_SOCKET";
 /// The id of the unit's main process. Its children inherit the variable.
 const MAIN_PID_ENV: &str = "SYSTEMD_EXEC_PID";
-const PACKAGED_UNIT: &str = "chinwagd";
+const PACKAGED_UNIT: &str = "chinwag";
 
 pub(super) fn is_managed() -> bool {
     std::env::var_os(NOTIFY_SOCKET_ENV).is_some()
@@ -57,12 +57,12 @@ mod tests {
     #[test]
     fn the_systemctl_command_uses_the_unit_and_scope_from_the_cgroup() {
         let command = |cgroup: &str| systemctl("restart", cgroup);
-        assert_eq!(command("0::/system.slice/chinwagd.service\n"), "sudo systemctl restart chinwagd");
-        let template = "1:name=systemd:/system.slice/system-chinwagd.slice/chinwagd@home.service\n";
-        assert_eq!(command(template), "sudo systemctl restart chinwagd@home");
+        assert_eq!(command("0::/system.slice/chinwag.service\n"), "sudo systemctl restart chinwag");
+        let template = "1:name=systemd:/system.slice/system-chinwag.slice/chinwag@home.service\n";
+        assert_eq!(command(template), "sudo systemctl restart chinwag@home");
         let user = "0::/user.slice/user-1000.slice/user@1000.service/app.slice/wag.service\n";
         assert_eq!(command(user), "systemctl --user restart wag");
-        assert_eq!(command(""), "sudo systemctl restart chinwagd");
+        assert_eq!(command(""), "sudo systemctl restart chinwag");
         assert_eq!(control_command("stop"), None, "no unit runs this test");
     }
 }

@@ -1,4 +1,4 @@
-"""Replaces the top conftest.py of py-consul, which starts Consul in Docker: each test gets a new chinwagd instead."""
+"""Replaces the top conftest.py of py-consul, which starts Consul in Docker: each test gets a new daemon instead."""
 
 import asyncio
 import subprocess
@@ -18,7 +18,7 @@ def consul_port(tmp_path, monkeypatch):
     monkeypatch.setenv("CHINWAG_DATA", str(tmp_path / "data"))
     monkeypatch.setenv("CHINWAG_RUNTIME_DIR", str(tmp_path / "run"))
     flags = ["--init", "dc1", "--listen", "127.0.0.1:0", "--http", str(PORT), "--stop-on-stdin-close"]
-    with subprocess.Popen(["chinwagd", *flags], stdin=subprocess.PIPE) as daemon:
+    with subprocess.Popen(["chinwag", "daemon", *flags], stdin=subprocess.PIPE) as daemon:
         version = wait_for_version(daemon)
         token = subprocess.check_output(["chinwag", "config", "token", "--write"], text=True)
         monkeypatch.setenv("CONSUL_HTTP_TOKEN", token.strip())

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs the tests of py-consul, a client library for Consul, against chinwagd:
+# Runs the tests of py-consul, a client library for Consul, against chinwag:
 #
 #     tests/interop/consul/run.sh WORK-DIR PROGRAMS [ARGUMENT OF PYTEST...]
 #
-# PROGRAMS is a directory with chinwag and chinwagd. py-consul and its test tools are installed into WORK-DIR, never into the tree.
+# PROGRAMS is a directory with chinwag. py-consul and its test tools are installed into WORK-DIR, never into the tree.
 # The tests run in a network namespace, because they use a fixed port.
 #
 # Without further arguments it runs tests.txt: the 29 of py-consul's 114 server tests that need nothing which chinwag refuses.

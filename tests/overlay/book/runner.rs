@@ -207,7 +207,7 @@ impl Runner {
     }
 
     fn start(&mut self, machine: &str, input: &str, expected: &[String]) -> Process {
-        // The README uses `cargo run`, but the programs are already built.
+        // The README uses `cargo run`, but the program is already built.
         let input = self
             .with_secrets(input)
             .replace("cargo run --release -- ", "chinwag ")

@@ -64,7 +64,7 @@ mod tests {
         let env = TestEnv::new();
         assert_transcript(&env, "$ chinwag -V\nchinwag 0.[..]").await;
         for wrong in [
-            "$ chinwag -V\nchinwagd 0.[..]",
+            "$ chinwag -V\nother 0.[..]",
             "$ chinwag -V",
             "$ chinwag -V\nchinwag 0.[..]\n? 1",
             "$ chinwag -V\nchinwag 0.[..]\nand more",

@@ -25,7 +25,7 @@ const SERF_KEY: &str = "Y2hpbndhZy1iZW5jaC1pcy1uby1zZWNyZXQtYXQtYWw=";
 /// A system whose agents are measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum System {
-    /// `chinwagd`.
+    /// `chinwag daemon`.
     Chinwag,
     /// `serf agent`.
     Serf,
@@ -216,7 +216,7 @@ impl Agents {
         let runtime = Runtime::at(self._dir.path().join("run"));
         runtime.create()?;
         let command = |n: usize, how: &[&str]| {
-            let mut command = binaries.chinwagd();
+            let mut command = binaries.daemon();
             command.env_clear().env("HOME", self._dir.path()).env("CHINWAG_RUNTIME_DIR", runtime.path());
             command.args([
                 "--name",

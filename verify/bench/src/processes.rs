@@ -19,18 +19,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Names of the daemons.
 const DAEMON_NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 
-/// The paths of `chinwag` and `chinwagd`.
+/// The path of `chinwag`.
 #[derive(Debug, Clone)]
 pub struct Binaries {
     chinwag: PathBuf,
-    chinwagd: PathBuf,
 }
 
 impl Binaries {
-    /// Finds both programs in `dir`, or in the repository's release build.
+    /// Finds the program in `dir`, or in the repository's release build.
     ///
     /// # Errors
-    /// If a program doesn't exist.
+    /// If the program doesn't exist.
     pub fn find(dir: Option<&Path>) -> Result<Self> {
         let built = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASE_DIR);
         let dir = dir.unwrap_or(&built);
@@ -39,7 +38,7 @@ impl Binaries {
             let help = "try: cargo build --release (in the repository), or --bin-dir DIR";
             path.canonicalize().with_context(|| format!("there is no {}; {help}", path.display()))
         };
-        Ok(Binaries { chinwag: find("chinwag")?, chinwagd: find("chinwagd")? })
+        Ok(Binaries { chinwag: find("chinwag")? })
     }
 
     /// The command-line program.
@@ -47,14 +46,16 @@ impl Binaries {
         Command::new(&self.chinwag)
     }
 
-    /// The daemon's program.
-    pub fn chinwagd(&self) -> Command {
-        Command::new(&self.chinwagd)
+    /// The command `chinwag daemon`.
+    pub fn daemon(&self) -> Command {
+        let mut command = self.chinwag();
+        command.arg("daemon");
+        command
     }
 
     /// Age of the binaries, to reveal measurements of an outdated build.
     pub fn age(&self) -> Option<Duration> {
-        let modified = self.chinwagd.metadata().and_then(|of| of.modified()).ok()?;
+        let modified = self.chinwag.metadata().and_then(|of| of.modified()).ok()?;
         SystemTime::now().duration_since(modified).ok()
     }
 }
@@ -129,7 +130,8 @@ impl ProcessOverlay {
     }
 
     fn spawn(&self, name: &str, invite: Option<&str>) -> Result<Child> {
-        let mut command = self.command(&self.binaries.chinwagd);
+        let mut command = self.chinwag();
+        command.arg("daemon");
         command.args(["--name", name, "--listen", "127.0.0.1:0", "--log", "error", "--stop-on-stdin-close"]);
         command.arg("--data").arg(self.dir.path().join(name));
         if let Some(invite) = invite {

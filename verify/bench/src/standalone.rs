@@ -95,10 +95,10 @@ impl Drop for Standalone {
 }
 
 fn spawn(binaries: &Binaries, data: &Path, flags: &[String], sockets: &TempDir) -> Result<Child> {
-    let mut command = binaries.chinwagd();
+    let mut command = binaries.daemon();
     command.env_clear().env("HOME", sockets.path()).env(RUNTIME_DIR_ENV, sockets.path().join("run"));
     command.args(["--name", "standalone", "--init", "bench", "--listen", "127.0.0.1:0", "--mdns=off"]);
     command.args(["--log", "error", "--stop-on-stdin-close", "--data"]).arg(data).args(flags);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    command.spawn().context("cannot start chinwagd")
+    command.spawn().context("cannot start chinwag")
 }

@@ -143,7 +143,7 @@ fn lost_settings_warning(settings: &[Setting]) -> Option<String> {
     })
 }
 
-/// Saves the settings that a running daemon has from its command line, such as `chinwagd --listen`. The entry has no flags.
+/// Saves the settings that a running daemon has from its command line, such as `chinwag daemon --listen`. The entry has no flags.
 fn save_flags(context: &mut Context, daemon: &Entry, current: &Settings) -> Result<(), Abort> {
     let file = config::file_path(&daemon.data, None);
     if current.file.as_deref().map(daemon::canonical) != Some(daemon::canonical(&file)) {

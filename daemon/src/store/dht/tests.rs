@@ -231,12 +231,12 @@ fn other_formats_and_foreign_files_are_refused_and_unchanged() {
         txn.open_table(META).unwrap().insert("format", FORMAT + 1).unwrap();
     });
     let error = open(&path).unwrap_err();
-    assert!(error.message.contains("newer chinwagd") && error.message.contains("records.redb"), "{error}");
+    assert!(error.message.contains("newer chinwag") && error.message.contains("records.redb"), "{error}");
     alter(&path, |txn| {
         txn.open_table(META).unwrap().insert("format", FORMAT - 1).unwrap();
     });
     let before = std::fs::read(&path).unwrap();
-    assert!(open(&path).unwrap_err().message.contains("older chinwagd"));
+    assert!(open(&path).unwrap_err().message.contains("older chinwag"));
     assert!(std::fs::read(&path).unwrap() == before);
 
     let large = b"somebody's letter".repeat(500);

@@ -33,7 +33,7 @@ struct Args {
     /// Time limit: no further run of a command starts after this
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Directory of chinwag and chinwagd
+    /// Directory of chinwag
     #[arg(long, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
     /// Print one JSON object

@@ -201,7 +201,7 @@ struct DirectoryArgs {
     /// Directory; its file system is measured
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Directory of chinwag and chinwagd
+    /// Directory of chinwag
     #[arg(long, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
 }

@@ -94,7 +94,7 @@ async fn run() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Starts a daemon on two threads of its own, like `chinwagd`. They run until the program ends.
+/// Starts a daemon on two threads of its own, like `chinwag daemon`. They run until the program ends.
 async fn start_daemon(dir: &Path, name: &str, invite: Option<Invite>) -> Result<Node> {
     let config = ours::config(Ipv4Addr::LOCALHOST.into(), &dir.join(name), name)?;
     // With a truncated log, a returning member would receive a state transfer, which has no signatures.

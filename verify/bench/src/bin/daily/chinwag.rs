@@ -28,7 +28,7 @@ impl Chinwag {
         let mut overlay = Chinwag { cluster, binaries: setup.binaries.clone(), sockets };
         let invite = overlay.cluster.dir().join("invite");
         for member in 0..size {
-            let mut command = overlay.isolate(overlay.binaries.chinwagd());
+            let mut command = overlay.isolate(overlay.binaries.daemon());
             command.args(["--name", &name(member), "--listen", "127.0.0.1:0", "--mdns=off"]);
             command.args(["--log-format", "json"]);
             command.arg("--data").arg(overlay.cluster.home(member));

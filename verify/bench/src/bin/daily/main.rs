@@ -34,7 +34,7 @@ const MIB: f64 = 1_048_576.0;
 struct Args {
     #[command(subcommand)]
     task: Task,
-    /// Directory of chinwag and chinwagd
+    /// Directory of chinwag
     #[arg(long, global = true, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
     /// Directory for the members' data, on the disk to measure

@@ -114,7 +114,7 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
     let lines: Vec<Vec<String>> =
         results.iter().map(|(system, figures)| table_row(*system, figures)).collect();
     let text = format!(
-        "median (most) of {} rounds, chinwagd built {} min ago\n\n{}",
+        "median (most) of {} rounds, chinwag built {} min ago\n\n{}",
         args.rounds,
         built_s_ago / 60,
         report::table(&head, &lines),
