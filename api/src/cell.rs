@@ -189,6 +189,21 @@ impl Content {
         }
     }
 
+    /// The content of each type: several for a conflict, and otherwise this content.
+    pub fn types(&self) -> &[Content] {
+        if let Content::Conflict { contents } = self { contents } else { std::slice::from_ref(self) }
+    }
+
+    /// Reverses [`types`](Self::types); `None` if there is no type.
+    pub fn from_types(mut contents: Vec<Content>) -> Option<Content> {
+        if contents.len() > 1 { Some(Content::Conflict { contents }) } else { contents.pop() }
+    }
+
+    /// Whether the content has this type, alone or in a conflict.
+    pub fn has_type(&self, kind: Kind) -> bool {
+        self.types().iter().any(|content| content.kind() == kind)
+    }
+
     /// The type of the content.
     pub const fn kind(&self) -> Kind {
         match self {

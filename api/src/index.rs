@@ -40,6 +40,7 @@ const ENDPOINTS: &[(&str, &str, &str, &str)] = &[
     ("GET", paths::CELLS, "/KEY", "the value of a key"),
     ("GET", paths::CELLS, "/KEY/FIELD", "the value of a field"),
     ("POST", paths::WRITE, "", "writes, all of them or none"),
+    ("POST", paths::IMPORT, "", "writes the keys of an export or of a snapshot"),
     ("GET", paths::TRACE, "/KEY", "how the last write to a key reached each member"),
     ("GET", paths::TRACE, "/KEY/FIELD", "how the last write to a field reached each member"),
     ("GET", paths::WATCH, "", "changes as they become visible: server-sent events"),

@@ -26,8 +26,9 @@
 //! | `GET /v1/cells?pattern=&conflicts&siblings&limit=&cursor=&token=` | [`Cells`] |
 //! | `GET /v1/keys?pattern=&conflicts&limit=&cursor=&token=` | [`Keys`] |
 //! | `GET /v1/keys/KEY?token=` | the plain value |
-//! | `PUT /v1/keys/KEY?wait=&ttl_ms=`, the value as its body; `DELETE /v1/keys/KEY?wait=` | [`WriteReply`] |
+//! | `PUT /v1/keys/KEY?wait=&ttl_ms=`, the value as its body; `DELETE /v1/keys/KEY?wait=&undo` | [`WriteReply`] |
 //! | `POST /v1/write` [`WriteRequest`] | [`WriteReply`] |
+//! | `POST /v1/import?` [`ImportQuery`], an export as its body | [`Imported`] |
 //! | `GET /v1/watch?pattern=&current&position=` | server-sent [`WatchItem`] |
 //! | `GET /v1/events?level=&since_unix_ms=` | server-sent [`NodeEvent`] |
 //! | `GET /v1/services` | [`Catalog`] |
@@ -86,11 +87,13 @@ pub mod file;
 pub mod grants;
 pub mod history;
 pub mod human;
+pub mod import;
 pub mod index;
 pub mod json;
 mod kad;
 pub mod lab;
 pub mod leave;
+pub mod lines;
 pub mod member;
 pub mod overlay;
 pub mod paths;
@@ -137,6 +140,7 @@ pub use history::{
     History, HistoryColumns, HistoryMember, HistoryQuery, HistoryRows, HistorySince, LatestWrite,
     WholeHistory, Writes, WritesQuery,
 };
+pub use import::{Existing, ImportQuery, Imported, KeyList, PlannedChange, SkipReason};
 pub use index::{Endpoint, Index};
 pub use kad::{DhtBucket, DhtBucketMember, DhtBuckets, DhtLookup, DhtLookupStep, LookupCause};
 pub use lab::LabCut;

@@ -32,6 +32,8 @@ pub const CELLS: &str = "/v1/cells";
 pub const KEYS: &str = "/v1/keys";
 /// `POST`: [`WriteReply`](crate::WriteReply).
 pub const WRITE: &str = "/v1/write";
+/// `POST` an export: [`Imported`](crate::Imported).
+pub const IMPORT: &str = "/v1/import";
 /// `GET`: server-sent [`WatchItem`](crate::WatchItem).
 pub const WATCH: &str = "/v1/watch";
 /// `GET`: server-sent [`NodeEvent`](crate::NodeEvent).

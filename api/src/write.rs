@@ -8,6 +8,7 @@ use chinwag_base::Digest;
 use chinwag_base::key::printable;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 /// `POST /v1/write`: applies the operations atomically. The write is durable on the answering daemon before the daemon replies.
@@ -23,6 +24,12 @@ pub struct WriteRequest {
     /// members can't satisfy it, and after ten seconds at the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
+    /// Save the deleted values first, in [`WriteReply::undo_file`]. All operations must be deletes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub undo: bool,
+    /// Like `undo`, but append to the `undo_file` of an earlier reply, so that several writes have one undo.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_file: Option<PathBuf>,
 }
 
 impl WriteRequest {
@@ -57,13 +64,17 @@ pub struct KeyWriteQuery {
     /// For `PUT`: the ttl of the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
+    /// For `DELETE`: as in [`WriteRequest`].
+    #[serde(default, deserialize_with = "crate::paths::flag", skip_serializing_if = "std::ops::Not::not")]
+    pub undo: bool,
 }
 
 impl KeyWriteQuery {
     /// The request that applies `op` with these options.
     pub fn into_request(self, op: WriteOp) -> WriteRequest {
         let operation = Operation { ttl_ms: self.ttl_ms, ..op.into() };
-        WriteRequest { ops: vec![operation], wait: self.wait, timeout_ms: self.timeout_ms }
+        let KeyWriteQuery { wait, timeout_ms, undo, .. } = self;
+        WriteRequest { ops: vec![operation], wait, timeout_ms, undo, undo_file: None }
     }
 }
 
@@ -446,6 +457,9 @@ pub struct WriteReply {
     pub after_ms: f64,
     /// The outcome of each operation, in order.
     pub results: Vec<Outcome>,
+    /// The export in the daemon's data directory that has the deleted values, if the request had `undo` and there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_file: Option<PathBuf>,
 }
 
 impl WriteReply {

@@ -91,6 +91,18 @@ pub const JOURNAL_BLOCK_BYTES_MAX: usize = 128 * 1024;
 pub const PENDING_REMOVALS_MAX: usize = 65_536;
 /// Total size of the backups of values that state transfers deleted or overwrote: twice the size of the replicated state.
 pub const REPLACED_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
+/// Total size of the undo files of deletes and restores: room for a delete of the whole state.
+pub const UNDO_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
+/// Undo files of deletes, and as many of restores, so that a script that deletes keys all day doesn't fill the data directory.
+pub const UNDO_FILES_MAX: usize = 100;
+/// Size of an imported file, which the daemon copies to its disk in order to verify it first: that of the largest snapshot.
+pub const IMPORT_BYTES_MAX: u64 = SNAPSHOTS_BYTES_MAX;
+/// Concurrent imports and restores. Each has a thread, its file, and a few pages of keys in memory.
+pub const IMPORTS_MAX: usize = 4;
+/// Keys that the reply to an import names as kept, and for each reason as skipped. Further keys are only counted.
+pub const IMPORT_NAMED_KEYS_MAX: usize = 1_000;
+/// Size of the changes that the dry run of an import lists: half of what a client accepts as a reply.
+pub const IMPORT_CHANGES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Total size of all snapshots: room for a few snapshots of a state that fills a small machine's memory.
 pub const SNAPSHOTS_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 /// Bytes on the disk that a snapshot leaves free, for the store and for everything else.

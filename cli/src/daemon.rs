@@ -8,10 +8,10 @@ pub(crate) use chinwag_daemon::config::{self, SettingFlags, parse_invite};
 pub(crate) use chinwag_daemon::data_dir::{HttpTokens, TokenScope, check_utf8, default_dir, overlay_of};
 pub(crate) use chinwag_daemon::doctor::check_data_dir;
 pub(crate) use chinwag_daemon::log::{Style, line, stored_events};
-pub(crate) use chinwag_daemon::snapshots;
 pub(crate) use chinwag_daemon::{
     Background, DaemonArgs, failure_in_log, last_failure, log_file, program, run,
 };
+pub(crate) use chinwag_daemon::{snapshots, undo};
 
 /// Creates an overlay in the data directory of `args`, which no daemon uses.
 pub(crate) fn init_overlay(

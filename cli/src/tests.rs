@@ -158,5 +158,6 @@ fn write_reply(met: bool, result: Outcome) -> WriteReply {
         lacking,
         after_ms: 94.0,
         results: vec![result],
+        undo_file: None,
     }
 }

@@ -61,7 +61,7 @@ pub use config::{Config, DaemonArgs};
 pub use events::log;
 pub use ops::snapshots;
 pub use process::{Background, failure_in_log, init_overlay, last_failure, log_file, program, run};
-pub use store::data_dir;
+pub use store::{data_dir, undo};
 
 // For the benchmark that plays a hostile member. Not a stable interface.
 #[doc(hidden)]

@@ -21,6 +21,7 @@ pub(crate) mod explain;
 pub(crate) mod files;
 pub(crate) mod grants;
 pub(crate) mod history;
+pub(crate) mod import;
 pub(crate) mod invite;
 pub(crate) mod join;
 pub(crate) mod key;

@@ -1,8 +1,10 @@
 //! Patterns in commands, `del` of several keys, and the commands that undo it.
 
+use crate::full_disk::Disk;
 use crate::support::transcript::assert_transcript;
-use crate::support::{TestEnv, add, incr, set};
+use crate::support::{TestEnv, add, del, incr, register, set, wait_converged};
 use chinwag_api::{Operation, WriteRequest};
+use chinwag_base::limits::REPLACED_BYTES_MAX;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -114,6 +116,42 @@ async fn an_undo_keeps_and_names_newer_values() {
     alpha.write(vec![set("two words", "v")]).await.unwrap();
     let hint = format!("try: chinwag get {}", chinwag_os::hints::quote("two words"));
     env.cli(["get", "two wordz"]).await.exits(1).assert_stderr(&hint);
+}
+
+#[tokio::test]
+async fn a_member_with_large_undo_files_still_receives_a_state_transfer() {
+    let env = TestEnv::new();
+    let flags = ["--listen", "127.0.0.1:0", "--history-max", "64KiB", "--checkpoint-every", "64"];
+    let [alpha, mut beta] = env.overlay_with(["alpha", "beta"], &flags).await;
+    beta.write_everywhere(vec![set("old", "1"), set("gone", "1")]).await;
+    let ops = vec![del("old").into()];
+    let deleted =
+        beta.client.write(&WriteRequest { ops, undo: true, ..WriteRequest::default() }).await.unwrap();
+    let file = std::fs::File::options().write(true).open(deleted.undo_file.unwrap()).unwrap();
+    file.set_len(REPLACED_BYTES_MAX).unwrap();
+    wait_converged(&[&alpha, &beta]).await;
+    beta.kill_9();
+    alpha.write(vec![del("gone")]).await.unwrap();
+    for _ in 0..20 {
+        alpha.write(vec![set("large", &"v".repeat(10_000))]).await.unwrap();
+    }
+    beta.restart().await;
+    wait_converged(&[&alpha, &beta]).await;
+    beta.wait_for_events("state.replaced", 1).await;
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_an_undo_and_an_import_and_changes_no_key() {
+    let env = TestEnv::new();
+    let Some(_disk) = Disk::mount(&env.data_dir("alpha"), "12m") else { return };
+    let [alpha] = env.overlay(["alpha"]).await;
+    alpha.write(vec![set("k", "v")]).await.unwrap();
+    std::fs::write(env.path().join("line"), r#"{"key":"k","kind":"flag","on":true}"#).unwrap();
+    std::fs::write(alpha.data.join("filler"), vec![0; 12 << 20]).unwrap_err();
+    env.run("del k").await.exits(4).assert_stderr("nothing was deleted").assert_stderr("--no-undo");
+    env.run("data import line --existing overwrite").await.exits(4).assert_stderr("nothing was written");
+    assert_eq!(alpha.get("k").await, Ok(register("v")));
+    env.run("data snapshots").await.exits(0).assert_stderr("no deletes are saved");
 }
 
 #[tokio::test]

@@ -112,8 +112,12 @@ async fn write_waits_for_the_requested_number_of_members() {
         .assert_stderr("try: chinwag -n alpha members");
 
     // Two of three are a majority.
-    let write =
-        |wait, ms| WriteRequest { ops: vec![set("k", "x").into()], wait: Some(wait), timeout_ms: Some(ms) };
+    let write = |wait, ms| WriteRequest {
+        ops: vec![set("k", "x").into()],
+        wait: Some(wait),
+        timeout_ms: Some(ms),
+        ..Default::default()
+    };
     let reply = beta.client.write(&write(Wait::Majority, 30_000)).await.unwrap();
     assert!(reply.met && reply.holders >= 2 && reply.of == 3, "{reply:?}");
     let reply = beta.client.write(&write(Wait::Members(3), 10_000)).await.unwrap();

@@ -251,7 +251,8 @@ async fn export_and_import_preserve_all_values() {
     .await
     .unwrap();
     let skip = fresh.cli(["data", "import", file, "--existing", "skip", "--json"]).await.exits(0).json();
-    assert_eq!((&skip["imported"], &skip["kept"]), (&1.into(), &(all.len() - 1).into()), "{skip}");
+    assert_eq!((&skip["imported"], &skip["unchanged"]), (&1.into(), &(all.len() - 2).into()), "{skip}");
+    assert_eq!(skip["kept"], serde_json::json!({"count": 1, "keys": ["text"]}));
     let changed = exported_lines(&fresh, "data export").await;
     assert_eq!(changed.iter().filter(|line| !all.contains(line)).count(), 2);
     beta.write(vec![WriteOp::Del { key: "zero".into(), kind: None }, add("zero", &["a set now"])])
@@ -260,7 +261,8 @@ async fn export_and_import_preserve_all_values() {
     beta.write(vec![incr("below", 3), add("large/set", &["more"])]).await.unwrap();
     let overwrite =
         fresh.cli(["data", "import", file, "--existing", "overwrite", "--json"]).await.exits(0).json();
-    assert_eq!((&overwrite["imported"], &overwrite["overwritten"]), (&all.len().into(), &all.len().into()));
+    assert_eq!((&overwrite["imported"], &overwrite["overwritten"]), (&4.into(), &4.into()));
+    assert_eq!(overwrite["unchanged"], all.len() - 4);
     let now = exported_lines(&fresh, "data export").await;
     assert_eq!(now.iter().filter(|line| !all.contains(line)).count(), 1, "what is not in the file stays");
     assert_eq!(now.len(), all.len() + 1);
@@ -303,6 +305,8 @@ async fn importing_a_field_keeps_the_other_fields() {
         $ chinwag data import value --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
         $ chinwag data import map --existing skip
+        0 keys imported · 1 unchanged
+        $ chinwag data import other --existing skip
         0 keys imported · 1 kept (m[n])
         $ chinwag data import other --existing overwrite
         1 key imported (1 overwritten) · on 1 of 1 member after [..]
@@ -607,7 +611,7 @@ async fn concurrent_increments_return_distinct_counts() {
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..100 {
         let client = alpha.client.clone();
-        let request = WriteRequest { ops: vec![incr("n", 1).into()], wait: None, timeout_ms: None };
+        let request = WriteRequest { ops: vec![incr("n", 1).into()], ..Default::default() };
         clients.spawn(async move { client.write(&request).await.unwrap().results });
     }
     let mut sums: Vec<i128> = clients

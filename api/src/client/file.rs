@@ -10,10 +10,12 @@ use crate::file::{
     Files, FilesQuery,
 };
 use crate::paths;
+use crate::schema::Schema;
 use chinwag_base::BlobHash;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::Method;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
+use serde::de::DeserializeOwned;
 use std::io::{self, Read};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
@@ -51,14 +53,26 @@ impl Client {
         reader: impl Read + Send + 'static,
         len: Option<u64>,
         query: &FilePutQuery,
-        mut progress: impl FnMut(u64),
+        progress: impl FnMut(u64),
     ) -> Result<FileStored, Failure> {
         let (path, stall) = (paths::file(name) + &paths::query(query), self.stall_timeout(query.timeout_ms));
+        self.upload(Method::PUT, &path, reader, len, stall, progress).await
+    }
+
+    /// Sends the bytes of `reader` as a request's body. `stall` limits the wait for the daemon to accept a piece, and to reply.
+    pub(super) async fn upload<T: Schema + DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        reader: impl Read + Send + 'static,
+        len: Option<u64>,
+        stall: Duration,
+        mut progress: impl FnMut(u64),
+    ) -> Result<T, Failure> {
         let (sender, pieces) = mpsc::channel(1);
         let mut reply = pin!(async {
-            let body =
-                self.send_body(Method::PUT, &path, UploadBody { pieces, len }, Some(OCTETS), JSON).await?;
-            parse::<FileStored>(&read_body(body, REPLY_BYTES_MAX).await?)
+            let body = self.send_body(method, path, UploadBody { pieces, len }, Some(OCTETS), JSON).await?;
+            parse::<T>(&read_body(body, REPLY_BYTES_MAX).await?)
         });
         let send = async move {
             let (mut read, mut sent) = (read_in_background(reader, len), 0);

@@ -3,9 +3,11 @@
 use super::Client;
 use crate::{
     Check, CheckQuery, Compacted, Diff, EvictRequest, Evicted, Failure, GrantRequest, GrantRow, Grants,
-    LabCut, Settings, SnapshotTaken, Trace, paths,
+    ImportQuery, Imported, LabCut, Settings, SnapshotTaken, Trace, paths,
 };
 use chinwag_base::NodeId;
+use hyper::Method;
+use std::io::Read;
 use std::time::Duration;
 
 /// The timeout for reading or rewriting a whole store. A gigabyte on a slow disk takes minutes.
@@ -39,6 +41,23 @@ impl Client {
     /// `storage` if the disk is full, or a transport error.
     pub async fn snapshot(&self) -> Result<SnapshotTaken, Failure> {
         self.post(paths::SNAPSHOT, &serde_json::Map::new(), self.timeout.max(STORE_TIMEOUT)).await
+    }
+
+    /// Imports the export in `reader`. To restore the snapshot that `query` names, pass [`std::io::empty`]. Dropping the future ends
+    /// the import after its current batch.
+    ///
+    /// # Errors
+    /// An error reply, which says how many keys were written; an error of `reader`, after which none are; or a transport error.
+    pub async fn import(
+        &self,
+        reader: impl Read + Send + 'static,
+        query: &ImportQuery,
+    ) -> Result<Imported, Failure> {
+        // The daemon itself ends an import whose writes fail.
+        const IMPORT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+        let path = paths::IMPORT.to_owned() + &paths::query(query);
+        let timeout = IMPORT_TIMEOUT.saturating_add(self.timeout_for(query.timeout_ms));
+        self.upload(Method::POST, &path, reader, None, timeout, drop).await
     }
 
     /// Lists the daemon's settings.

@@ -50,6 +50,7 @@ async fn a_write_is_posted_as_json() {
     let (_dir, socket) = socket();
     let results = vec![Outcome::Incr { key: "n".into(), by: 2, count: Count(5) }];
     let reply = WriteReply {
+        undo_file: None,
         token: Token("t".into()),
         holders: 3,
         of: 3,
@@ -61,7 +62,7 @@ async fn a_write_is_posted_as_json() {
     let response = reply.clone();
     let fake = Fake::listen(&socket, move |_| FakeResponse::ok(&response));
     let ops = vec![WriteOp::Incr { key: "n".into(), by: 2 }.into()];
-    let request = WriteRequest { ops, wait: Some(Wait::All), timeout_ms: None };
+    let request = WriteRequest { ops, wait: Some(Wait::All), ..WriteRequest::default() };
     assert_eq!(Client::new(&socket).write(&request).await, Ok(reply));
     let request = &fake.requests()[0];
     assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/v1/write"));

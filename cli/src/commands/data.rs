@@ -1,10 +1,9 @@
 //! Commands that work on many keys at once, or on the store as a whole.
 
-pub(super) mod backup;
 mod batch;
 mod compact;
 pub(super) mod export;
-pub(super) mod import;
+mod import;
 mod restore;
 mod snapshots;
 

@@ -5,30 +5,29 @@ use super::pattern::RULE;
 use super::write::{self, FieldArgs, IfArgs, WaitArgs};
 use crate::complete;
 use crate::context::Context;
+use crate::daemon::undo::is_one_type;
 use crate::exit::Abort;
 use crate::render::text;
 use crate::render::value::{brief, key_path};
 use chinwag_api::{
-    CellKind, Client, Condition, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema, WriteOp,
-    WriteReply,
+    CellKind, CellQuery, Client, Condition, Exit, Failure, Kind, Operation, Outcome, Pattern, Schema,
+    WriteOp, WriteReply,
 };
 use chinwag_base::key::printable;
 use clap::ValueEnum as _;
 use selection::Selection;
 use serde::Serialize;
-use undo::Undo;
+use std::path::Path;
 
 /// The most keys in one request.
 const BATCH_KEYS: usize = 256;
-/// How often a batch is saved again because another client has written one of its keys.
-const SAVES_AGAIN_MAX: usize = 8;
 /// The most deleted keys that are listed on a terminal.
 const LISTED_KEYS_MAX: usize = 20;
 
 /// Delete keys
 ///
 /// Saves the values first, and prints the command that undoes the delete. They are saved in a file in the data directory,
-/// which keeps the last 100 such files for 30 days.
+/// which keeps the last 100 such files for 30 days, up to 2 GiB in all.
 ///
 /// `chinwag data snapshots` lists recent deletes, each with its undo.
 ///
@@ -108,28 +107,14 @@ impl DelArgs {
         if self.dry_run {
             return selection.print_existing(context, &client).await;
         }
-        let mut undo = Undo::new(&self.field.field, self.kind.map(CellKind::from));
-        if !self.no_undo {
-            let keys: Vec<&str> = selection.keys().map(|(key, _)| key).collect();
-            undo.save(&client, &keys).await.map_err(|failure| match failure.kind {
-                Kind::Storage => failure.because("nothing was deleted"),
-                _ => failure,
-            })?;
-        }
-
         let mut done = None;
-        let result = self.send(&client, &selection, &mut undo, &mut done).await;
-        // Without a reply, the daemon may have applied the write.
-        let is_unsure = result.as_ref().is_err_and(|failure| {
-            matches!(failure.kind, Kind::Gone | Kind::Timeout | Kind::Interrupted | Kind::Leaving)
-        });
-        let is_changed = is_unsure || done.as_ref().is_some_and(WriteReply::changed);
-        let command = undo.finish(&context.out, is_changed);
+        let result = self.send(&client, &selection, &mut done).await;
+        let undo_file = done.as_mut().and_then(|reply| reply.undo_file.take());
+        let command = undo_file.as_ref().map(|file| undo::format_command(&context.out, file));
         if let Some(reply) = &done
             && !context.out.json(&Deleted { reply, undo: command.as_deref() })?
         {
-            let replication = self.wait.format_replication(&client, reply).await;
-            self.print(context, reply, &replication, &selection, &undo)?;
+            self.print(context, &client, reply, &selection, undo_file.as_deref()).await?;
         }
         if let Some(command) = command {
             context.out.note(&format!("undo: {command}"))?;
@@ -143,27 +128,18 @@ impl DelArgs {
         matches!(&self.keys[..], [key] if key.literal().is_some())
     }
 
-    /// Whether each delete has the condition that its key is as it was saved. A condition of the user takes its place.
-    fn is_guarded(&self) -> bool {
-        !self.no_undo && !self.condition.is_set()
-    }
-
-    fn operations(&self, keys: &[(&str, Option<CellKind>)], undo: &Undo) -> Vec<Operation> {
+    fn operations(&self, keys: &[(&str, Option<CellKind>)]) -> Vec<Operation> {
         let del = |key: &str, kind: Option<Type>| Operation {
             field: self.field.field.clone(),
             ..WriteOp::Del { key: key.to_owned(), kind: kind.map(CellKind::from) }.into()
         };
         let mut ops = Vec::new();
         for &(key, kind) in keys {
-            let first = ops.len();
             if kind == Some(CellKind::Conflict) {
                 // A pattern deletes all types of a key. For a named key, the daemon asks for `--kind`.
                 ops.extend(Type::value_variants().iter().map(|kind| del(key, Some(*kind))));
             } else {
                 ops.push(self.condition.clone().apply(del(key, self.kind)));
-            }
-            if self.is_guarded() {
-                ops[first].condition = undo.condition(key);
             }
         }
         if ops.is_empty() {
@@ -178,14 +154,15 @@ impl DelArgs {
         &self,
         client: &Client,
         selection: &Selection,
-        undo: &mut Undo,
         done: &mut Option<WriteReply>,
     ) -> Result<(), Failure> {
         let keys: Vec<(&str, Option<CellKind>)> = selection.keys().collect();
-        let (mut left, mut size, mut saves) = (&keys[..], BATCH_KEYS, 0);
+        let (mut left, mut size) = (&keys[..], BATCH_KEYS);
         let failure = loop {
             let (batch, rest) = left.split_at(size.min(left.len()));
-            let mut request = self.wait.request(self.operations(batch, undo));
+            let mut request = self.wait.request(self.operations(batch));
+            request.undo = !self.no_undo;
+            request.undo_file = done.as_ref().and_then(|done| done.undo_file.clone());
             // One unmet wait decides the exit code, so the remaining batches needn't time out too.
             request.wait.take_if(|_| done.as_ref().is_some_and(|done| !done.met));
             match write::send(client, &request).await {
@@ -194,27 +171,21 @@ impl DelArgs {
                     if rest.is_empty() {
                         return Ok(());
                     }
-                    (left, saves) = (rest, 0);
+                    left = rest;
                 }
                 // Each field of a map counts towards the size of a write.
                 Err(failure) if failure.kind == Kind::TooLarge && batch.len() > 1 => size = batch.len() / 2,
-                Err(failure) if failure.kind == Kind::ConditionFailed && self.is_guarded() => {
-                    if saves == SAVES_AGAIN_MAX {
-                        let key = request.ops.get(failure.op.unwrap_or(0)).map_or("", |op| op.op.key());
-                        break Failure::new(Kind::Busy, format!("{} was not deleted", printable(key)))
-                            .because(
-                                "other clients keep writing it, so its last value can't be saved for an undo",
-                            )
-                            .hint("add --no-undo to delete without saving");
-                    }
-                    saves += 1;
-                    let batch: Vec<&str> = batch.iter().map(|(key, _)| *key).collect();
-                    if let Err(failure) = undo.save(client, &batch).await {
-                        break failure;
-                    }
-                }
                 Err(failure) => break failure,
             }
+        };
+        let failure = match failure.kind {
+            _ if self.no_undo => failure,
+            Kind::Storage | Kind::Busy => failure.hint("add --no-undo to delete without saving"),
+            // Without a reply, the daemon may have applied the write.
+            Kind::Gone | Kind::Timeout | Kind::Interrupted | Kind::Leaving => {
+                failure.hint("chinwag data snapshots    lists the undo, if anything was deleted")
+            }
+            _ => failure,
         };
         Err(match keys.len() {
             0 | 1 => failure,
@@ -222,13 +193,13 @@ impl DelArgs {
         })
     }
 
-    fn print(
+    async fn print(
         &self,
         context: &mut Context,
+        client: &Client,
         reply: &WriteReply,
-        replication: &str,
         selection: &Selection,
-        undo: &Undo,
+        undo_file: Option<&Path>,
     ) -> Result<(), Abort> {
         let out = &mut context.out;
         let mut deleted: Vec<&str> = (reply.results.iter())
@@ -237,16 +208,23 @@ impl DelArgs {
             })
             .collect();
         deleted.dedup();
+        let absent = reply.results.iter().filter_map(|result| match result {
+            Outcome::Del { key, changed: false } if selection.is_named(key) => Some(key.as_str()),
+            _ => None,
+        });
+        let absent: Vec<&str> = absent.collect();
         let is_terminal = out.is_terminal();
+        let shown_file = undo_file.filter(|_| is_terminal && self.kind.is_none());
+        let saved = shown_file.map(|file| undo::first_cells(file, LISTED_KEYS_MAX)).unwrap_or_default();
         let describe = |key: &str| {
-            let was = undo.content(key).filter(|_| is_terminal && self.kind.is_none());
-            let was = was.map_or_else(String::new, |was| format!(" (was {})", brief(was)));
+            let was = saved.iter().find(|cell| cell.key == key);
+            let was = was.map_or_else(String::new, |was| format!(" (was {})", brief(&was.content)));
             format!("{} deleted{was}", key_path(key, &self.field.field))
         };
         let summary = if self.is_one_key() {
             let key = self.keys[0].prefix();
             match (deleted.is_empty(), self.kind) {
-                (false, Some(kind)) if undo.one_type().is_some() => {
+                (false, Some(kind)) if undo_file.is_some_and(is_one_type) => {
                     format!("{}: {} deleted", key_path(key, &self.field.field), CellKind::from(kind))
                 }
                 (false, _) => describe(key),
@@ -268,18 +246,20 @@ impl DelArgs {
             for pattern in selection.unmatched() {
                 out.line(&format!("no key matches {}", printable(pattern.as_str())))?;
             }
-            for result in &reply.results {
-                if let Outcome::Del { key, changed: false } = result
-                    && selection.is_named(key)
-                {
-                    out.line(&format!("{} does not exist", printable(key)))?;
-                }
-            }
+            absent.iter().try_for_each(|key| out.line(&format!("{} does not exist", printable(key))))?;
             format!("{} deleted", text::count(deleted.len() as u64, "key"))
         };
-        out.line(&format!("{summary} · {replication}"))?;
-        for hint in undo.similar_keys() {
-            out.note(&format!("try: {}", out.localize_hint(hint)))?;
+        out.line(&format!("{summary} · {}", self.wait.format_replication(client, reply).await))?;
+        for key in absent.iter().take(LISTED_KEYS_MAX) {
+            // The daemon suggests a similar key.
+            let missing = client.field(key, &self.field.field, &CellQuery::default()).await.err();
+            for hint in missing
+                .into_iter()
+                .filter(|failure| failure.kind == Kind::NoSuchKey)
+                .flat_map(|failure| failure.tries)
+            {
+                out.note(&format!("try: {}", out.localize_hint(&hint)))?;
+            }
         }
         Ok(())
     }
@@ -293,6 +273,7 @@ fn merge(earlier: Option<WriteReply>, reply: WriteReply) -> WriteReply {
     }
     all.token.0 += &format!(",{}", reply.token);
     all.after_ms += reply.after_ms;
+    all.undo_file = all.undo_file.or(reply.undo_file);
     all.results.extend(reply.results);
     all
 }

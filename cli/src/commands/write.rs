@@ -111,14 +111,16 @@ impl ExpiryArgs {
 impl WaitArgs {
     /// Builds a request for `ops`, with the values of `--wait` and `--timeout`.
     pub(crate) fn request(&self, ops: Vec<Operation>) -> WriteRequest {
-        WriteRequest { ops, wait: self.wait, timeout_ms: self.timeout.map(to_ms) }
+        WriteRequest { ops, wait: self.wait, timeout_ms: self.timeout.map(to_ms), ..WriteRequest::default() }
     }
 
     /// Formats how far a write has come: `on 3 of 3 members after 94 ms`, or without `--wait` which members it is sent to.
     pub(crate) async fn format_replication(&self, client: &Client, reply: &WriteReply) -> String {
-        if !reply.changed() {
-            return "nothing changed".to_owned();
-        }
+        if reply.changed() { self.format_holders(client, reply).await } else { "nothing changed".to_owned() }
+    }
+
+    /// Like [`Self::format_replication`], whether or not the write changed anything.
+    pub(crate) async fn format_holders(&self, client: &Client, reply: &WriteReply) -> String {
         let took = human::duration_ms(reply.after_ms);
         if self.wait.is_some() || reply.holders > 1 || reply.of <= 1 {
             return format!("on {} of {} after {took}", reply.holders, text::count(reply.of, "member"));

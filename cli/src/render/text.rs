@@ -35,11 +35,16 @@ pub(crate) fn format_unreplicated_writes(writes: u64) -> Option<String> {
 
 /// Escapes and lists the first few names of keys or members: `a, b and 3 more`.
 pub(crate) fn names(names: &[String]) -> String {
+    first_names(names, names.len() as u64)
+}
+
+/// Like [`names`], for the first of `count` names.
+pub(crate) fn first_names(names: &[String], count: u64) -> String {
     const NAMED_MAX: usize = 8;
     let mut shown: Vec<String> =
         names.iter().take(NAMED_MAX).map(|name| printable(name).into_owned()).collect();
-    if names.len() > NAMED_MAX {
-        shown.push(format!("{} more", names.len() - NAMED_MAX));
+    if count > shown.len() as u64 {
+        shown.push(format!("{} more", count - shown.len() as u64));
     }
     list(&shown)
 }

@@ -14,7 +14,7 @@ use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, TAGS_MAX};
+use chinwag_base::limits::{FILE_CHUNKS_MAX, FILE_TRANSFERS_MAX, IMPORTS_MAX, TAGS_MAX};
 use chinwag_base::{Address, Generation, Moment, Name, Tags, tag};
 use chinwag_os::{clock, lock};
 use std::net::SocketAddr;
@@ -68,6 +68,8 @@ pub(crate) struct OperationLocks {
     pub(crate) doctor: Arc<tokio::sync::Mutex<()>>,
     /// Held while a snapshot is taken.
     pub(crate) snapshot: tokio::sync::Mutex<()>,
+    /// One is held for each import or restore.
+    pub(crate) imports: Slots<IMPORTS_MAX>,
     /// One is held for each put or get of a file.
     pub(crate) file_transfers: Slots<FILE_TRANSFERS_MAX>,
     /// One is held while a chunk of a file is stored or fetched.

@@ -4,7 +4,7 @@
 //! waiting, because a waiting request would keep its part of the budget reserved.
 
 use super::response::ApiError;
-use axum::body::{Bytes, HttpBody as _};
+use axum::body::{BodyDataStream, Bytes, HttpBody as _};
 use axum::response::{IntoResponse, Response};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::limits::{
@@ -98,10 +98,7 @@ pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Resu
         let chunk = match timeout(idle_timeout, body.next()).await {
             Ok(None) => return Ok(received),
             Ok(Some(Ok(chunk))) => chunk,
-            Ok(Some(Err(error))) => {
-                return Err(Failure::new(Kind::BadRequest, "the request's body is incomplete")
-                    .because(error.to_string()));
-            }
+            Ok(Some(Err(error))) => return Err(incomplete_body(error)),
             Err(_) => {
                 let message = format!(
                     "the next part of the request's body did not arrive within {} s",
@@ -125,6 +122,15 @@ pub(super) async fn receive(body: axum::body::Body, budget: &ByteBudget) -> Resu
         }
         received.bytes.extend_from_slice(&chunk);
     }
+}
+
+pub(super) fn incomplete_body(error: axum::Error) -> Failure {
+    Failure::new(Kind::BadRequest, "the request's body is incomplete").because(error.to_string())
+}
+
+/// Reads the rest of a refused request's body. Closing the connection while the client sends would hide the reply from it.
+pub(super) fn discard(body: BodyDataStream) {
+    tokio::spawn(timeout(Duration::from_millis(API_RECEIVE_MS_MAX), body.count()));
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The routes of files. Their bodies are streams, so they don't count against the budgets for buffered bodies.
 
-use super::Api;
 use super::extract::{Daemon, Query, Segment};
 use super::response::{ApiResult, json};
+use super::{Api, budget};
 use crate::ops::files::{self, Download, Put};
 use axum::Router;
 use axum::body::{Body, BodyDataStream};
@@ -10,10 +10,8 @@ use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
 use bytes::Bytes;
-use chinwag_api::{Failure, FileGetQuery, FilePutQuery, FileStored, Kind, paths};
-use chinwag_base::limits::API_RECEIVE_MS_MAX;
+use chinwag_api::{Failure, FileGetQuery, FilePutQuery, FileStored, paths};
 use futures::{StreamExt as _, stream};
-use std::time::Duration;
 
 pub(super) fn routes() -> Router<Api> {
     let [file, versions, restore] =
@@ -41,8 +39,7 @@ async fn put_file(
     let mut body = body.into_data_stream();
     let stored = store(&daemon, &name, query, len, &mut body).await;
     if stored.is_err() {
-        // Closing the connection while the client sends would hide the reply from it.
-        tokio::spawn(tokio::time::timeout(Duration::from_millis(API_RECEIVE_MS_MAX), body.count()));
+        budget::discard(body);
     }
     json(stored)
 }
@@ -60,9 +57,7 @@ async fn store(
         put.check_room(len).await?;
     }
     while let Some(bytes) = body.next().await {
-        let bytes = bytes.map_err(|error| {
-            Failure::new(Kind::BadRequest, "the request's body is incomplete").because(error.to_string())
-        })?;
+        let bytes = bytes.map_err(budget::incomplete_body)?;
         put.write(&bytes).await?;
     }
     put.finish().await

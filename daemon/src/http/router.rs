@@ -22,9 +22,10 @@ use chinwag_api::event::Level;
 use chinwag_api::json::parse;
 use chinwag_api::{
     Catalog, CellQuery, CellsQuery, Deregistered, DhtBlobQuery, DhtCellQuery, DhtTimeQuery, DhtWrite,
-    Failure, Index, KeyQuery, KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
+    Failure, ImportQuery, Index, KeyQuery, KeyWriteQuery, Kind, LeaveRequest, WriteOp, WriteRequest, paths,
 };
 use chinwag_base::key::printable;
+use futures::TryStreamExt as _;
 
 pub(super) fn router(api: Api) -> Router {
     Router::new()
@@ -81,6 +82,7 @@ fn member_routes() -> Router<Api> {
 fn key_routes() -> Router<Api> {
     Router::new()
         .route(paths::WRITE, post(write))
+        .route(paths::IMPORT, post(import))
         .route(paths::CELLS, get(cells))
         .route(&format!("{}/{{*key}}", paths::CELLS), get(cell))
         .route(paths::KEYS, get(async |d: Daemon, Query(q)| json(read::keys(&d, q).await)))
@@ -131,6 +133,14 @@ async fn write(daemon: Daemon, body: Body) -> ApiResult {
     commit(&daemon, batch?).await
 }
 
+/// The body is a stream without a time limit, because it may come from a slow pipe.
+async fn import(daemon: Daemon, Query(query): Query<ImportQuery>, body: axum::body::Body) -> ApiResult {
+    let mut body = body.into_data_stream();
+    let imported = ops::import::import(&daemon, query, (&mut body).map_err(budget::incomplete_body)).await;
+    let imported = imported.inspect_err(|_| budget::discard(body))?;
+    Ok(offload(true, || (write_status(imported.is_complete()), Json(imported)).into_response()).await?)
+}
+
 async fn get_key(daemon: Daemon, Segment(key): Segment, Query(query): Query<KeyQuery>) -> ApiResult {
     let value = read::plain_value(&daemon, key, query).await?;
     let content_type =
@@ -156,9 +166,9 @@ async fn commit(daemon: &Daemon, batch: Batch) -> ApiResult {
     Ok((write_status(reply.met), Json(reply)).into_response())
 }
 
-/// The status of a write that has taken effect, by whether its wait was met.
-fn write_status(is_met: bool) -> StatusCode {
-    if is_met { StatusCode::OK } else { StatusCode::ACCEPTED }
+/// The status of a write that has taken effect, by whether it did all that was asked, including its wait.
+fn write_status(is_complete: bool) -> StatusCode {
+    if is_complete { StatusCode::OK } else { StatusCode::ACCEPTED }
 }
 
 async fn cell(daemon: Daemon, headers: HeaderMap, uri: Uri, Query(query): Query<CellQuery>) -> ApiResult {

@@ -108,6 +108,6 @@ impl<'a> Files<'a> {
     }
 }
 
-fn io_error(message: &str, error: &std::io::Error) -> Error {
+pub(super) fn io_error(message: &str, error: &std::io::Error) -> Error {
     Error::new(ErrorKind::Permission, message).because(error.to_string())
 }

@@ -1,8 +1,10 @@
 //! A running node.
 
+use super::files::io_error;
+use super::write::wait_not_met;
 use super::{
-    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, Files, InviteBuilder, Member,
-    NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, Existing, Files, ImportOptions,
+    Imported, InviteBuilder, Member, NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
@@ -13,6 +15,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// A member of an overlay, running on the current tokio runtime. Share it between tasks with an [`Arc`].
 ///
@@ -113,6 +116,47 @@ impl Node {
     /// Other members can see a part of the batch for a moment. Call [`Write::wait`] on the batch, not on its parts.
     pub fn batch<'a>(&'a self, writes: impl IntoIterator<Item = Write<'a>>) -> Write<'a> {
         Write::batch(self.state(), writes)
+    }
+}
+
+/// Bringing keys back.
+impl Node {
+    /// Writes the keys of an export, like `chinwag data import`. `reader` is verified first, and may be a `&[u8]` or a
+    /// `tokio::fs::File`. Some values can't be written again: see [`Imported::is_complete`].
+    ///
+    /// # Errors
+    /// After `check_failed` (the file is damaged) and `no_such_key` (it has no matching key), nothing is written. After
+    /// `wait_not_met` the import has finished. Any other error of a [`Write`] names its line, and earlier batches stay written.
+    pub async fn import(&self, reader: impl AsyncRead + Unpin, options: ImportOptions) -> Result<Imported> {
+        const PIECE_BYTES: usize = 256 * 1024;
+        let body = futures::stream::try_unfold(reader, |mut reader| async move {
+            let mut piece = Vec::with_capacity(PIECE_BYTES);
+            let count =
+                reader.read_buf(&mut piece).await.map_err(|e| io_error("the file cannot be read", &e))?;
+            Ok((count > 0).then(|| (piece.into(), reader)))
+        });
+        let done = ops::import::import(self.state(), options, body).await?;
+        match &done.replication {
+            Some(reply) if !reply.met => Err(wait_not_met(reply, done.undo_file.as_deref())),
+            _ => Ok(done),
+        }
+    }
+
+    /// Gives the keys that match `pattern` their content in a snapshot, like `chinwag data restore`. `snapshot` is `latest`,
+    /// `yesterday`, or the start of a name. For other options, call [`import`](Self::import) with an empty reader.
+    ///
+    /// # Errors
+    /// `not_found` if there is no such snapshot, and those of [`import`](Self::import).
+    pub async fn restore(&self, snapshot: &str, pattern: &str) -> Result<Imported> {
+        let (snapshot, pattern) = (Some(snapshot.to_owned()), Some(pattern.to_owned()));
+        let options = ImportOptions {
+            snapshot,
+            pattern,
+            existing: Existing::Overwrite,
+            undo: true,
+            ..ImportOptions::default()
+        };
+        self.import(tokio::io::empty(), options).await
     }
 }
 

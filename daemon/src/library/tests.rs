@@ -1,5 +1,6 @@
 //! Tests the library, and that it refuses the same requests as the HTTP API.
 
+mod import;
 mod services;
 
 use super::*;
@@ -305,6 +306,7 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
         node.files().put("f", &b""[..]).await?;
         node.files().get("f", Vec::new()).await?;
         node.files().list("*").await?;
+        node.restore("latest", "*").await?.is_complete();
         node.leave(MINUTE).await
     }
 }
@@ -344,6 +346,8 @@ async fn the_library_and_http_refuse_an_evicted_node() {
     let hash = BlobHash::of(b"blob");
     let results = [
         bob.set("k", "v").await.map(drop),
+        bob.del("k").with_undo().await.map(drop),
+        bob.restore("latest", "*").await.map(drop),
         bob.get("k").await.map(drop),
         bob.keys("*").await.map(drop),
         bob.cells("*").await.map(drop),
@@ -356,7 +360,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         bob.files().put("f", &b"blob"[..]).await.map(drop),
         bob.files().get(&hash.to_string(), Vec::new()).await.map(drop),
     ];
-    assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 12]);
+    assert_eq!(results.map(|result| result.map_err(|error| error.kind)), [Err(ErrorKind::NotMember); 14]);
 
     for endpoint in Index::all().endpoints {
         let (method, path) = (endpoint.method.as_str(), endpoint.path.as_str());

@@ -5,6 +5,7 @@ use crate::engine::State;
 use crate::ops;
 use crate::ops::write::Batch;
 use chinwag_api::{Operation, WriteOp, WriteRequest};
+use std::path::Path;
 use std::time::Duration;
 
 /// A write that runs when it is awaited. It is durable on this node when it returns, and spreads to the other members by itself.
@@ -34,6 +35,7 @@ impl<'a> Write<'a> {
         for Write { request, has_waiting_part, .. } in parts {
             batch.has_waiting_part |=
                 has_waiting_part || request.wait.is_some() || request.timeout_ms.is_some();
+            batch.request.undo |= request.undo;
             batch.request.ops.extend(request.ops);
         }
         batch
@@ -82,6 +84,13 @@ impl<'a> Write<'a> {
         self.change_ops(|op| op.condition = Some(condition.clone()))
     }
 
+    /// Saves the deleted values first, in a file for [`Node::import`](super::Node::import): [`WriteReply::undo_file`]. Only a
+    /// delete, or a batch of deletes, can have an undo. It fails with `busy` if other clients keep writing the key.
+    pub fn with_undo(mut self) -> Self {
+        self.request.undo = true;
+        self
+    }
+
     fn change_ops(mut self, change: impl FnMut(&mut Operation)) -> Self {
         self.request.ops.iter_mut().for_each(change);
         self
@@ -96,7 +105,7 @@ impl<'a> Write<'a> {
             .hint("call `wait` on the batch"));
         }
         let reply = ops::write::write(self.state, Batch::new(self.request)?).await?;
-        if reply.met { Ok(reply) } else { Err(wait_not_met(&reply)) }
+        if reply.met { Ok(reply) } else { Err(wait_not_met(&reply, reply.undo_file.as_deref())) }
     }
 }
 
@@ -109,14 +118,18 @@ impl<'a> IntoFuture for Write<'a> {
     }
 }
 
-fn wait_not_met(reply: &WriteReply) -> Error {
+pub(super) fn wait_not_met(reply: &WriteReply, undo_file: Option<&Path>) -> Error {
     let lacking: Vec<String> =
         reply.lacking.iter().map(|member| format!("{} ({})", member.name, member.state)).collect();
     let why = match &lacking[..] {
         [] => "this node has not received the list of members yet".to_owned(),
         lacking => format!("not confirmed by {}", lacking.join(", ")),
     };
-    Error::new(ErrorKind::WaitNotMet, format!("saved here, but on {} of {} members", reply.holders, reply.of))
-        .because(why)
-        .because("the write is saved and keeps replicating, so don't repeat it")
+    let error = Error::new(
+        ErrorKind::WaitNotMet,
+        format!("saved here, but on {} of {} members", reply.holders, reply.of),
+    )
+    .because(why)
+    .because("the write is saved and keeps replicating, so don't repeat it");
+    undo_file.iter().fold(error, |error, file| error.because(format!("its undo file is {}", file.display())))
 }

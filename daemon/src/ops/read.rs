@@ -36,6 +36,28 @@ pub(crate) async fn find(state: &State, key: &str) -> Result<Option<Cell>, Failu
     Ok(engine.query(find).await?)
 }
 
+/// Returns the cell of each key or field; `None` where there is no key, or it doesn't exist.
+pub(super) async fn find_all(state: &State, keys: Vec<Option<Key>>) -> Result<Vec<Option<Cell>>, Failure> {
+    let engine = state.member_engine().await?;
+    let (mut keys, mut cells) = (keys.into_iter(), Vec::new());
+    while keys.len() > 0 {
+        let step = move |node: &Node, reporter: &Reporter, _| {
+            let mut values = 0;
+            while values < QUERY_STEP_VALUES_MAX
+                && let Some(key) = keys.next()
+            {
+                let found = key.and_then(|key| Some((node.gossip().replica().get(&key)?, key)));
+                values += found.as_ref().map_or(1, |(read, _)| read.values());
+                cells.push(found.map(|(read, key)| to_cell(node, reporter, &key, &read, false)));
+            }
+            (keys, cells)
+        };
+        (keys, cells) = engine.query(step).await?;
+        yield_now().await;
+    }
+    Ok(cells)
+}
+
 /// Checks that no state transfer is arriving, for a client that takes a missing key for a deleted one.
 ///
 /// # Errors

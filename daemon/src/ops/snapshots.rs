@@ -14,19 +14,21 @@
 use crate::engine::State;
 use crate::events::LogEvent;
 use crate::ops::read;
+use crate::store::export::ExportFile;
 use chinwag_api::event::Level;
-use chinwag_api::export::{Damage, Encoder, Verifier};
+use chinwag_api::export::{Damage, Verifier};
 use chinwag_api::{CellsQuery, Failure, Kind, SnapshotTaken};
 use chinwag_base::WallTime;
+use chinwag_base::key::printable;
 use chinwag_base::limits::{SNAPSHOT_FREE_BYTES_MIN, SNAPSHOTS_BYTES_MAX};
 use chinwag_os::clock;
 use chinwag_os::fs::{create_private_dir_all, free_bytes, sync_dir};
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +46,9 @@ const WEEKLY_SNAPSHOTS: usize = 4;
 
 /// Tolerance for snapshots dated in the future. Names run slightly ahead if several snapshots are taken in one second.
 const FUTURE_DATE_TOLERANCE_MS: u64 = 3_600_000;
+
+/// Why a daemon may have no snapshot.
+pub const FIRST_SNAPSHOT: &str = "a daemon takes its first one ten minutes after it has started";
 
 const DIR: &str = "snapshots";
 const SUFFIX: &str = ".jsonl";
@@ -109,6 +114,37 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
     Ok(snapshots)
 }
 
+/// Opens the snapshot that a client names. The name only selects from the list, and is never used as a path.
+pub(super) fn open(data: &Path, name: &str) -> Result<(File, Snapshot), Failure> {
+    let failed = |error: io::Error| {
+        Failure::new(Kind::Storage, format!("cannot read the snapshots in {}", data.display()))
+            .because(error.to_string())
+    };
+    let snapshots = list(data).map_err(failed)?;
+    if snapshots.is_empty() {
+        return Err(Failure::new(Kind::NotFound, "there are no snapshots yet")
+            .because(FIRST_SNAPSHOT)
+            .hint("chinwag data snapshots --take"));
+    }
+    let snapshot = find(&snapshots, name, &Zoned::now())?;
+    Ok((File::open(&snapshot.path).map_err(failed)?, snapshot.clone()))
+}
+
+/// Returns the newest snapshot whose name begins with `wanted`. `latest` means the newest of all, and
+/// `yesterday` the newest from before today.
+fn find<'a>(snapshots: &'a [Snapshot], wanted: &str, now: &Zoned) -> Result<&'a Snapshot, Failure> {
+    let midnight = now.start_of_day().map_or(0, |midnight| midnight.timestamp().as_millisecond());
+    let is_selected = |snapshot: &&Snapshot| match wanted {
+        "latest" => true,
+        "yesterday" => i64::try_from(snapshot.at.unix_ms()).is_ok_and(|at| at < midnight),
+        _ => snapshot.name.starts_with(wanted),
+    };
+    snapshots.iter().find(is_selected).ok_or_else(|| {
+        Failure::new(Kind::NotFound, format!("there is no snapshot {}", printable(wanted)))
+            .hint("chinwag data snapshots")
+    })
+}
+
 fn sort(snapshots: &mut [Snapshot], now: WallTime) {
     snapshots.sort_by_key(|snapshot| {
         (snapshot.at > now.plus_ms(FUTURE_DATE_TOLERANCE_MS), std::cmp::Reverse(snapshot.at))
@@ -157,10 +193,8 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
 async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, Failure> {
     let failed = |error: io::Error| snapshot_failed(error.to_string());
     create_private_dir_all(dir).map_err(failed)?;
-    let file = chinwag_os::fs::open_private(temp).map_err(failed)?;
-    file.set_len(0).map_err(failed)?;
-    let mut lines = BufWriter::new(file);
-    let (mut encoder, mut keys, mut bytes, mut cursor) = (Encoder::default(), 0, 0, None);
+    let mut file = ExportFile::create(temp).map_err(failed)?;
+    let (mut keys, mut cursor) = (0, None);
     loop {
         let free = free_bytes(dir).unwrap_or(u64::MAX);
         if free < SNAPSHOT_FREE_BYTES_MIN {
@@ -170,14 +204,8 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
             )));
         }
         let page = read::cells(state, CellsQuery { cursor, ..CellsQuery::default() }).await?;
-        let mut text = encoder.push(&page.cells);
-        if page.next.is_none() {
-            text += &std::mem::take(&mut encoder).finish();
-        }
-        lines.write_all(text.as_bytes()).map_err(failed)?;
-        bytes += text.len() as u64;
         keys += page.cells.len() as u64;
-        if bytes > SNAPSHOTS_BYTES_MAX {
+        if !file.append(&page.cells, page.next.is_none(), SNAPSHOTS_BYTES_MAX).map_err(failed)? {
             return Err(snapshot_failed(format!(
                 "the snapshot would exceed {} MiB",
                 SNAPSHOTS_BYTES_MAX >> 20
@@ -189,11 +217,11 @@ async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, 
         }
         sleep(PAGE_DELAY).await;
     }
-    let file = lines.into_inner().map_err(|error| failed(error.into_error()))?;
+    let bytes = file.bytes();
     let (dir, temp) = (dir.to_owned(), temp.to_owned());
     let data = state.data_dir().path().to_owned();
     let finished = tokio::task::spawn_blocking(move || {
-        file.sync_all()?;
+        file.sync()?;
         let before = list(&data)?;
         if let Some(newest) = before.first().filter(|newest| newest.bytes == bytes)
             && hash_of(&newest.path)? == hash_of(&temp)?
@@ -289,6 +317,31 @@ mod tests {
         assert_eq!(snapshot.name, "2027-01-15-120000");
         assert_eq!(taken_at(&snapshot.name), Some(snapshot.at));
         assert_eq!(taken_at("2027-01-15"), None);
+    }
+
+    #[test]
+    fn a_snapshot_is_selected_by_prefix_or_by_day() {
+        let now: Zoned = "2026-12-23T09:00+01:00[Europe/Berlin]".parse().unwrap();
+        let at = |hours_ago: u64| {
+            WallTime::from_unix_ms(now.timestamp().as_millisecond() as u64 - hours_ago * 3_600_000)
+        };
+        let snapshot = |name: &str, hours_ago| Snapshot {
+            name: name.into(),
+            path: name.into(),
+            at: at(hours_ago),
+            bytes: 1,
+        };
+        let all = [
+            snapshot("2026-12-23-060000", 2),
+            snapshot("2026-12-22-230500", 8),
+            snapshot("2026-12-22-220500", 10),
+            snapshot("2026-12-21-220500", 33),
+        ];
+        let named = |wanted| find(&all, wanted, &now).map(|snapshot| snapshot.name.as_str());
+        assert_eq!(named("latest"), Ok("2026-12-23-060000"));
+        assert_eq!(named("yesterday"), Ok("2026-12-22-220500"), "by this machine's midnight");
+        assert_eq!(named("2026-12-22"), Ok("2026-12-22-230500"));
+        assert!(named("2025").is_err());
     }
 
     #[test]

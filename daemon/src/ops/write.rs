@@ -2,6 +2,7 @@
 
 mod batch;
 mod failure;
+mod undo;
 
 pub(crate) use batch::Batch;
 
@@ -23,14 +24,18 @@ use std::time::Duration;
 /// # Errors
 /// If the write is refused; nothing is written then. A wait that times out is not an error: see [`WriteReply::met`].
 pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Failure> {
-    let Batch { ops, wait, timeout, requested } = batch;
+    let Batch { ops, wait, timeout, has_undo, undo_file, requested } = batch;
     let with_requested_index = |mut failure: Failure| {
         failure.op = failure.op.and_then(|op| requested.index_of(op));
         failure
     };
     super::join::check_not_pending(state).await?;
     check_not_reserved(&ops).map_err(with_requested_index)?;
-    let written = commit(state, ops, wait, timeout).await.map_err(with_requested_index)?;
+    let written = match has_undo {
+        true => undo::commit(state, ops, wait, timeout, undo_file).await,
+        false => commit(state, ops, wait, timeout).await.map(|written| (written, None)),
+    };
+    let (written, undo_file) = written.map_err(with_requested_index)?;
     Ok(WriteReply {
         token: token::encode(&written.token),
         holders: written.holders as u64,
@@ -39,6 +44,7 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         lacking: summarize_members(state, written.lacking).await,
         after_ms: written.after.as_secs_f64() * 1_000.0,
         results: requested.into_results(&written.outcomes),
+        undo_file,
     })
 }
 

@@ -18,6 +18,7 @@
 //! | `history` | the state of each member in each minute of the last day | 0600 |
 //! | `ages` | how long the values that expire have been here | 0600 |
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
+//! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
 //! | `unsent-ID.jsonl` | writes that this machine never sent before its eviction | 0600 |
 //! | `config.toml` | settings, optional | |

@@ -77,7 +77,8 @@ impl WrittenValues {
         let name = format!("{}-{round}", daemon.name);
         let ops =
             [set(format!("k/{name}"), "a value"), incr("n", 1), add("s", &[&name])].map(Into::into).to_vec();
-        let request = WriteRequest { ops, wait: Some(Wait::Online), timeout_ms: Some(10_000) };
+        let request =
+            WriteRequest { ops, wait: Some(Wait::Online), timeout_ms: Some(10_000), ..Default::default() };
         let reply = daemon.client.write(&request).await;
         let is_everywhere = reply.as_ref().is_ok_and(|reply| reply.met);
         // A damaged store may lose a write before other members have received it.

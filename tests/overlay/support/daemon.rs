@@ -177,7 +177,10 @@ impl Daemon {
     pub(crate) async fn write_everywhere(&self, ops: Vec<WriteOp>) -> WriteReply {
         let timeout_ms = Some(TIMEOUT.as_millis() as u64);
         let ops = ops.into_iter().map(Into::into).collect();
-        let reply = self.client.write(&WriteRequest { ops, wait: Some(Wait::Online), timeout_ms }).await;
+        let reply = self
+            .client
+            .write(&WriteRequest { ops, wait: Some(Wait::Online), timeout_ms, ..Default::default() })
+            .await;
         let reply = reply.unwrap_or_else(|e| panic!("{} refuses to write: {e}", self.name));
         assert!(reply.met, "{reply:?}");
         reply

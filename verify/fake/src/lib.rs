@@ -156,5 +156,7 @@ fn parse(bytes: &[u8]) -> Option<FakeRequest> {
         body: String::from_utf8_lossy(body).into_owned(),
         bytes: body.to_vec(),
     };
-    (body.len() >= length.unwrap_or(0)).then(request)
+    // A chunked body is recorded with its framing.
+    let is_open = head.contains("transfer-encoding: chunked") && !body.ends_with(b"0\r\n\r\n");
+    (body.len() >= length.unwrap_or(0) && !is_open).then(request)
 }

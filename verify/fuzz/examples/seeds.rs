@@ -509,6 +509,7 @@ fn write_json_seeds() {
         met: true,
         lacking: Vec::new(),
         after_ms: 1.25,
+        undo_file: None,
         results: vec![
             chinwag_api::Outcome::Set { key: "k".into(), value: "v".into() },
             chinwag_api::Outcome::Add { key: "s".into(), added: 1, size: 2 },

@@ -3,8 +3,8 @@
 #![no_main]
 
 use chinwag_api::{
-    CellQuery, DhtBlobQuery, DhtCellQuery, DhtRecordsQuery, DhtTimeQuery, KeyWriteQuery, KeysQuery,
-    WatchQuery,
+    CellQuery, DhtBlobQuery, DhtCellQuery, DhtRecordsQuery, DhtTimeQuery, ImportQuery, KeyWriteQuery,
+    KeysQuery, WatchQuery,
 };
 use chinwag_base::limits::BATCH_OPS_MAX;
 use chinwag_daemon::config::Listen;
@@ -38,6 +38,7 @@ fuzz_target!(|bytes: &[u8]| {
             let path = format!("/v1/x?{text}");
             let _ = fuzzing::query::<KeysQuery>(&path);
             let _ = fuzzing::query::<KeyWriteQuery>(&path);
+            let _ = fuzzing::query::<ImportQuery>(&path);
             let _ = fuzzing::query::<CellQuery>(&path);
             let _ = fuzzing::query::<WatchQuery>(&path);
             let _ = fuzzing::query::<DhtCellQuery>(&path);

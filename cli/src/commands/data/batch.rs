@@ -1,9 +1,10 @@
 use crate::commands::write::{self, WaitArgs};
 use crate::context::Context;
 use crate::exit::Abort;
-use crate::input::{Line, Lines, at_line};
+use crate::input;
 use crate::render::output::Output;
 use crate::render::text;
+use chinwag_api::lines::{Line, at_line};
 use chinwag_api::{Exit, Failure, Kind, Operation};
 use chinwag_base::limits::{API_BODY_BYTES_MAX, BATCH_OPS_MAX};
 use std::path::PathBuf;
@@ -73,9 +74,9 @@ impl BatchArgs {
 
     /// Reads the operations from the input. Returns them with their line numbers.
     fn read(&self, out: &mut Output) -> Result<(Vec<Operation>, Vec<u64>), Failure> {
-        let mut lines = Lines::open(self.file.as_deref(), API_BODY_BYTES_MAX, out)?;
+        let mut lines = input::lines(self.file.as_deref(), API_BODY_BYTES_MAX, out)?;
         let (mut ops, mut numbers, mut bytes_read) = (Vec::new(), Vec::new(), 0);
-        while let Some(line) = lines.next()? {
+        while let Some(line) = lines.next_line()? {
             // Enforce the daemon's limits here too, so that endless input is refused before it fills the memory.
             let Line { number, bytes, .. } = &line;
             bytes_read += bytes.len();

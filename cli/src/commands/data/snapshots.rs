@@ -1,6 +1,7 @@
-use crate::commands::del::undo::{FILE_PREFIX, SavedDelete, recent_deletes};
+use crate::commands::del::undo::{SavedDelete, recent_deletes};
 use crate::context::Context;
-use crate::daemon::snapshots::{self, Snapshot};
+use crate::daemon::snapshots::{self, FIRST_SNAPSHOT, Snapshot};
+use crate::daemon::undo::DELETE_PREFIX;
 use crate::exit::Abort;
 use crate::render::text::{self, Align};
 use crate::render::time;
@@ -8,16 +9,13 @@ use chinwag_api::{Exit, Failure, Kind, Schema, human};
 use chinwag_base::key::printable;
 use serde::Serialize;
 
-/// Why a daemon may have no snapshot.
-pub(super) const FIRST_SNAPSHOT: &str = "a daemon takes its first one ten minutes after it has started";
-
 /// List snapshots and recent deletes, or take a snapshot
 ///
 /// Once a day the daemon saves all keys to a file in its data directory, if any have changed. It keeps every snapshot for
 /// 24 hours, one a day for a week, and one a week for four more weeks. `chinwag data restore` restores keys from a
 /// snapshot.
 ///
-/// Also lists the last 10 deletes that `chinwag del` made on this machine, each with the command that
+/// Also lists the last 10 deletes that were saved on this machine, each with the command that
 /// undoes it. A delete can be undone only on the machine that made it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -77,7 +75,7 @@ impl SnapshotsArgs {
         }
         if older_deletes > 0 {
             let older = text::count(older_deletes as u64, "older delete");
-            let files = data.join(format!("{FILE_PREFIX}*.jsonl"));
+            let files = data.join(format!("{DELETE_PREFIX}*.jsonl"));
             context.out.note(&format!("  {older}: see the files {}", files.display()))?;
         }
         context.out.note("the undo of a delete is on the machine that made it")?;
@@ -112,7 +110,7 @@ fn format_keys(delete: &SavedDelete) -> String {
 }
 
 /// Lists the snapshots in a data directory, newest first.
-pub(super) fn list_snapshots(data: &std::path::Path) -> Result<Vec<Snapshot>, Failure> {
+fn list_snapshots(data: &std::path::Path) -> Result<Vec<Snapshot>, Failure> {
     snapshots::list(data).map_err(|error| {
         Failure::new(Kind::Permission, format!("cannot read the snapshots in {}", data.display()))
             .because(error.to_string())

@@ -4,14 +4,12 @@
 //! joins with an empty store, and the keys are then compared and imported as ordinary writes. A key that has another value in the
 //! overlay stays in the file, because overwriting it for all members needs an explicit import.
 
-use crate::commands::data::backup::OmissionReason;
 use crate::commands::data::export;
-use crate::commands::data::import::{Existing, Import};
 use crate::context::Context;
 use crate::exit::Abort;
 use crate::render::text;
 use chinwag_api::export::encode;
-use chinwag_api::{Cell, CellQuery, CellsQuery, Client, Failure, Kind, Status};
+use chinwag_api::{Cell, CellsQuery, Client, Existing, Failure, ImportQuery, Kind, SkipReason, Status};
 use chinwag_base::OverlayName;
 use chinwag_os::fs::private_options;
 use serde::Serialize;
@@ -87,25 +85,14 @@ impl OwnKeys {
             return Ok(MergeOutcome { brought: 0, left_behind, saved_to: Some(self.file), why });
         }
         let saved = |failure: Failure| self.add_file_to_error(failure);
-        let mut import = Import::new(client.clone(), Existing::Skip, Default::default());
-        let (mut same, mut differ) = (0, Vec::new());
-        for (number, mine) in (0..).zip(&self.cells) {
-            match client.cell(&mine.key, &CellQuery::default()).await {
-                Ok(theirs) if theirs.content == mine.content => same += 1,
-                Ok(_) => differ.push(mine.clone()),
-                Err(failure) if failure.kind == Kind::NoSuchKey => {
-                    import.add_line(number, mine).await.map_err(saved)?;
-                }
-                Err(failure) => return Err(saved(failure)),
-            }
-        }
-        import.flush().await.map_err(saved)?;
-        // Another member can write a key between the comparison and the import.
-        differ.extend(import.existing_lines().iter().map(|number| self.cells[*number as usize].clone()));
-        // Skipped ephemeral values don't count: they expired when the daemon restarted its node for the join.
-        let is_incomplete = |cell: &&Cell| import.omitted().has(&cell.key, OmissionReason::TooLarge);
-        differ.extend(self.cells.iter().filter(is_incomplete).cloned());
-        let brought = import.imported() + same;
+        let query = ImportQuery { existing: Existing::Skip, ..ImportQuery::default() };
+        let done = client.import(std::io::Cursor::new(encode(&self.cells)), &query).await.map_err(saved)?;
+        let lists = || std::iter::once(&done.kept).chain(done.skipped.get(&SkipReason::TooLarge));
+        let is_left = |cell: &&Cell| {
+            lists().any(|list| list.keys.contains(&cell.key) || list.count > list.keys.len() as u64)
+        };
+        let differ: Vec<Cell> = self.cells.iter().filter(is_left).cloned().collect();
+        let brought = done.imported + done.unchanged;
         if differ.is_empty() {
             // All keys are merged, so a failure to delete the file is harmless.
             let _ = fs::remove_file(&self.file);
@@ -191,38 +178,4 @@ fn write(file: &Path, cells: &[Cell]) -> Result<(), Failure> {
         Failure::new(Kind::Storage, format!("cannot save this daemon's own keys to {}", file.display()))
             .because(e.to_string())
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use chinwag_api::Content;
-    use chinwag_fake::{Fake, FakeResponse};
-    use std::sync::atomic::{AtomicBool, Ordering};
-
-    fn register(key: &str, value: &str) -> Cell {
-        Cell::new(key, Content::Register { value: value.into(), siblings: vec![] })
-    }
-
-    #[tokio::test]
-    async fn a_key_that_another_member_writes_during_the_import_stays_in_the_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let is_written = AtomicBool::new(false);
-        let fake = Fake::listen(&dir.path().join("s"), move |asked| match asked.method.as_str() {
-            // Simulate another member that writes the key just before the import does.
-            "POST" => {
-                is_written.store(true, Ordering::Relaxed);
-                FakeResponse::error(&Failure::new(Kind::ConditionFailed, "it exists").at(0))
-            }
-            _ if is_written.load(Ordering::Relaxed) => FakeResponse::ok(&register("lunch", "pizza")),
-            _ => FakeResponse::error(&Failure::new(Kind::NoSuchKey, "no such key")),
-        });
-        let file = dir.path().join("before-join.jsonl");
-        let cells = vec![register("lunch", "salad")];
-        write(&file, &cells).unwrap();
-        let own = OwnKeys { file: file.clone(), cells: cells.clone(), is_merged: true };
-        let outcome = own.merge_or_leave(&Client::new(fake.socket()), true).await.unwrap();
-        assert_eq!((outcome.brought, outcome.left_behind), (0, vec!["lunch".to_owned()]));
-        assert_eq!(fs::read_to_string(&file).unwrap(), encode(&cells));
-    }
 }

@@ -8,11 +8,11 @@
 use crate::engine::Engine;
 use crate::events::Reporter;
 use crate::ops::read::cells_of;
-use chinwag_api::{Cell, CellsQuery, Failure, Kind, Unsent, export};
+use crate::store::export;
+use chinwag_api::{Cell, CellsQuery, Failure, Kind, Unsent};
 use chinwag_base::Key;
 use chinwag_crdt::Dot;
 use chinwag_node::Node;
-use chinwag_os::fs::replace;
 use std::path::{Path, PathBuf};
 
 /// The keys that contain writes of this node, each with the dots of these writes.
@@ -50,8 +50,8 @@ impl UnsentWrites {
         if self.keys.is_empty() {
             return Ok(());
         }
-        let lines = export::encode(self.keys.iter().map(|(cell, _)| cell));
-        replace(&self.file, lines.as_bytes()).map_err(|error| self.failure(&error))
+        export::replace(&self.file, self.keys.iter().map(|(cell, _)| cell))
+            .map_err(|error| self.failure(&error))
     }
 
     /// Drops the keys whose writes the overlay has, and rewrites the file. Returns `None` if no key is left.

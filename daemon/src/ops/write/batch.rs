@@ -9,6 +9,7 @@ use chinwag_api::{
 use chinwag_base::{Key, Value};
 use chinwag_crdt::{LeaseDuration, Op, Outcome};
 use chinwag_gossip::Wait;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// A write request, converted to CRDT operations.
@@ -16,6 +17,9 @@ pub(crate) struct Batch {
     pub(super) ops: Vec<Op>,
     pub(super) wait: Wait,
     pub(super) timeout: Option<Duration>,
+    pub(super) has_undo: bool,
+    /// The undo file to continue.
+    pub(super) undo_file: Option<PathBuf>,
     pub(super) requested: RequestedOps,
 }
 
@@ -36,7 +40,8 @@ impl Batch {
             Some(chinwag_api::Wait::Online) => Wait::Online,
         };
         let timeout = request.timeout_ms.map(Duration::from_millis);
-        Ok(Batch { ops, wait, timeout, requested: RequestedOps(requested) })
+        let (has_undo, undo_file) = (request.undo || request.undo_file.is_some(), request.undo_file);
+        Ok(Batch { ops, wait, timeout, has_undo, undo_file, requested: RequestedOps(requested) })
     }
 }
 

@@ -3,18 +3,19 @@
 //! `replaced-DATE.jsonl` has one line per key, in the format of `chinwag data export`, so that `chinwag data import` writes them again. A
 //! file is kept for 30 days of uptime after its last append, and the files total at most 2 GiB. A batch whose deleted values
 //! cannot be saved is not committed. Values that are only overwritten, as many are after each long absence, are saved while the
-//! files total less than 1 GiB.
+//! files total less than 1 GiB. The [undo files](crate::store::undo) don't count towards these sizes.
 
 use crate::store::convert::{content, to_api_cell};
-use chinwag_api::{Cell, export};
+use crate::store::export::ExportFile;
+use crate::store::undo;
+use chinwag_api::Cell;
 use chinwag_base::WallTime;
 use chinwag_base::limits::{REPLACED_BYTES_MAX, REPLACED_KEPT_MS};
 use chinwag_crdt::Replaced;
-use chinwag_os::fs::{open_private, sync_dir};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
-use std::io::{BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,27 +28,12 @@ pub(crate) fn file_name(at: WallTime) -> String {
     format!("{PREFIX}{}{SUFFIX}", at.unwrap_or_default().strftime("%Y-%m-%d"))
 }
 
-/// The backup lines that were appended for one batch, so that they can be removed if the batch fails.
-#[derive(Debug)]
-pub(super) struct SavedLines {
-    path: PathBuf,
-    /// The file's length before the lines were appended.
-    end: u64,
-}
-
-impl SavedLines {
-    /// Removes the lines again, because the batch has failed: the values are still there, and the next try saves them again.
-    pub(super) fn undo(self) {
-        // If this fails, the extra lines are harmless.
-        let _ = OpenOptions::new().write(true).open(&self.path).and_then(|file| file.set_len(self.end));
-    }
-}
-
-/// Durably appends the `replaced` values to the day's backup file in `dir`.
+/// Durably appends the `replaced` values to the day's backup file in `dir`. If their batch fails, the caller rolls the file
+/// back: the values are still there, and the next try saves them again.
 ///
 /// # Errors
 /// If a write fails or the limit is reached. The files are unchanged then.
-pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<SavedLines, String> {
+pub(super) fn save(dir: &Path, replaced: &[Replaced], now: WallTime) -> Result<ExportFile, String> {
     save_within(dir, replaced, now, REPLACED_BYTES_MAX)
 }
 
@@ -56,80 +42,45 @@ fn save_within(
     replaced: &[Replaced],
     now: WallTime,
     bytes_max: u64,
-) -> Result<SavedLines, String> {
+) -> Result<ExportFile, String> {
     let path = dir.join(file_name(now));
-    let failed = |error: std::io::Error| format!("cannot save deleted values in {}: {error}", path.display());
-    let used_bytes: u64 = files(dir).filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum();
-    let mut file = open_private(&path).map_err(failed)?;
-    let end = end_of_last_complete_line(&mut file).map_err(failed)?;
-    let [budget, overwritten_budget] = [bytes_max, bytes_max / 2].map(|max| max.saturating_sub(used_bytes));
-    let appended = append(&mut file, end, replaced, budget, overwritten_budget);
-    if !matches!(appended, Ok(true)) {
-        // The batch will not be committed. If this fails, the extra lines are harmless.
-        let _ = file.set_len(end);
-    }
-    if !appended.map_err(failed)? {
-        return Err(format!(
-            "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
-            dir.display(),
-            used_bytes >> 20,
-            bytes_max >> 20
-        ));
-    }
-    sync_dir(dir).map_err(failed)?;
-    Ok(SavedLines { path, end })
-}
-
-/// Appends lines at offset `end`. Returns false if the deleted values exceed `budget`. Overwritten values beyond
-/// `overwritten_budget` are skipped.
-fn append(
-    file: &mut File,
-    end: u64,
-    replaced: &[Replaced],
-    budget: u64,
-    overwritten_budget: u64,
-) -> std::io::Result<bool> {
-    file.set_len(end)?;
-    file.seek(SeekFrom::Start(end))?;
-    let mut lines = BufWriter::new(&mut *file);
-    let mut bytes = 0;
-    for replaced in replaced {
-        // Each line is an export of its own, so the file is valid wherever a crash ends it.
-        let line = export::encode([&cell(replaced)]);
-        if replaced.is_overwritten && bytes + line.len() as u64 > overwritten_budget {
-            continue;
+    let failed = |error: io::Error| format!("cannot save deleted values in {}: {error}", path.display());
+    let is_undo = |path: &PathBuf| {
+        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(undo::PREFIX))
+    };
+    let used_bytes: u64 = files(dir)
+        .filter(|path| !is_undo(path))
+        .filter_map(|path| Some(fs::metadata(path).ok()?.len()))
+        .sum();
+    let mut file = ExportFile::open(&path).map_err(failed)?;
+    let [deleted_max, overwritten_max] =
+        [bytes_max, bytes_max / 2].map(|max| file.bytes() + max.saturating_sub(used_bytes));
+    let mut append = || {
+        for replaced in replaced {
+            // Each line is an export of its own, so the file is valid wherever a crash ends it.
+            let file_max = if replaced.is_overwritten { overwritten_max } else { deleted_max };
+            if !file.append([&cell(replaced)], true, file_max).map_err(failed)? && !replaced.is_overwritten {
+                return Err(format!(
+                    "cannot save deleted values: {PREFIX}*{SUFFIX} in {} have {} MiB, and the limit is {} MiB",
+                    dir.display(),
+                    used_bytes >> 20,
+                    bytes_max >> 20
+                ));
+            }
         }
-        bytes += line.len() as u64;
-        if bytes > budget {
-            return Ok(false);
+        file.sync().map_err(failed)
+    };
+    match append() {
+        Ok(()) => Ok(file),
+        Err(why) => {
+            file.roll_back();
+            Err(why)
         }
-        lines.write_all(line.as_bytes())?;
     }
-    lines.flush()?;
-    drop(lines);
-    file.sync_all()?;
-    Ok(true)
 }
 
 fn cell(Replaced { key, was, expiries, .. }: &Replaced) -> Cell {
     to_api_cell(key, content(was, false, &|dot| dot.replica.node.short()), expiries)
-}
-
-/// The offset after the last complete line. A crash may have left a partial line, whose batch was never committed.
-fn end_of_last_complete_line(file: &mut File) -> std::io::Result<u64> {
-    let mut end = file.metadata()?.len();
-    let mut block = [0; 4_096];
-    while end > 0 {
-        let from = end.saturating_sub(block.len() as u64);
-        let block = &mut block[..(end - from) as usize];
-        file.seek(SeekFrom::Start(from))?;
-        file.read_exact(block)?;
-        if let Some(at) = block.iter().rposition(|byte| *byte == b'\n') {
-            return Ok(from + at as u64 + 1);
-        }
-        end = from;
-    }
-    Ok(0)
 }
 
 /// For each `replaced-*.jsonl` file by name: its length, and the uptime for which it has had that length.
@@ -165,6 +116,8 @@ mod tests {
     use super::*;
     use chinwag_api::{Content, from_json};
     use chinwag_crdt::{Expiry, KeyContent, Kind, Lease};
+    use std::fs::OpenOptions;
+    use std::io::Write as _;
 
     const NOON: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
     const DAY_MS: u64 = 24 * 3_600_000;
@@ -235,11 +188,20 @@ mod tests {
     }
 
     #[test]
+    fn undo_files_take_no_room_from_replaced_values() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["replaced-by-del-1.jsonl", "replaced-by-restore-1.jsonl"] {
+            fs::write(dir.path().join(name), [b'x'; 200]).unwrap();
+        }
+        save_within(dir.path(), &[counter("n", 7)], NOON, 200).unwrap();
+    }
+
+    #[test]
     fn a_retried_batch_saves_its_values_once() {
         let dir = tempfile::tempdir().unwrap();
         save(dir.path(), &[counter("n", 7)], NOON).unwrap();
         for _ in 0..3 {
-            save(dir.path(), &[counter("m", 8)], NOON).unwrap().undo();
+            save(dir.path(), &[counter("m", 8)], NOON).unwrap().roll_back();
         }
         save(dir.path(), &[counter("m", 8)], NOON).unwrap();
         assert_eq!(saved(dir.path()).len(), 2);

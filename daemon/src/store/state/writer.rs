@@ -5,12 +5,12 @@
 
 use super::database::{META, is_disk_full, open_database};
 use super::invites::{self, JoinerProof, RedeemOutcome};
-use super::replaced::SavedLines;
 use super::storage::{Job, StorageEvent};
 use super::{
     CACHE_BYTES, CommitMetrics, Compacted, FORMAT, INVITES, Snapshot, Store, acknowledged, journal, replaced,
     tables,
 };
+use crate::store::export::ExportFile;
 use chinwag_base::limits::{COMMIT_ENTRIES_MAX, COMMIT_STUCK_MS, COMPACTION_STUCK_MS};
 use chinwag_crdt::Checkpoint;
 use chinwag_os::{Progress, clock};
@@ -89,7 +89,7 @@ impl Writer {
     }
 
     /// Handles the part of a job that precedes the commit. Returns the job if it needs a commit.
-    fn prepare(&self, job: Job, all_saved: &mut Vec<SavedLines>) -> Option<Job> {
+    fn prepare(&self, job: Job, all_saved: &mut Vec<ExportFile>) -> Option<Job> {
         match job {
             // An unauthenticated peer must not be able to cause an fsync.
             Job::Redeem { proof, reply, .. } if matches!(self.is_invite_known(&proof), Ok(false)) => {
@@ -124,14 +124,14 @@ impl Writer {
     }
 
     /// Runs all `jobs` and reports their results. An error means that the content of the disk is unknown.
-    fn write(&mut self, jobs: Vec<Job>, saved: Vec<SavedLines>, queue: &Receiver<Job>) -> Result<(), String> {
+    fn write(&mut self, jobs: Vec<Job>, saved: Vec<ExportFile>, queue: &Receiver<Job>) -> Result<(), String> {
         let (compactions, mut jobs): (Vec<Job>, Vec<Job>) =
             jobs.into_iter().partition(|job| matches!(job, Job::Compact { .. }));
         let started = Instant::now();
         let result = if jobs.is_empty() { Ok(()) } else { self.commit(&mut jobs)? };
         match result {
             Ok(()) => self.metrics.commit(started.elapsed(), jobs.iter().map(Job::writes).sum()),
-            Err(_) => saved.into_iter().rev().for_each(SavedLines::undo),
+            Err(_) => saved.into_iter().rev().for_each(ExportFile::roll_back),
         }
         let mut checkpoints = Vec::new();
         for job in jobs {

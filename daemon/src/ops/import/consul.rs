@@ -1,13 +1,13 @@
 //! Reads the output of `consul kv export`: a JSON array of pairs, each with a key and its value in base64.
 
-use super::file::Export;
-use super::omitted::OmissionReason;
-use crate::input::{Line, Lines};
-use chinwag_api::{Base64, Cell, Content, Failure, Kind, json};
+use super::Record;
+use chinwag_api::lines::{Line, Lines};
+use chinwag_api::{Base64, Cell, Content, Failure, Kind, SkipReason, json};
 use chinwag_base::Key;
-use chinwag_base::limits::VALUE_BYTES_MAX;
+use chinwag_base::limits::{CELL_JSON_BYTES_MAX, VALUE_BYTES_MAX};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::io::BufRead;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -29,13 +29,18 @@ struct Pair {
 ///
 /// # Errors
 /// `bad_request` if the input can't be read, or is not such an export.
-pub(super) fn read(first: Line, mut rest: Lines) -> Result<Export, Failure> {
+pub(super) fn read(first: Line, mut rest: Lines<impl BufRead>) -> Result<Vec<Record>, Failure> {
     // Blank lines are put back, so that line numbers are those of the file.
     let (mut text, mut number, mut next) = (Vec::new(), 1, Some(first));
     while let Some(line) = next {
         text.extend((number..line.number).map(|_| b'\n'));
         text.extend(line.bytes);
-        (number, next) = (line.number, rest.next()?);
+        // The array is parsed in memory, so it has the limit of one line.
+        if text.len() > CELL_JSON_BYTES_MAX {
+            let message = format!("an export of Consul has at most {CELL_JSON_BYTES_MAX} bytes");
+            return Err(Failure::new(Kind::TooLarge, message));
+        }
+        (number, next) = (line.number, rest.next_line()?);
     }
     parse(&text).map_err(|error| {
         Failure::new(Kind::BadRequest, "the input is a JSON array, but not the output of `consul kv export`")
@@ -45,29 +50,29 @@ pub(super) fn read(first: Line, mut rest: Lines) -> Result<Export, Failure> {
     })
 }
 
-fn parse(text: &[u8]) -> serde_json::Result<Export> {
+fn parse(text: &[u8]) -> serde_json::Result<Vec<Record>> {
     let pairs: Vec<Pair> = serde_json::from_slice(text)?;
     // The parser reports no positions, but a raw value borrows from the text.
     let sources: Vec<&RawValue> = serde_json::from_slice(text)?;
-    let (mut export, mut line, mut counted) = (Export::default(), 1, 0);
+    let (mut records, mut line, mut counted) = (Vec::new(), 1, 0);
     for (Pair { key, flags, value, .. }, source) in pairs.into_iter().zip(sources) {
         let offset = source.get().as_ptr().addr() - text.as_ptr().addr();
         line += text[counted..offset].iter().filter(|byte| **byte == b'\n').count() as u64;
         counted = offset;
         let Base64(value) = value.unwrap_or_default();
-        if key.parse::<Key>().is_err() {
-            export.omitted.skip(&key, OmissionReason::InvalidKey);
-        } else if value.len() > VALUE_BYTES_MAX {
-            export.omitted.skip(&key, OmissionReason::TooLarge);
-        } else {
-            if flags != 0 {
-                export.omitted.skip(&key, OmissionReason::ConsulFlags);
+        let skipped = match key.parse::<Key>() {
+            Err(_) => Some(SkipReason::InvalidKey),
+            Ok(_) if value.len() > VALUE_BYTES_MAX => Some(SkipReason::TooLarge),
+            Ok(_) => (flags != 0).then_some(SkipReason::ConsulFlags),
+        };
+        let content = match skipped {
+            None | Some(SkipReason::ConsulFlags) => {
+                Content::Register { value: value.into(), siblings: Vec::new() }
             }
-            export.cells.push((
-                line,
-                Cell::new(key, Content::Register { value: value.into(), siblings: Vec::new() }),
-            ));
-        }
+            // An empty set has no values to write.
+            Some(_) => Content::Set { elements: Vec::new() },
+        };
+        records.push(Record { line, cell: Cell::new(key, content), skipped });
     }
-    Ok(export)
+    Ok(records)
 }

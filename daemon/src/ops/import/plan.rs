@@ -6,22 +6,35 @@
 //!
 //! A conflict is restored as a conflict: its further values and types are written with [`Operation::concurrent`].
 
-use super::omitted::{OmissionReason, OmittedValues};
-use chinwag_api::{Bytes, Cell, CellKind, Content, Operation, WriteOp};
+use chinwag_api::{Bytes, Cell, CellKind, Condition, Content, Operation, SkipReason, WriteOp};
 use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{
-    BATCH_OPS_MAX, MAP_FIELDS_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX,
+    BATCH_OPS_MAX, ELEMENT_BYTES_MAX, MAP_FIELDS_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Add;
 
 /// The writes that restore one key.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub(super) struct Plan {
     /// The operations, in order. Each operation fits into one batch.
-    pub(crate) ops: Vec<Operation>,
+    pub(super) ops: Vec<Operation>,
     /// The wanted values that `ops` doesn't write.
-    pub(crate) omitted: OmittedValues,
+    pub(super) omitted: Omitted,
+}
+
+/// The wanted values of a key that are not written.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Omitted {
+    /// Number of values whose ttl has passed.
+    pub(super) expired: u64,
+    pub(super) skipped: BTreeSet<SkipReason>,
+}
+
+impl Omitted {
+    fn skip(&mut self, reason: SkipReason) {
+        self.skipped.insert(reason);
+    }
 }
 
 /// A field path (empty for the key itself) with one of its types. A field sorts directly before its subfields.
@@ -47,15 +60,15 @@ enum Lifetime {
 
 impl Plan {
     /// Plans the writes that change a key from `present` to `wanted`. Values that have expired at `now_unix_ms` are omitted.
-    pub(crate) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
+    pub(super) fn new(wanted: &Cell, present: Option<&Cell>, now_unix_ms: u64) -> Self {
         let key = &wanted.key;
-        let mut omitted = OmittedValues::default();
+        let mut omitted = Omitted::default();
         if ReservedPrefix::of(key).is_some() {
-            omitted.skip(key, OmissionReason::Reserved);
+            omitted.skip(SkipReason::Reserved);
             return Plan { ops: Vec::new(), omitted };
         }
         let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
-        let (outcome, written) = select_values_to_write(key, &wanted, &present, now_unix_ms, &mut omitted);
+        let (outcome, written) = select_values_to_write(&wanted, &present, now_unix_ms, &mut omitted);
         // If all wanted values have expired or are skipped, the key keeps its present content.
         if outcome.is_empty() {
             return Plan { ops: Vec::new(), omitted };
@@ -133,11 +146,10 @@ type ValueCounts = BTreeMap<TypedField, usize>;
 /// Decides whether each wanted value is kept, written or omitted. Returns the number of values that each
 /// field will have, and the values to write.
 fn select_values_to_write(
-    key: &str,
     wanted: &Values,
     present: &Values,
     now_unix_ms: u64,
-    omitted: &mut OmittedValues,
+    omitted: &mut Omitted,
 ) -> (ValueCounts, Values) {
     let (mut outcome, mut missing) = (ValueCounts::new(), Vec::new());
     for (place, values) in wanted {
@@ -158,13 +170,13 @@ fn select_values_to_write(
             (_, None) => outcome.len() >= MAP_FIELDS_MAX,
         };
         match lifetime {
-            Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expire(),
-            Lifetime::Ephemeral => omitted.skip(key, OmissionReason::Ephemeral),
-            _ if is_too_large => omitted.skip(key, OmissionReason::TooLarge),
+            Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expired += 1,
+            Lifetime::Ephemeral => omitted.skip(SkipReason::Ephemeral),
+            _ if is_too_large => omitted.skip(SkipReason::TooLarge),
             _ => {
                 if matches!(value, Value::Register(_, concurrent) if concurrent.len() >= RESTORED_VALUES_MAX)
                 {
-                    omitted.skip(key, OmissionReason::TooLarge);
+                    omitted.skip(SkipReason::TooLarge);
                 }
                 *outcome.entry(place.clone()).or_default() += 1;
                 written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *lifetime));
@@ -256,22 +268,56 @@ fn flatten(content: &Content, field: &[String], lifetime: Lifetime, values: &mut
     }
 }
 
+/// An operation that changes nothing, and has the condition that the key or field of `wanted` is still `present`. A condition on
+/// the first write would not do, because that may be on one field of a map.
+pub(super) fn guard(wanted: &Cell, present: Option<&Cell>) -> Operation {
+    let key = wanted.key.clone();
+    let kinds = [CellKind::Flag, CellKind::Counter, CellKind::Register, CellKind::Set, CellKind::Map];
+    let is_absent = |kind: &CellKind| !present.is_some_and(|cell| cell.content.has_type(*kind));
+    let op = match kinds.into_iter().find(is_absent) {
+        Some(kind) => WriteOp::Del { key, kind: Some(kind) }.into(),
+        // A conflict of all types has a set, and no set has an element of this length.
+        None => {
+            let elements = vec![vec![0; ELEMENT_BYTES_MAX + 1].into()];
+            Operation { concurrent: true, ..WriteOp::Rm { key, elements }.into() }
+        }
+    };
+    let condition = present.and_then(|cell| cell.version).map_or(Condition::Absent, Condition::Version);
+    Operation { field: wanted.field.clone(), condition: Some(condition), ..op }
+}
+
+/// Splits operations into batches that stay within the limits of a write.
+pub(super) fn split_into_batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
+    let (mut batches, mut size) = (Vec::<Vec<Operation>>::new(), BatchSize::default());
+    for op in ops {
+        size = size + BatchSize::of(&op.op);
+        match batches.last_mut().filter(|_| size.fits_batch()) {
+            Some(batch) => batch.push(op),
+            None => {
+                size = BatchSize::of(&op.op);
+                batches.push(vec![op]);
+            }
+        }
+    }
+    batches
+}
+
 /// The approximate size of operations in a request.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct BatchSize {
+pub(super) struct BatchSize {
     /// The number of writes. Each element of a set counts as one write.
     writes: usize,
     bytes: usize,
 }
 
 impl BatchSize {
-    /// Writes in one batch. A request takes four times as many, which leaves capacity for the deletions of existing
-    /// values.
-    pub(crate) const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
-    /// The most bytes of keys and values in one batch. JSON escapes can make them six times as long, which fits a request.
+    /// Writes in one batch. The node takes four times as many, which leaves room for each key's [`guard`], and for
+    /// removals of expired values.
+    const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
+    /// The most bytes of keys and values in one batch, so that the writes of other clients don't wait long.
     const BATCH_BYTES: usize = 1024 * 1024;
 
-    pub(crate) fn of(op: &WriteOp) -> Self {
+    pub(super) fn of(op: &WriteOp) -> Self {
         let (writes, bytes) = match op {
             WriteOp::Set { value, .. } => (1, value.as_bytes().len()),
             WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => {
@@ -282,7 +328,7 @@ impl BatchSize {
         BatchSize { writes, bytes: op.key().len() + bytes }
     }
 
-    pub(crate) fn fits_batch(self) -> bool {
+    pub(super) fn fits_batch(self) -> bool {
         self.writes <= Self::BATCH_WRITES && self.bytes <= Self::BATCH_BYTES
     }
 }
@@ -301,13 +347,13 @@ mod tests {
 
     const NOW: u64 = 1_000;
 
-    fn plan(mut wanted: Json, present: Option<Json>) -> (Json, Json) {
+    fn plan(mut wanted: Json, present: Option<Json>) -> (Json, Omitted) {
         let cell = |content: &mut Json| -> Cell {
             content["key"] = "k".into();
             serde_json::from_value(content.take()).unwrap()
         };
         let plan = Plan::new(&cell(&mut wanted), present.map(|mut present| cell(&mut present)).as_ref(), NOW);
-        (json!(plan.ops), json!(plan.omitted))
+        (json!(plan.ops), plan.omitted)
     }
 
     fn set_cell_json(elements: &[&str]) -> Json {
@@ -323,7 +369,7 @@ mod tests {
         let (ops, omitted) = plan(set_cell_json(&["ephemeral", "expired", "lasting", "timed"]), None);
         let lasting = json!({"op": "sadd", "key": "k", "elements": ["lasting"]});
         assert_eq!(ops, json!([lasting, {"op": "sadd", "key": "k", "elements": ["timed"], "ttl_ms": 7}]));
-        assert_eq!(omitted, json!({"expired": 1, "skipped": {"ephemeral": ["k"]}}));
+        assert_eq!(omitted, Omitted { expired: 1, skipped: [SkipReason::Ephemeral].into() });
     }
 
     #[test]
@@ -332,7 +378,7 @@ mod tests {
             plan(set_cell_json(&["ephemeral", "lasting"]), Some(set_cell_json(&["ephemeral", "new"])));
         let of = |op, element| json!({"op": op, "key": "k", "elements": [element]});
         assert_eq!(ops, json!([of("srem", "new"), of("sadd", "lasting")]));
-        assert_eq!(omitted, json!(OmittedValues::default()));
+        assert_eq!(omitted, Omitted::default());
     }
 
     #[test]
@@ -351,10 +397,9 @@ mod tests {
         let map = json!({"kind": "map", "fields": {"f": {"kind": "flag", "on": true}}});
         let conflict = json!({"kind": "conflict", "contents": [{"kind": "register", "value": "a"}, map]});
         let enable = json!({"op": "enable", "key": "k", "field": ["f"], "concurrent": true});
-        let nothing = json!(OmittedValues::default());
         for (wanted, ops) in [(register, values), (conflict.clone(), json!([set("a"), enable]))] {
-            assert_eq!(plan(wanted.clone(), None), (ops, nothing.clone()));
-            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), nothing.clone()));
+            assert_eq!(plan(wanted.clone(), None), (ops, Omitted::default()));
+            assert_eq!(plan(wanted.clone(), Some(wanted)), (json!([]), Omitted::default()));
         }
         let (ops, _) = plan(conflict, Some(json!({"kind": "register", "value": "newer"})));
         assert_eq!(ops, json!([{"op": "del", "key": "k", "kind": "register"}, set("a"), enable]));
@@ -377,7 +422,7 @@ mod tests {
             let ops: Vec<Operation> = serde_json::from_value(ops).unwrap();
             assert!(ops.iter().all(|op| BatchSize::of(&op.op).fits_batch()));
             assert_eq!(ops.iter().map(|op| BatchSize::of(&op.op).writes).sum::<usize>(), writes);
-            assert_eq!(omitted["skipped"], json!({"too_large": ["k"]}));
+            assert_eq!(omitted.skipped, [SkipReason::TooLarge].into());
         }
     }
 }

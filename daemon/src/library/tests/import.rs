@@ -1,0 +1,376 @@
+//! Imports, restores, and deletes with an undo file.
+
+use super::*;
+use crate::ops::import::{Import, Record};
+use chinwag_api::{Operation, WriteOp, WriteRequest, export, from_json};
+use chinwag_base::limits::{IMPORT_NAMED_KEYS_MAX, IMPORTS_MAX};
+use futures::FutureExt as _;
+use std::path::Path;
+
+fn register(key: impl Into<String>, value: &str) -> Cell {
+    Cell::new(key, Content::Register { value: value.into(), siblings: Vec::new() })
+}
+
+fn counter(key: &str, count: i128) -> Cell {
+    Cell::new(key, Content::Counter { count: Count(count) })
+}
+
+fn set_of(key: &str, count: usize) -> Cell {
+    Cell::new(key, Content::Set { elements: (0..count).map(|n| format!("{n:04}").into()).collect() })
+}
+
+fn map(key: &str, fields: impl IntoIterator<Item = Cell>) -> Cell {
+    Cell::new(key, Content::Map { fields: fields.into_iter().map(|cell| (cell.key, cell.content)).collect() })
+}
+
+fn registers(count: usize) -> Vec<Cell> {
+    (0..count).map(|n| register(format!("k{n}"), "v")).collect()
+}
+
+fn options(existing: Existing) -> ImportOptions {
+    ImportOptions { existing, ..ImportOptions::default() }
+}
+
+async fn import(node: &Node, cells: &[Cell], existing: Existing) -> Result<Imported> {
+    node.import(export::encode(cells).as_bytes(), options(existing)).await
+}
+
+fn without_versions(cells: impl IntoIterator<Item = Cell>) -> Vec<Cell> {
+    cells.into_iter().map(|cell| Cell { version: None, ..cell }).collect()
+}
+
+async fn stored(node: &Node) -> Vec<Cell> {
+    without_versions(node.cells("*").await.unwrap())
+}
+
+fn read_export(path: &Path) -> Vec<Cell> {
+    let text = std::fs::read_to_string(path).unwrap();
+    without_versions(text.lines().map(|line| from_json(line.as_bytes()).unwrap()))
+}
+
+fn undo_files(node: &Node) -> usize {
+    crate::store::undo::list(node.state().data_dir().path(), "replaced-by-").len()
+}
+
+fn skipped(done: &Imported) -> Vec<(SkipReason, String)> {
+    done.skipped.iter().map(|(reason, list)| (*reason, list.keys.join(" "))).collect()
+}
+
+async fn write_concurrently(node: &Node, ops: impl IntoIterator<Item = Operation>) {
+    let ops = ops.into_iter().map(|op| Operation { concurrent: true, ..op }).collect();
+    let body = serde_json::to_string(&WriteRequest { ops, ..WriteRequest::default() }).unwrap();
+    assert_eq!(http_error(node, "POST", paths::WRITE, &body).await, None);
+}
+
+fn four_lines() -> Vec<Cell> {
+    vec![register("a", "1"), counter("b", 2), set_of("c", 1), counter("d", u64::MAX.into())]
+}
+
+#[tokio::test]
+async fn new_keys_are_imported_whatever_existing_says() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let user = map(
+        "user",
+        [map("address", [register("city", "rome")]), Cell::new("on", Content::Flag { on: true })],
+    );
+    let lines = [four_lines(), vec![user]].concat();
+    for existing in [Existing::Fail, Existing::Skip, Existing::Overwrite, Existing::AddType] {
+        let done = import(&ada, &lines, existing).await.unwrap();
+        assert_eq!((done.imported, done.overwritten, done.is_complete()), (5, 0, true));
+        assert_eq!(stored(&ada).await, lines);
+        ada.batch(lines.iter().map(|line| ada.del(&line.key))).await.unwrap();
+    }
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn an_existing_key_fails_its_whole_batch_or_is_kept_or_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let set = |key: &str| WriteOp::Set { key: key.into(), value: "in the way".into() }.into();
+    write_concurrently(&ada, [set("b"), set("c"), WriteOp::Incr { key: "c".into(), by: 1 }.into()]).await;
+
+    let error = import(&ada, &four_lines(), Existing::Fail).await.unwrap_err();
+    assert_eq!(
+        (error.kind, error.message.as_str()),
+        (ErrorKind::ConditionFailed, "line 2: b already exists")
+    );
+    assert_eq!(error.because, ["it is \"in the way\"", "lines 1 to 4 were not written"]);
+    let dry_run = ImportOptions { dry_run: true, ..ImportOptions::default() };
+    let foreseen = ada.import(export::encode(&four_lines()).as_bytes(), dry_run).await.unwrap_err();
+    assert_eq!(foreseen.message, error.message);
+    assert_eq!(ada.keys("*").await.unwrap(), ["b", "c"]);
+
+    let done = import(&ada, &four_lines(), Existing::Skip).await.unwrap();
+    assert_eq!((done.imported, done.kept.keys), (2, vec!["b".into(), "c".into()]));
+    assert_eq!(text(&ada, "b").await.as_deref(), Some("in the way"));
+
+    let done = import(&ada, &four_lines(), Existing::Overwrite).await.unwrap();
+    assert_eq!((done.imported, done.overwritten, done.unchanged), (2, 2, 2));
+    assert_eq!((stored(&ada).await, undo_files(&ada)), (four_lines(), 0));
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_large_set_or_a_map_exists_even_if_it_shares_no_value_with_its_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    ada.batch([ada.sadd("s", "x"), ada.set("m", "v").field("old")]).await.unwrap();
+    let before = stored(&ada).await;
+    let lines = [register("a", "1"), map("m", [counter("new", 1)]), set_of("s", 600), register("t", "2")];
+    let error = import(&ada, &lines, Existing::Fail).await.unwrap_err();
+    assert_eq!(error.message, "line 2: m already exists");
+    let done = import(&ada, &lines, Existing::Skip).await.unwrap();
+    assert_eq!((done.imported, done.kept.count), (2, 2));
+    assert_eq!(stored(&ada).await[1..3], before);
+    assert_eq!(import(&ada, &lines, Existing::Overwrite).await.unwrap().overwritten, 2);
+    assert_eq!(stored(&ada).await, lines);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_conflict_of_all_types_is_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let flag = Cell::new("k", Content::Flag { on: true });
+    let types = [register("k", "v"), counter("k", 1), set_of("k", 1), flag, map("k", [counter("f", 1)])];
+    assert_eq!(import(&ada, &types, Existing::AddType).await.unwrap().imported, 5);
+    assert_eq!(ada.get("k").await.unwrap().unwrap().types().len(), 5);
+    assert!(import(&ada, &[set_of("k", 2)], Existing::Overwrite).await.unwrap().is_complete());
+    assert_eq!(stored(&ada).await, [set_of("k", 2)]);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_key_that_another_client_writes_during_an_import_keeps_that_value() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    for (existing, key) in [(Existing::Skip, "a"), (Existing::Overwrite, "a"), (Existing::Overwrite, "b")] {
+        let (query, other) = (options(existing), format!("{existing:?}/{key}"));
+        let mut import = Import::new(ada.state(), &query);
+        let lines = [map(key, [counter("imported", 1)]), register(&other, "v")];
+        import.plan(lines.map(|cell| Record { line: 1, cell, skipped: None }).into()).await.unwrap();
+        ada.incr(key, 1).field("newer").await.unwrap();
+        let newer = ada.get(key).await;
+        import.flush().await.unwrap();
+        let done = import.into_reply();
+        assert_eq!((ada.get(key).await, text(&ada, &other).await.as_deref()), (newer, Some("v")));
+        match existing {
+            Existing::Skip => assert_eq!(done.kept.keys, [key]),
+            _ => assert_eq!(skipped(&done), [(SkipReason::Changed, key.into())]),
+        }
+        assert_eq!((done.imported, done.is_complete()), (1, existing == Existing::Skip));
+    }
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn an_unmet_wait_is_reported_also_when_the_import_is_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir, Role::Member).await;
+    let file = export::encode(&registers(300));
+    let waiting = |wait| ImportOptions { wait: Some(wait), timeout_ms: Some(1), ..options(Existing::Skip) };
+    assert_eq!(
+        ada.import(file.as_bytes(), waiting(Wait::Members(3))).await.unwrap_err().kind,
+        ErrorKind::BadRequest
+    );
+    assert_eq!(stored(&ada).await, []);
+    bob.stop().await;
+    assert_eq!(
+        ada.import(file.as_bytes(), waiting(Wait::All)).await.unwrap_err().kind,
+        ErrorKind::WaitNotMet
+    );
+    assert_eq!(stored(&ada).await.len(), 300);
+    let (status, body) = http(&ada, "POST", "/v1/import?existing=skip&wait=all&timeout_ms=1", &file).await;
+    assert!(
+        status == 202 && body.contains(r#""unchanged":300"#) && body.contains(r#""met":false"#),
+        "{body}"
+    );
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn expired_and_ephemeral_values_are_not_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let expiring = |key, unix_ms| Cell { expires_unix_ms: unix_ms, ..register(key, "v") };
+    let here = Cell { ephemeral: true, ..register("here", "v") };
+    let year_10000 = 253_402_300_800_000;
+    let lines =
+        [expiring("gone", Some(1_000)), here, expiring("stays", None), expiring("lent", Some(year_10000))];
+    let (status, body) = http(&ada, "POST", paths::IMPORT, &export::encode(&lines)).await;
+    let done: Imported = from_json(body.as_bytes()).unwrap();
+    assert_eq!((status, done.imported, done.expired, done.incomplete), (202, 2, 1, 1));
+    assert_eq!(skipped(&done), [(SkipReason::Ephemeral, "here".into())]);
+    let terms: Vec<_> =
+        stored(&ada).await.into_iter().map(|cell| (cell.key, cell.expires_unix_ms.is_some())).collect();
+    assert_eq!(terms, [("lent".into(), true), ("stays".into(), false)]);
+
+    let many = vec![lines[1].clone(); IMPORT_NAMED_KEYS_MAX + 1];
+    let list = &import(&ada, &many, Existing::Fail).await.unwrap().skipped[&SkipReason::Ephemeral];
+    assert_eq!((list.count as usize, list.keys.len()), (many.len(), IMPORT_NAMED_KEYS_MAX));
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_damaged_truncated_or_empty_export_is_refused_before_any_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let whole = export::encode(&registers(600));
+    let (lines, within_line) =
+        (whole.split_inclusive('\n').take(599).collect::<String>(), &whole[..whole.len() - 9]);
+    let partial = ImportOptions { partial: true, ..options(Existing::Skip) };
+    for (file, options, expected) in [
+        ("", ImportOptions::default(), "the input has no keys"),
+        (&lines, ImportOptions::default(), "the file is incomplete"),
+        (within_line, ImportOptions::default(), "the file is incomplete"),
+        (&whole.replace("k577\"", "k578\""), partial.clone(), "line 578: the file is damaged"),
+    ] {
+        let error = ada.import(file.as_bytes(), options).await.unwrap_err();
+        assert_eq!((error.message.as_str(), error.exit().code()), (expected, 1));
+    }
+    let broken_off = futures::stream::iter([Ok(whole.clone().into()), Err(Error::new(ErrorKind::Gone, ""))]);
+    assert!(crate::ops::import::import(ada.state(), partial.clone(), broken_off).await.is_err());
+    assert_eq!(stored(&ada).await, []);
+
+    assert_eq!(ada.import(lines.as_bytes(), partial.clone()).await.unwrap().imported, 599);
+    assert_eq!(ada.import(within_line.as_bytes(), partial).await.unwrap().unchanged, 599);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_consul_export_is_imported_and_its_skipped_parts_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let pair = |key: &str, flags: u64, value: &str| {
+        format!("\t{{\n\t\t\"key\": \"{key}\",\n\t\t\"flags\": {flags},\n\t\t\"value\": \"{value}\"\n\t}}")
+    };
+    let import = async |pairs: &[String]| {
+        ada.import(format!("[\n{}\n]\n", pairs.join(",\n")).as_bytes(), ImportOptions::default()).await
+    };
+    let done =
+        import(&[pair("app/", 0, ""), pair("app/colour", 0, "Ymx1ZQ=="), pair("bin", 0, "/wA=")]).await;
+    assert!(done.unwrap().is_complete());
+    let bin = Cell::new("bin", Content::Register { value: vec![0xff, 0].into(), siblings: Vec::new() });
+    assert_eq!(stored(&ada).await, [register("app/", ""), register("app/colour", "blue"), bin]);
+
+    let done =
+        import(&[pair("a\\tb", 0, ""), pair("large", 0, &"AAAA".repeat(22_000)), pair("lock", 42, "")])
+            .await
+            .unwrap();
+    assert_eq!((done.imported, done.incomplete), (1, 3));
+    let reasons = [
+        (SkipReason::TooLarge, "large"),
+        (SkipReason::InvalidKey, "a\tb"),
+        (SkipReason::ConsulFlags, "lock"),
+    ];
+    assert_eq!(skipped(&done), reasons.map(|(reason, key)| (reason, key.into())));
+
+    let error = import(&[pair("good", 0, ""), pair("bad", 0, "?")]).await.unwrap_err();
+    assert!(
+        error.kind == ErrorKind::BadRequest && error.message.contains("not the output of `consul kv export`")
+    );
+    let own_lines = import(&[r#"{"key":"a","kind":"register","value":"blue"}"#.into()]).await;
+    assert_eq!(own_lines.unwrap_err().kind, ErrorKind::BadRequest);
+    assert_eq!(import(&[]).await.unwrap_err().message, "the input has no keys");
+    assert_eq!(stored(&ada).await.len(), 4);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_restore_saves_all_overwritten_values_in_one_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    assert!(import(&ada, &registers(300), Existing::Fail).await.unwrap().is_complete());
+    let old = stored(&ada).await;
+    let name = crate::ops::snapshots::take(ada.state()).await.unwrap().name;
+    ada.batch(old.iter().map(|cell| ada.set(&cell.key, "new"))).await.unwrap();
+    let new = stored(&ada).await;
+    let done = ada.restore("latest", "k*").await.unwrap();
+    assert_eq!((done.snapshot, stored(&ada).await), (Some(name), old));
+    assert_eq!(read_export(&done.undo_file.unwrap()), new);
+
+    assert_eq!(ada.restore("../identity.key", "*").await.unwrap_err().kind, ErrorKind::NotFound);
+    assert_eq!(http(&ada, "POST", "/v1/import?snapshot=latest", "{}").await.0, 400);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_reader_cannot_import_and_keeps_no_undo_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ada, bob) = start_pair(&dir, Role::Reader).await;
+    bob.wait_for_write(&ada.set("k", "v").await.unwrap().token, MINUTE).await.unwrap();
+    let same = [register("k", "v")];
+    let refused = import(&bob, &same, Existing::Skip).await;
+    assert_same_error(&bob, refused, ErrorKind::ReadOnly, paths::IMPORT, &export::encode(&same)).await;
+    assert_eq!(bob.del("k").with_undo().await.unwrap_err().kind, ErrorKind::ReadOnly);
+    assert_eq!(undo_files(&bob), 0);
+    tokio::join!(ada.stop(), bob.stop());
+}
+
+#[tokio::test]
+async fn imports_beyond_the_limit_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let (_open, pipes): (Vec<_>, Vec<_>) = (0..=IMPORTS_MAX).map(|_| tokio::io::duplex(1)).unzip();
+    let imports = pipes.into_iter().map(|pipe| ada.import(pipe, ImportOptions::default()).boxed());
+    assert_eq!(futures::future::select_all(imports).await.0.unwrap_err().kind, ErrorKind::Busy);
+    assert!(import(&ada, &registers(1), Existing::Fail).await.is_ok());
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn an_undo_file_has_exactly_the_deleted_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    let lines = [register("a", "1"), register("b", "2"), register("c", "3"), counter("c", 4)];
+    assert!(import(&ada, &lines, Existing::AddType).await.unwrap().is_complete());
+    let before = stored(&ada).await;
+
+    let value = |value: &str| Condition::Value(value.into());
+    let refused = ada.del("a").only_if(value("other")).with_undo().await;
+    assert_eq!(refused.unwrap_err().kind, ErrorKind::ConditionFailed);
+    for nothing in [ada.del("absent"), ada.del("a").only_kind(CellKind::Set)] {
+        assert_eq!(nothing.with_undo().await.unwrap().undo_file, None);
+    }
+    for invalid in [ada.set("a", "v"), ada.batch([ada.del("m").field("f"), ada.del("m")])] {
+        assert_eq!(invalid.with_undo().await.unwrap_err().kind, ErrorKind::BadRequest);
+    }
+    assert_eq!(undo_files(&ada), 0);
+
+    let deletes = [ada.del("a").only_if(value("1")).with_undo(), ada.del("c").only_kind(CellKind::Counter)];
+    let first = ada.batch(deletes).await.unwrap().undo_file.unwrap();
+    assert_eq!(read_export(&first), [register("a", "1"), counter("c", 4)]);
+    let reply: WriteReply =
+        from_json(http(&ada, "DELETE", "/v1/keys/b?undo", "").await.1.as_bytes()).unwrap();
+    for file in [first, reply.undo_file.unwrap()] {
+        let file = tokio::fs::File::open(file).await.unwrap();
+        assert!(ada.import(file, options(Existing::AddType)).await.unwrap().is_complete());
+    }
+    assert_eq!(stored(&ada).await, before);
+    ada.stop().await;
+}
+
+#[tokio::test]
+async fn a_delete_continues_only_an_undo_file_of_this_daemon() {
+    let dir = tempfile::tempdir().unwrap();
+    let ada = start(&dir, "ada", None).await;
+    ada.batch([ada.set("a", "1"), ada.set("b", "2")]).await.unwrap();
+    let file = ada.del("a").with_undo().await.unwrap().undo_file.unwrap();
+    let delete_b = async |path: &Path, condition: Option<&str>| {
+        let body =
+            serde_json::json!({"ops": [{"op": "del", "key": "b", "if": condition}], "undo_file": path});
+        http(&ada, "POST", paths::WRITE, &body.to_string()).await.0
+    };
+    let outside = dir.path().join(file.file_name().unwrap());
+    for path in
+        [&outside, &file.with_file_name("identity.key"), &file.with_file_name("replaced-by-del-0.jsonl")]
+    {
+        assert_eq!(delete_b(path, None).await, 400, "{path:?}");
+    }
+    assert!(!outside.exists());
+    assert_eq!((delete_b(&file, Some("absent")).await, delete_b(&file, None).await), (412, 200));
+    assert_eq!(read_export(&file), [register("a", "1"), register("b", "2")]);
+    ada.stop().await;
+}

@@ -1,0 +1,335 @@
+//! Writes the keys of an export: an import, the restore of a snapshot, and the undo of a delete.
+//!
+//! For each page of the file ([`source`]), the present keys are read, and the writes that turn them into the file's keys are planned
+//! ([`plan`]) and written in batches. A key is written only if it still has the version that was read, so an import never overwrites
+//! a value that it hasn't seen. Planning again after an interruption continues the import.
+
+mod consul;
+mod plan;
+mod source;
+
+pub(crate) use source::Record;
+
+use super::key::{parse_field, parse_pattern};
+use super::write::{self, Batch};
+use super::{read, snapshots};
+use crate::engine::State;
+use crate::store::undo::{self, UndoTarget};
+use bytes::Bytes;
+use chinwag_api::lines::at_line;
+use chinwag_api::{
+    Cell, Existing, Failure, ImportQuery, Imported, Kind, Operation, Pattern, PlannedChange, SkipReason,
+    WriteOp, WriteReply, WriteRequest,
+};
+use chinwag_base::ReservedPrefix;
+use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
+use chinwag_os::clock;
+use futures::{Stream, TryStreamExt as _};
+use plan::{BatchSize, Omitted, Plan};
+use std::fs::File;
+use std::pin::pin;
+
+/// Imports `body`, or the snapshot that `query` names. Skipped values and an unmet wait are not errors: see
+/// [`Imported::is_complete`].
+///
+/// # Errors
+/// If the file is damaged or has no matching key, nothing is written. After a refused batch, the earlier batches stay written.
+pub(crate) async fn import(
+    state: &State,
+    query: ImportQuery,
+    body: impl Stream<Item = Result<Bytes, Failure>>,
+) -> Result<Imported, Failure> {
+    let started = clock::now();
+    state.member_engine().await?;
+    if !query.dry_run {
+        // A reader, or a wait for more members than there are, is refused before the body is read.
+        write_nothing(state, &query, Some(0)).await?;
+    }
+    let Some(_slot) = state.locks().imports.try_take() else {
+        return Err(Failure::new(Kind::Busy, format!("{IMPORTS_MAX} imports are already running")));
+    };
+    let patterns = query.pattern.as_deref().unwrap_or("*").split('\n').map(|text| parse_pattern(Some(text)));
+    let patterns: Vec<Pattern> = patterns.collect::<Result<_, _>>()?;
+    let dir = state.data_dir().path();
+    let (file, snapshot) = match &query.snapshot {
+        None => (source::receive(dir, body).await?, None),
+        Some(_) if pin!(body).try_next().await?.is_some() => {
+            return Err(Failure::new(Kind::BadRequest, "an import has a body or a snapshot, not both"));
+        }
+        Some(name) => snapshots::open(dir, name).map(|(file, snapshot)| (file, Some(snapshot)))?,
+    };
+    let mut import = Import::new(state, &query);
+    import.done.snapshot = snapshot.as_ref().map(|snapshot| snapshot.name.clone());
+    match (import.run(file, patterns).await, snapshot) {
+        (Ok(()), _) => {}
+        (Err(failure), Some(snapshot)) if failure.kind == Kind::CheckFailed => {
+            return Err(failure
+                .because(format!("the file is {}", snapshot.path.display()))
+                .hint("chinwag data snapshots    lists others; each member has its own"));
+        }
+        (Err(failure), _) => return Err(import.with_progress(failure)),
+    }
+    if let Some(reply) = &mut import.done.replication {
+        reply.after_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
+    }
+    Ok(import.done)
+}
+
+/// Deletes a key that can't exist. That is refused like any write, and its wait is for all writes that this daemon has.
+async fn write_nothing(
+    state: &State,
+    query: &ImportQuery,
+    timeout_ms: Option<u64>,
+) -> Result<WriteReply, Failure> {
+    let ops = vec![WriteOp::Del { key: ReservedPrefix::Services.as_str().to_owned(), kind: None }.into()];
+    let request = WriteRequest { ops, wait: query.wait, timeout_ms, ..WriteRequest::default() };
+    Ok(WriteReply { results: Vec::new(), ..write::write(state, Batch::new(request)?).await? })
+}
+
+/// An import in progress.
+pub(crate) struct Import<'a> {
+    state: &'a State,
+    query: &'a ImportQuery,
+    /// The keys of the next batch.
+    batch: Vec<KeyWrite>,
+    /// The size of their first writes.
+    size: BatchSize,
+    /// The size of a dry run's changes as JSON.
+    changes_bytes: usize,
+    done: Imported,
+}
+
+/// The writes for one line.
+struct KeyWrite {
+    line: u64,
+    name: String,
+    /// The content that the writes replace.
+    overwritten: Option<Cell>,
+    /// The operations for the batch. They begin with the condition that the key is as it was read.
+    first: Vec<Operation>,
+    /// The further batches of a large set or map.
+    rest: Vec<Vec<Operation>>,
+    omitted: Omitted,
+}
+
+impl<'a> Import<'a> {
+    pub(crate) fn new(state: &'a State, query: &'a ImportQuery) -> Self {
+        Import {
+            state,
+            query,
+            batch: Vec::new(),
+            size: BatchSize::default(),
+            changes_bytes: 0,
+            done: Imported::default(),
+        }
+    }
+
+    async fn run(&mut self, file: File, patterns: Vec<Pattern>) -> Result<(), Failure> {
+        let (sender, mut pages) = tokio::sync::mpsc::channel(1);
+        let is_partial = self.query.partial;
+        let reader =
+            tokio::task::spawn_blocking(move || source::send_pages(&file, is_partial, &patterns, &sender));
+        let mut is_empty = true;
+        while let Some(page) = pages.recv().await {
+            is_empty = false;
+            self.plan(page).await?;
+            self.flush().await?;
+        }
+        reader.await.map_err(|error| Failure::new(Kind::Internal, error.to_string()))??;
+        if is_empty {
+            return Err(self.no_keys_failure());
+        }
+        if !self.query.dry_run {
+            self.done.replication = Some(write_nothing(self.state, self.query, self.query.timeout_ms).await?);
+        }
+        Ok(())
+    }
+
+    /// Reads the page's keys, and adds their writes to the batch. A full batch is written.
+    pub(crate) async fn plan(&mut self, page: Vec<Record>) -> Result<(), Failure> {
+        // An invalid key counts as absent, so that its batch is refused like any other.
+        let keys = page.iter().map(|Record { cell, .. }| parse_field(&cell.key, &cell.field).ok()).collect();
+        let present = read::find_all(self.state, keys).await?;
+        for (record, present) in page.into_iter().zip(present) {
+            let Some(write) = self.plan_key(record, present)? else { continue };
+            let size =
+                write.first[1..].iter().fold(BatchSize::default(), |sum, op| sum + BatchSize::of(&op.op));
+            if !(self.size + size).fits_batch() {
+                self.flush().await?;
+            }
+            let is_large = !write.rest.is_empty();
+            self.size = self.size + size;
+            self.batch.push(write);
+            if is_large {
+                self.flush().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the writes for a line. A line without writes is counted instead.
+    fn plan_key(&mut self, record: Record, present: Option<Cell>) -> Result<Option<KeyWrite>, Failure> {
+        let Record { line, cell: wanted, skipped } = record;
+        let (existing, name) = (self.query.existing, name_of(&wanted));
+        let has_type = |present: &Cell| {
+            wanted.content.types().iter().any(|content| present.content.has_type(content.kind()))
+        };
+        let is_added = existing == Existing::AddType && !present.as_ref().is_some_and(has_type);
+        // For `Fail`, the key is expected to be absent. The write's condition refuses the batch, and describes the key.
+        let expected = present.as_ref().filter(|_| existing != Existing::Fail);
+        let compared = expected.filter(|_| !is_added);
+        let mut plan = Plan::new(&wanted, compared, clock::wall().unix_ms());
+        plan.omitted.skipped.extend(skipped);
+        if plan.ops.is_empty() && plan.omitted == Omitted::default() {
+            self.done.unchanged += u64::from(present.is_some());
+            return Ok(None);
+        }
+        if compared.is_some() && existing != Existing::Overwrite {
+            self.done.kept.push(&name);
+            return Ok(None);
+        }
+        plan.ops.iter_mut().for_each(|op| op.concurrent |= is_added);
+        let mut batches = plan::split_into_batches(plan.ops).into_iter();
+        let Some(first) = batches.next() else {
+            self.count_omitted(&name, plan.omitted);
+            return Ok(None);
+        };
+        let first = std::iter::once(plan::guard(&wanted, expected)).chain(first).collect();
+        let overwritten = compared.cloned();
+        let write =
+            KeyWrite { line, name, overwritten, first, rest: batches.collect(), omitted: plan.omitted };
+        if !self.query.dry_run {
+            return Ok(Some(write));
+        }
+        if existing == Existing::Fail && present.is_some() {
+            return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
+        }
+        let change = PlannedChange {
+            key: write.name.clone(),
+            present: present.map(|cell| cell.content),
+            wanted: wanted.content,
+        };
+        self.changes_bytes += serde_json::to_vec(&change).map_or(0, |json| json.len());
+        self.done.changes.extend((self.changes_bytes <= IMPORT_CHANGES_BYTES_MAX).then_some(change));
+        self.count_written(write);
+        Ok(None)
+    }
+
+    /// Saves the values that the batch overwrites, and writes it without the keys that other clients have written since the plan.
+    pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
+        let mut batch = std::mem::take(&mut self.batch);
+        self.size = BatchSize::default();
+        if self.query.undo && batch.iter().any(|write| write.overwritten.is_some()) {
+            let cells = batch.iter().filter_map(|write| write.overwritten.clone()).collect();
+            let target = self.done.undo_file.clone().map_or(UndoTarget::Restore, UndoTarget::Earlier);
+            let file = undo::save(self.state.data_dir().path(), target, cells).await?;
+            self.done.undo_file = Some(file.path().to_owned());
+        }
+        while let (Some(first), Some(last)) = (batch.first(), batch.last()) {
+            let ops = batch.iter().flat_map(|write| write.first.clone()).collect();
+            let Err(failure) = self.write(ops).await else { break };
+            let mut owners =
+                batch.iter().enumerate().flat_map(|(at, write)| write.first.iter().map(move |_| at));
+            let failure = match (failure.op.and_then(|op| owners.nth(op)), self.query.existing) {
+                (Some(at), existing)
+                    if failure.kind == Kind::ConditionFailed && existing != Existing::Fail =>
+                {
+                    let KeyWrite { name, .. } = batch.remove(at);
+                    match existing {
+                        Existing::Skip => self.done.kept.push(&name),
+                        _ => self.count_omitted(
+                            &name,
+                            Omitted { expired: 0, skipped: [SkipReason::Changed].into() },
+                        ),
+                    }
+                    continue;
+                }
+                (Some(at), _) => batch[at].refusal(failure),
+                (None, _) => first.refusal(failure),
+            };
+            return Err(match first.line == last.line {
+                true => failure,
+                false => failure.because(format!("lines {} to {} were not written", first.line, last.line)),
+            });
+        }
+        for mut write in batch {
+            for ops in std::mem::take(&mut write.rest) {
+                let partly =
+                    |failure| write.refusal(failure).because(format!("{} was written in part", write.name));
+                self.write(ops).await.map_err(partly)?;
+            }
+            self.count_written(write);
+        }
+        Ok(())
+    }
+
+    async fn write(&self, ops: Vec<Operation>) -> Result<(), Failure> {
+        write::write(self.state, Batch::new(WriteRequest { ops, ..WriteRequest::default() })?).await.map(drop)
+    }
+
+    fn count_written(&mut self, write: KeyWrite) {
+        self.done.imported += 1;
+        self.done.overwritten += u64::from(write.overwritten.is_some());
+        self.count_omitted(&write.name, write.omitted);
+    }
+
+    fn count_omitted(&mut self, name: &str, omitted: Omitted) {
+        self.done.expired += omitted.expired;
+        self.done.incomplete += u64::from(!omitted.skipped.is_empty());
+        omitted
+            .skipped
+            .into_iter()
+            .for_each(|reason| self.done.skipped.entry(reason).or_default().push(name));
+    }
+
+    #[cfg(test)]
+    pub(crate) fn into_reply(self) -> Imported {
+        self.done
+    }
+
+    fn no_keys_failure(&self) -> Failure {
+        let patterns = self.query.pattern.as_deref().unwrap_or("*").replace('\n', " or ");
+        let no_keys = |message: String| Failure::new(Kind::NoSuchKey, message);
+        match &self.done.snapshot {
+            Some(name) => no_keys(format!("no key in the snapshot {name} matches {patterns}"))
+                .hint("chinwag data snapshots"),
+            None if self.query.pattern.is_some() => {
+                no_keys(format!("no key in the input matches {patterns}"))
+            }
+            // Empty input usually comes from an export that failed at once, or from a truncated file.
+            None => no_keys("the input has no keys".into()),
+        }
+    }
+
+    fn with_progress(&self, failure: Failure) -> Failure {
+        let failure = match self.done.imported {
+            count if count == 0 || self.query.dry_run => failure,
+            1 => failure.because("1 key before this line was written"),
+            count => failure.because(format!("{count} keys before this line were written")),
+        };
+        match &self.done.undo_file {
+            Some(file) => failure.because(format!("the overwritten values are in {}", file.display())),
+            None => failure,
+        }
+    }
+}
+
+impl KeyWrite {
+    /// Converts the refusal of a write to an error that names the line.
+    fn refusal(&self, mut failure: Failure) -> Failure {
+        if failure.kind == Kind::ConditionFailed {
+            failure.message = format!("{} already exists", self.name);
+            failure.because.truncate(1);
+            failure.tries =
+                ["skip", "overwrite"].map(|what| format!("chinwag data import --existing {what}")).into();
+        }
+        failure.op = None;
+        at_line(self.line, failure)
+    }
+}
+
+/// Formats a key or field for the reply: `key[field]`. An invalid key may be of any length, and is cut.
+fn name_of(cell: &Cell) -> String {
+    let name = cell.field.iter().fold(cell.key.clone(), |name, field| format!("{name}[{field}]"));
+    name.chars().take(2 * KEY_BYTES_MAX).collect()
+}

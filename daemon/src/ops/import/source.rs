@@ -1,0 +1,125 @@
+//! Reads the file of an import: a snapshot, or a request's body.
+//!
+//! The file is read twice, first to verify it and then in pages. So a damaged file writes nothing, and a large one takes little
+//! memory. For that, a body is copied to the disk.
+
+use super::consul;
+use bytes::Bytes;
+use chinwag_api::export::{Damage, Verifier};
+use chinwag_api::lines::{Lines, at_line};
+use chinwag_api::{Cell, Failure, Kind, Pattern, SkipReason, from_json, human};
+use chinwag_base::limits::{CELL_JSON_BYTES_MAX, IMPORT_BYTES_MAX};
+use chinwag_os::fs::open_private;
+use futures::{Stream, TryStreamExt as _};
+use std::fs::File;
+use std::io::{self, BufReader, Seek as _};
+use std::path::Path;
+use std::pin::pin;
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::mpsc::Sender;
+
+/// The most lines in a page.
+const PAGE_LINES_MAX: usize = 256;
+/// The size of values from which a page is full.
+const PAGE_BYTES_MAX: usize = 1024 * 1024;
+
+/// A key or field in the file.
+#[derive(Debug)]
+pub(crate) struct Record {
+    pub(crate) line: u64,
+    pub(crate) cell: Cell,
+    /// The reason why `cell` lacks a part of the file's content.
+    pub(crate) skipped: Option<SkipReason>,
+}
+
+/// Copies `body` to a file in `dir`. The file has no name, so it disappears when it is closed, also in a crash.
+pub(super) async fn receive(
+    dir: &Path,
+    body: impl Stream<Item = Result<Bytes, Failure>>,
+) -> Result<File, Failure> {
+    let failed = |error: io::Error| {
+        Failure::new(Kind::Storage, format!("cannot keep a copy of the input in {}", dir.display()))
+            .because(error.to_string())
+            .because("nothing was written")
+    };
+    let path = dir.join(format!("import-{:016x}", rand::random::<u64>()));
+    let mut file = tokio::fs::File::from_std(open_private(&path).map_err(failed)?);
+    std::fs::remove_file(&path).map_err(failed)?;
+    let (mut body, mut bytes) = (pin!(body), 0);
+    while let Some(piece) = body.try_next().await? {
+        bytes += piece.len() as u64;
+        if bytes > IMPORT_BYTES_MAX {
+            let message = format!("an import has at most {}", human::size(IMPORT_BYTES_MAX));
+            return Err(Failure::new(Kind::TooLarge, message).because("nothing was written"));
+        }
+        file.write_all(&piece).await.map_err(failed)?;
+    }
+    file.flush().await.map_err(failed)?;
+    Ok(file.into_std().await)
+}
+
+/// Verifies `file`, and then sends the records that match a pattern, until the receiver is dropped. It blocks.
+///
+/// A page has each key once, so that a second line for a key is planned after the first is written.
+///
+/// # Errors
+/// `check_failed` if the file has changed since it was written; `bad_request` if it can't be read or parsed.
+pub(super) fn send_pages(
+    file: &File,
+    is_partial: bool,
+    patterns: &[Pattern],
+    pages: &Sender<Vec<Record>>,
+) -> Result<(), Failure> {
+    read(file, is_partial, &mut |_| !pages.is_closed())?;
+    let (mut page, mut bytes) = (Vec::<Record>::new(), 0);
+    read(file, is_partial, &mut |record| {
+        let key = &record.cell.key;
+        if patterns.iter().any(|pattern| pattern.matches(key)) {
+            let is_full = page.len() == PAGE_LINES_MAX || bytes >= PAGE_BYTES_MAX;
+            if is_full || page.iter().any(|earlier| earlier.cell.key == *key) {
+                let _ = pages.blocking_send(std::mem::take(&mut page));
+                bytes = 0;
+            }
+            bytes += record.cell.content.bytes();
+            page.push(record);
+        }
+        !pages.is_closed()
+    })?;
+    if !page.is_empty() {
+        let _ = pages.blocking_send(page);
+    }
+    Ok(())
+}
+
+/// Passes each record to `take`, until that returns false.
+fn read(mut file: &File, is_partial: bool, take: &mut dyn FnMut(Record) -> bool) -> Result<(), Failure> {
+    let refuse = |message, damage: Damage| {
+        Failure::new(Kind::CheckFailed, message).because(damage.to_string()).because("nothing was written")
+    };
+    let judge = |damage, line| match damage {
+        Damage::Checksum => Err(at_line(line, refuse("the file is damaged", damage))),
+        _ if is_partial => Ok(()),
+        _ => Err(refuse("the file is incomplete", damage)),
+    };
+    file.rewind().map_err(|error| Failure::new(Kind::Storage, error.to_string()))?;
+    let mut lines = Lines::new(BufReader::new(file), "the input", CELL_JSON_BYTES_MAX)?;
+    let (mut verifier, mut is_first, mut has_checksums) = (Verifier::default(), true, false);
+    while let Some(line) = lines.next_line()? {
+        if std::mem::take(&mut is_first) && line.bytes.starts_with(b"[") {
+            consul::read(line, lines)?.into_iter().all(take);
+            return Ok(());
+        }
+        has_checksums |=
+            verifier.line(&line.bytes).or_else(|damage| judge(damage, line.number).map(|()| true))?;
+        let cell = match from_json(&line.bytes) {
+            Ok(cell) => cell,
+            // A crash during an append leaves such a file.
+            Err(_) if has_checksums && line.is_last => return judge(Damage::Cut, line.number),
+            Err(why) => return Err(line.parse_failure("this is not a line of an export", why)),
+        };
+        if !take(Record { line: line.number, cell, skipped: None }) {
+            return Ok(());
+        }
+    }
+    verifier.finish().or_else(|damage| judge(damage, 0))
+}

@@ -1,0 +1,125 @@
+//! Deletes whose values are saved in an undo file first.
+//!
+//! Each key is deleted only if it still has the saved version, so the file has exactly the writes that the delete removes. If another
+//! client writes a key in between, the keys are read and saved again.
+
+use crate::engine::State;
+use crate::ops::read;
+use crate::store::convert::cell_kind;
+use crate::store::undo::{self, UndoTarget};
+use chinwag_api::{Cell, Content, Failure, Kind};
+use chinwag_base::{Key, ReservedPrefix};
+use chinwag_crdt::{Condition, Op};
+use chinwag_gossip::{Wait, Written};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The most attempts to delete keys that other clients keep writing.
+const ATTEMPTS_MAX: usize = 9;
+
+/// The operations on one key or field.
+struct Deletion {
+    /// The index of the first operation.
+    first: usize,
+    /// The type of each operation; `None` for any type.
+    kinds: Vec<Option<chinwag_crdt::Kind>>,
+}
+
+/// Like [`super::commit`], for deletes. Also returns the undo file, if it has any values. With `earlier`, that file is continued.
+pub(super) async fn commit(
+    state: &State,
+    ops: Vec<Op>,
+    wait: Wait,
+    timeout: Option<Duration>,
+    earlier: Option<PathBuf>,
+) -> Result<(Written, Option<PathBuf>), Failure> {
+    super::check_limits(&ops)?;
+    let deletions = deletions_of(&ops)?;
+    let mut contended = 0;
+    for _ in 0..ATTEMPTS_MAX {
+        let cells = read::find_all(state, deletions.keys().cloned().map(Some).collect()).await?;
+        let (mut guarded, mut saved, mut is_one_type) = (ops.clone(), Vec::new(), false);
+        let mut retried = Vec::new();
+        for (deletion, cell) in deletions.values().zip(cells) {
+            let op = &ops[deletion.first];
+            let condition =
+                cell.as_ref().and_then(|cell| cell.version).map_or(Condition::Absent, Condition::Version);
+            guarded[deletion.first] = Op::If { condition, op: Box::new(op.clone()) };
+            retried.extend(meets_own_condition(op, cell.as_ref()).then_some(deletion.first));
+            if let Some(cell) = cell {
+                let contents = cell.content.types();
+                let deleted: Vec<Content> =
+                    contents.iter().filter(|content| deletion.removes(content)).cloned().collect();
+                is_one_type |= !deleted.is_empty() && deleted.len() < contents.len();
+                saved.extend(Content::from_types(deleted).map(|content| Cell { content, ..cell }));
+            }
+        }
+        let target = earlier.clone().map_or(UndoTarget::Delete { is_one_type }, UndoTarget::Earlier);
+        let file = match saved.is_empty() {
+            true => None,
+            false => Some(
+                undo::save(state.data_dir().path(), target, saved)
+                    .await
+                    .map_err(|failure| failure.because("nothing was deleted"))?,
+            ),
+        };
+        let failure = match super::commit(state, guarded, wait, timeout).await {
+            Ok(written) => return Ok((written, file.map(|file| file.path().to_owned()))),
+            Err(failure) => failure,
+        };
+        // A daemon that stops may have applied the write.
+        if let Some(file) =
+            file.filter(|_| !matches!(failure.kind, Kind::Leaving | Kind::Timeout | Kind::Internal))
+        {
+            file.roll_back();
+        }
+        contended = failure.op.unwrap_or(0);
+        if failure.kind != Kind::ConditionFailed || !retried.contains(&contended) {
+            return Err(failure);
+        }
+    }
+    Err(Failure::new(Kind::Busy, format!("{} was not deleted", ops[contended].key()))
+        .because("other clients keep writing it, so its last value can't be saved for an undo")
+        .at(contended))
+}
+
+impl Deletion {
+    fn removes(&self, content: &Content) -> bool {
+        self.kinds.iter().any(|kind| kind.is_none_or(|kind| cell_kind(kind) == content.kind()))
+    }
+}
+
+/// Groups the operations by key or field. Reserved keys are left out, because an import can't write them.
+fn deletions_of(ops: &[Op]) -> Result<BTreeMap<Key, Deletion>, Failure> {
+    let mut deletions = BTreeMap::new();
+    for (first, op) in ops.iter().enumerate() {
+        let Op::Delete { key, kind } = op.bare() else {
+            return Err(Failure::new(Kind::BadRequest, "only `del` can have an undo").at(first));
+        };
+        if ReservedPrefix::of(key.as_str()).is_none() {
+            deletions.entry(key.clone()).or_insert(Deletion { first, kinds: Vec::new() }).kinds.push(*kind);
+        }
+    }
+    // The first of these deletes would change the version that the second requires.
+    match deletions.iter().find(|(key, _)| key.parents().any(|parent| deletions.contains_key(&parent))) {
+        Some((key, field)) => {
+            let message =
+                format!("a write with an undo can't delete both {key} and the map that contains it");
+            Err(Failure::new(Kind::BadRequest, message).at(field.first))
+        }
+        None => Ok(deletions),
+    }
+}
+
+/// Whether the saved `cell` meets the client's condition. If so, a refusal means that the key has changed since.
+fn meets_own_condition(op: &Op, cell: Option<&Cell>) -> bool {
+    let Op::If { condition, .. } = op else { return true };
+    match condition {
+        Condition::Absent => cell.is_none(),
+        Condition::Version(version) => cell.is_some_and(|cell| cell.version == Some(*version)),
+        Condition::Value(value) => cell.is_some_and(|cell| {
+            cell.content == Content::Register { value: value.into(), siblings: Vec::new() }
+        }),
+    }
+}
