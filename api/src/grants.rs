@@ -24,27 +24,18 @@ pub struct GrantRow {
     pub rank: Option<usize>,
     /// The admin that signed the grant or eviction; `root` for the overlay's root key.
     pub by: String,
-    /// The grant's expiry; null if the grant never expires.
-    pub ends_unix_ms: Option<u64>,
     /// The time of the eviction, by the signer's clock; null for a member.
     pub evicted_unix_ms: Option<u64>,
 }
 
-/// `POST /v1/grants`: changes a member's role, the expiry of its grant, or both. The reply is the member's [`GrantRow`].
+/// `POST /v1/grants`: raises a member's role. The reply is the member's [`GrantRow`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GrantRequest {
     /// The member's name or id.
     pub member: String,
-    /// The new role; unchanged if absent. A grant never takes rights away.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<Role>,
-    /// The grant's new ttl. If neither this field nor `forever` is set, the grant's expiry is unchanged.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub for_s: Option<u64>,
-    /// Remove the grant's expiry.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub forever: bool,
+    /// The new role. A grant never lowers a role.
+    pub role: Role,
 }
 
 /// `POST /v1/evict`: removes a member permanently.

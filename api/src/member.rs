@@ -52,8 +52,6 @@ pub enum RemovalReason {
     Left,
     /// The node, or the admin that signed the node's grant, was evicted.
     Evicted,
-    /// The node had a time-limited grant, which has expired.
-    Expired,
 }
 
 /// Writes the variant's name as it appears in JSON.

@@ -49,9 +49,6 @@ pub struct InviteRequest {
     /// The role of the joining nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
-    /// How long the joining nodes' grants last beyond the invite's expiry; the grants never expire if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub for_s: Option<u64>,
 }
 
 /// The reply to `POST /v1/invite`.
@@ -65,9 +62,6 @@ pub struct InviteReply {
     pub uses: u32,
     /// The role of the joining nodes.
     pub role: Role,
-    /// How long the joining nodes' grants last beyond the invite's expiry; absent if the grants never expire.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub for_s: Option<u64>,
     /// The invite's expiry time.
     pub expires_unix_ms: u64,
     /// The time until the invite expires.

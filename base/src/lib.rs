@@ -23,7 +23,7 @@ pub mod tag;
 pub mod time;
 
 pub use address::Address;
-pub use auth::access_list::{AccessChange, AccessList, Exclusion};
+pub use auth::access_list::{AccessChange, AccessList};
 pub use auth::grant::{Grant, GrantError};
 pub use auth::invite::{Invite, InviteError, InviteProof};
 pub use auth::removal::Removal;
@@ -98,6 +98,6 @@ pub trait Core {
 pub struct RequestId(pub u64);
 
 /// The wire protocol version of this build.
-pub const PROTOCOL_VERSION: u16 = 4;
+pub const PROTOCOL_VERSION: u16 = 5;
 /// The oldest wire protocol version that this build supports.
-pub const PROTOCOL_VERSION_MIN: u16 = 4;
+pub const PROTOCOL_VERSION_MIN: u16 = 5;

@@ -67,7 +67,7 @@ impl fmt::Display for Moment {
     }
 }
 
-/// Milliseconds since 1970 by a node's wall clock, used to order concurrent writes, hide expired values and expire grants.
+/// Milliseconds since 1970 by a node's wall clock, used to order concurrent writes, hide expired values and expire invites.
 /// Deletions never depend on it: they use [`Uptime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -38,12 +38,12 @@ fn ids_and_grants_encode_as_in_wincode() {
     let admin = Grant::by_root(&root, ada.id(), Role::Admin);
     // A grant's encoding contains a role, an empty chain of admins, and a signature in two halves.
     let written = codec::encode(&admin);
-    let terms = (*overlay.as_bytes(), *ada.id().as_bytes(), Err::<(), ()>(()), None::<u64>);
+    let terms = (*overlay.as_bytes(), *ada.id().as_bytes(), Err::<(), ()>(()));
     let theirs = wincode::config::serialize(&terms, Configuration::default().with_varint_encoding()).unwrap();
     let (head, tail) = (&written[..theirs.len()], &written[theirs.len()..]);
     assert_eq!(head[..48], theirs[..48]);
     assert_eq!((head[48], theirs[48]), (2, 1), "the third role, and the second variant");
-    assert_eq!(head[49..], theirs[49..]);
+    assert_eq!(head.len(), 49);
     assert_eq!(tail.len(), 64 + 1 + 32);
     assert_eq!(tail[64..], same!(&(None::<u8>, root.id()), &(None::<u8>, *root.id().as_bytes())));
 }

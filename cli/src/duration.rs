@@ -44,11 +44,6 @@ pub(crate) fn invite_ttl(text: &str) -> Result<Duration, String> {
     bounded_ttl(text, Duration::from_secs(INVITE_TTL_S_MAX))
 }
 
-/// Parses the ttl of a guest's (temporary member's) grant: from a second to ten years.
-pub(crate) fn guest_ttl(text: &str) -> Result<Duration, String> {
-    bounded_ttl(text, DAY * 3_650)
-}
-
 fn bounded_ttl(text: &str, max: Duration) -> Result<Duration, String> {
     let ttl = parse(text)?;
     match (Duration::from_secs(1)..=max).contains(&ttl) {

@@ -31,7 +31,7 @@ use crate::store::ages::AgesFile;
 use crate::store::data_dir::Credentials;
 use crate::store::dht::{self as records, RecordStorage};
 use crate::store::members::MembersWriter;
-use crate::store::state::{self as storage, Offer, OpenInvite, Opened, PendingWriter, Storage, Store};
+use crate::store::state::{self as storage, OpenInvite, Opened, PendingWriter, Storage, Store};
 use authorizer::Authorizer;
 use blob_store::OverlayBlobStore;
 use chinwag_api::event::Level;
@@ -364,11 +364,11 @@ impl Engine {
     pub(crate) async fn add_invite(
         &self,
         secret: Secret,
-        offer: Offer,
+        role: Role,
         uses: u32,
         not_after: WallTime,
     ) -> Result<bool, String> {
-        let invite = OpenInvite { offer, created: clock::wall(), not_after, uses, bound: Vec::new() };
+        let invite = OpenInvite { role, created: clock::wall(), not_after, uses, bound: Vec::new() };
         self.storage.add_invite(secret, invite, clock::wall()).await
     }
 
@@ -418,7 +418,7 @@ impl Engine {
     /// Checks that this node still belongs to its overlay.
     ///
     /// # Errors
-    /// `not_member` if the node was evicted or has left, or its grant has expired. Its writes would reach no other member.
+    /// `not_member` if the node was evicted or has left. Its writes would reach no other member.
     pub(crate) fn check_member(&self) -> Result<(), Failure> {
         let Some(credentials) = &self.credentials else { return Ok(()) };
         self.authorizer.check_member(credentials)

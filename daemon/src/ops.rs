@@ -4,8 +4,8 @@
 //! membership, role and limits. Its caller only converts the request and the reply.
 //!
 //! An operation gets the engine in one of two ways:
-//! - [`State::member_engine`] refuses on a node that was evicted, has left, or whose grant has expired. Such a node's state is
-//!   stale, and its writes reach no member. This is the default.
+//! - [`State::member_engine`] refuses on a node that was evicted or has left. Such a node's state is stale, and its writes
+//!   reach no member. This is the default.
 //! - [`State::engine`] is for operations that describe or maintain the daemon itself, export its keys, or restore its membership.
 //!
 //! [`State::member_engine`]: crate::engine::State::member_engine

@@ -69,7 +69,6 @@ fn has_ended(cx: &Context, state: &State, writer: ReplicaId, began: Moment) -> b
         Some(member) => {
             member.generation > writer.generation || member.stopped && member.generation == writer.generation
         }
-        None if state.members().is_ended_guest(writer.node) => false,
         None => state.members().are_known() && cx.now().since(began) >= MEMBER_LIST_TIMEOUT,
     }
 }

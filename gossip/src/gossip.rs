@@ -144,7 +144,6 @@ impl Core for Gossip {
                 state.members_mut().set_writers(writers);
                 self.anti_entropy.members_changed();
             }
-            Input::EndedGuests(guests) => state.members_mut().set_ended_guests(guests),
             Input::PeerDown { peer } => {
                 self.catch_up.on_peer_disconnected(peer);
                 if state.disconnect(peer) {

@@ -42,9 +42,6 @@ pub enum Input {
     /// The nodes that have or once had a grant to write. If such a node is a reader now, its earlier writes are still
     /// accepted from peers that may write.
     Writers(BTreeSet<NodeId>),
-    /// The former members whose guest grants have expired by the local clock. The local clock may be wrong, so the guests'
-    /// ephemeral values are hidden and not deleted.
-    EndedGuests(BTreeSet<NodeId>),
     /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer may return with
     /// another disk.
     PeerDown {

@@ -22,8 +22,6 @@ pub(crate) struct Members {
     alive_others: usize,
     /// See [`Input::Writers`](crate::Input::Writers).
     writers: BTreeSet<NodeId>,
-    /// See [`Input::EndedGuests`](crate::Input::EndedGuests).
-    ended_guests: BTreeSet<NodeId>,
     /// When `ClockAhead` was last emitted for each writer.
     clock_reported: BTreeMap<NodeId, Moment>,
 }
@@ -37,7 +35,6 @@ impl Members {
             has_partial_mesh: false,
             alive_others: 0,
             writers: BTreeSet::new(),
-            ended_guests: BTreeSet::new(),
             clock_reported: BTreeMap::new(),
         }
     }
@@ -126,14 +123,6 @@ impl Members {
     /// Whether a node is known to have had a grant to write.
     pub(crate) fn was_writer(&self, node: NodeId) -> bool {
         self.writers.contains(&node)
-    }
-
-    pub(crate) fn set_ended_guests(&mut self, guests: BTreeSet<NodeId>) {
-        self.ended_guests = guests;
-    }
-
-    pub(crate) fn is_ended_guest(&self, node: NodeId) -> bool {
-        self.ended_guests.contains(&node)
     }
 
     /// Whether this node has the lowest id of the live members that may write.

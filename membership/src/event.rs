@@ -72,13 +72,6 @@ pub enum Event {
         /// The member's name.
         name: Name,
     },
-    /// A guest's grant has expired by this node's clock. The guest is a member again if an admin extends the grant.
-    Expired {
-        /// The guest.
-        id: NodeId,
-        /// The guest's name.
-        name: Name,
-    },
     /// The role of this node, or of a known member, has changed.
     Granted {
         /// The member.

@@ -4,7 +4,7 @@ use crate::connect::connections::Route;
 use crate::event::Event;
 use crate::message::{Message, ReachReport};
 use crate::view::snapshots::StoredMembers;
-use chinwag_base::{AccessChange, Address, Lane, NodeId, RequestId, Tags, WallTime};
+use chinwag_base::{AccessChange, Address, Lane, NodeId, RequestId, Tags};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,8 +98,6 @@ pub enum Input {
         /// Request id, repeated in the answer.
         request: RequestId,
     },
-    /// A reading of the wall clock, about once a second. It decides when the grants of guests expire.
-    Wall(WallTime),
     /// Access changes (evictions, leaves, grants) that were signed on this node, or that a peer showed when it refused us.
     AccessChanges(Vec<Arc<AccessChange>>),
     /// The snapshot of [`Output::Store`] with this serial number is durable.

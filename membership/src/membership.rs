@@ -17,7 +17,7 @@ use crate::evidence::{Evidence, LoggedEvidence};
 use crate::io::{DialFailure, DisconnectCause, Input, Output};
 use crate::message::{Ack, Hello, Message, PIGGYBACK_BYTES_MAX, Ping, Purpose, Update};
 use crate::timers::Timer;
-use crate::view::access::{self, Access};
+use crate::view::access::Access;
 use crate::view::local::LocalMember;
 use crate::view::member::{Liveness, Member};
 use crate::view::record::Record;
@@ -137,7 +137,6 @@ impl Core for Membership {
             Input::Tags(tags) => self.local.set_tags(cx, view, tags),
             Input::Stalled { lasted } => self.detector.on_stalled(cx, view, lasted),
             Input::Reach { request } => self.reach.start(cx, view, request),
-            Input::Wall(wall) => access::on_wall(cx, view, wall),
             Input::AccessChanges(changes) => self.access_sync.merge(cx, view, cx.me(), changes),
             Input::Stored { serial } => {
                 self.snapshots.on_stored(serial);
@@ -685,22 +684,14 @@ impl Membership {
         self.view.access().list()
     }
 
-    /// Whether the subject of a record still belongs to the overlay: it is neither removed nor an expired guest.
+    /// Whether the subject of a record still belongs to the overlay.
     pub fn admits(&self, record: &Record) -> bool {
-        self.view.access().admits(record.grant())
+        self.access_list().admits(record.grant())
     }
 
     /// The current role of the node that presented the verified grant `shown`; `None` if the node isn't a member.
     pub fn role(&self, shown: &Grant) -> Option<Role> {
         self.view.access().role(shown)
-    }
-
-    /// The former members that are excluded only because their grants have expired by this node's clock.
-    pub fn expired_guests(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.view
-            .former_records()
-            .filter(|record| self.view.access().has_expired(record.grant()))
-            .map(|r| r.id())
     }
 
     /// The connected peers that are known to have our newest access change.

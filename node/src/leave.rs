@@ -4,7 +4,7 @@
 //! owners must confirm all DHT records. Only then does it send its signed leave (`chinwag_membership`, `dissemination/leave.rs`).
 //! From that moment it sends no acknowledgement, so no peer counts on a copy that is about to be deleted.
 
-use chinwag_base::{Grant, Moment, NodeId, RequestId, Role};
+use chinwag_base::{Moment, NodeId, RequestId, Role};
 use chinwag_dht::Dht;
 use chinwag_gossip::Gossip;
 use chinwag_membership::Membership;
@@ -43,7 +43,7 @@ pub struct Left {
 /// The reason why a node has not left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveError {
-    /// No online member can take over the data. A successor must be a writer that is not a guest and isn't leaving too.
+    /// No online member can take over the data. A successor must be a writer that isn't leaving too.
     NoSuccessor(SoleCopies),
     /// The handoff made no progress, or ran out of time.
     Timeout(SoleCopies),
@@ -151,14 +151,9 @@ impl Leave {
             // An earlier process of this node left the overlay, and ended before it erased the key.
             return Step::Finish(Ok(Left { is_confirmed: true, lost }));
         }
-        // A guest can't be the successor, because its copy is unreachable once its grant expires.
-        let is_lasting_writer = |grant: &Grant| grant.role() >= Role::Member && grant.until().is_none();
         let can_take_over = |peer: &NodeId| {
-            let record = || membership.records().find(|record| record.id() == *peer);
-            membership.is_leaving_too(peer) != Some(true)
-                && record().is_some_and(|record| {
-                    membership.access_list().grant(record.grant()).is_ok_and(is_lasting_writer)
-                })
+            let role = membership.record_of(peer).and_then(|record| membership.role(record.grant()));
+            membership.is_leaving_too(peer) != Some(true) && role.is_some_and(Role::may_write)
         };
         let has_all = |peer: NodeId| {
             membership.is_leaving_too(&peer).is_some()

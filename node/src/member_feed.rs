@@ -67,7 +67,7 @@ impl MemberFeed {
         dht.handle(now, chinwag_dht::Input::MembersKnown(false));
         dht.handle(now, chinwag_dht::Input::Members { members: owners });
         dht.handle(now, chinwag_dht::Input::MembersKnown(self.knows_all_members));
-        pass_access(now, membership, gossip, dht);
+        pass_writers(now, membership, gossip, dht);
     }
 
     /// Passes the membership changes since the last call to gossip and the DHT.
@@ -100,7 +100,6 @@ impl MemberFeed {
         if changed.is_empty() {
             return;
         }
-        pass_expired_guests(now, membership, gossip);
         let (mut members, mut owners, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         for id in changed {
             match membership.member(now, &id).map(|member| self.convert(member)) {
@@ -132,15 +131,9 @@ impl MemberFeed {
     }
 }
 
-/// Passes on the writers and the expired guests, which follow from the access list.
-pub(crate) fn pass_access(now: Moment, membership: &Membership, gossip: &mut Gossip, dht: &mut Dht) {
+/// Passes on the nodes to which the access list gives, or gave, write access.
+pub(crate) fn pass_writers(now: Moment, membership: &Membership, gossip: &mut Gossip, dht: &mut Dht) {
     let writers: BTreeSet<NodeId> = membership.access_list().writers().collect();
     gossip.handle(now, chinwag_gossip::Input::Writers(writers.clone()));
     dht.handle(now, chinwag_dht::Input::Writers(writers));
-    pass_expired_guests(now, membership, gossip);
-}
-
-/// Passes the expired guests to gossip, which must know that a guest has expired before it learns that the guest is removed.
-fn pass_expired_guests(now: Moment, membership: &Membership, gossip: &mut Gossip) {
-    gossip.handle(now, chinwag_gossip::Input::EndedGuests(membership.expired_guests().collect()));
 }

@@ -5,7 +5,7 @@ use crate::event::{Event, FrameError};
 use crate::files::PinReview;
 use crate::io::{Ages, Config, Identity, Input, Output, Recovered, Reply};
 use crate::leave::{Leave, LeaveError, Left, SoleCopies, Step};
-use crate::member_feed::{MemberFeed, pass_access};
+use crate::member_feed::{MemberFeed, pass_writers};
 use crate::pending_reads::PendingReads;
 use crate::wire::{self, DHT_SLOT, Frame};
 use chinwag_base::limits::BAD_FRAMES_MAX;
@@ -162,8 +162,6 @@ impl Core for Node {
                 self.gossip.handle(now, chinwag_gossip::Input::SendRefused { to, lane });
             }
             Input::Wall(wall) => {
-                self.membership.handle(now, chinwag_membership::Input::Wall(wall));
-                self.review_peers(now);
                 self.gossip.handle(now, chinwag_gossip::Input::Wall(wall));
                 self.dht.handle(now, chinwag_dht::Input::Wall(wall));
                 if self.waiting.is_none() && self.leave.is_none() && !self.has_sent_leave() {
@@ -305,7 +303,7 @@ impl Node {
         self.dht.handle(now, chinwag_dht::Input::PeerDown { peer });
     }
 
-    /// Applies a change of the access list or of the wall clock to the open connections.
+    /// Applies a change of the access list to the open connections.
     fn review_peers(&mut self, now: Moment) {
         for (peer, role) in self.admitted.update_roles(|grant| self.membership.role(grant)) {
             let Some(role) = role else {
@@ -364,7 +362,7 @@ impl Node {
                 let has_access_changed = matches!(output, chinwag_membership::Output::AccessChanged(_));
                 self.membership_output(output);
                 if has_access_changed {
-                    pass_access(now, &self.membership, &mut self.gossip, &mut self.dht);
+                    pass_writers(now, &self.membership, &mut self.gossip, &mut self.dht);
                     self.review_peers(now);
                 }
             }

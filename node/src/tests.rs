@@ -82,18 +82,10 @@ impl World {
         role: Role,
         node: impl FnOnce(Config, Identity, Moment) -> Node,
     ) -> NodeId {
-        self.join_with_grant(n, Grant::by_root(&self.root, keypair(n).id(), role), node)
-    }
-
-    fn join_with_grant(
-        &mut self,
-        n: u8,
-        grant: Grant,
-        node: impl FnOnce(Config, Identity, Moment) -> Node,
-    ) -> NodeId {
         let keypair = keypair(n);
         let id = keypair.id();
         let overlay = OverlayId::of_root(&self.root.id());
+        let grant = Grant::by_root(&self.root, id, role);
         self.grants.insert(id, grant.clone());
         let me = Identity {
             keypair,

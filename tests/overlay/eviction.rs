@@ -171,88 +171,53 @@ async fn root_code_evicts_the_only_admin() {
 }
 
 #[tokio::test]
-async fn expired_grant_blocks_writes_until_an_admin_extends_it() {
+async fn former_member_reports_its_removal_with_and_without_a_daemon() {
     let env = TestEnv::new();
-    let [alpha, beta] = env.overlay(["alpha", "beta"]).await;
-    // The temporary grant expires a second after the invite does. The invite must stay valid until the invited daemon has
-    // started, even on a busy machine.
-    let invite = env.run("-n alpha invite --expires 12s --for 1s --json").await.exits(0).json();
-    let guest = env.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
-    eventually("its time is over", async || {
-        let refused = guest.write(vec![set("late", "x")]).await;
-        ensure(refused.is_err_and(|e| e.kind == Kind::NotMember), || "it is still a member".into())
+    let [alpha, mut daemon] = env.overlay(["alpha", "beta"]).await;
+    alpha.client.evict(&evict_request("beta")).await.unwrap();
+    let (why, hint) = ("was evicted from home", "join again with a new key");
+    eventually("its files show it", async || {
+        let output = env.run("up --data beta").await.exits(0);
+        ensure(output.out.contains(why), || format!("{output:?}"))
+    })
+    .await;
+    let status = env.run("-n beta status").await.exits(1);
+    assert!(status.out.lines().nth(1).is_some_and(|line| line.contains(why)), "{status:?}");
+    assert!(status.out.contains(hint), "{status:?}");
+    assert!(status.out.contains("from home by alpha "), "{status:?}");
+    assert!(!status.out.contains(" alive") && !status.out.contains("not answered"), "{status:?}");
+    let live = env.run("-n beta doctor").await.exits(1);
+    assert_eq!(live.out.matches(why).count(), 1, "{live:?}");
+    assert!(!live.out.contains("this machine's network"), "{live:?}");
+    for command in ["set k v", "wait", "watch", "leave"] {
+        env.run(&format!("-n beta {command}")).await.exits(4).assert_stderr(why).assert_stderr(hint);
+    }
+    env.run(&format!("up --data beta --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
+
+    // The daemon exits with success, so that a service manager doesn't restart it.
+    daemon.terminate();
+    assert!(daemon.wait_exit().await.success());
+    env.run("-n beta status").await.exits(3).assert_stderr("a former member of home").assert_stderr(why);
+    let doctor = env.run("doctor --data beta").await.exits(1);
+    assert!(doctor.out.contains(why) && doctor.out.contains(hint), "{doctor:?}");
+}
+
+#[tokio::test]
+async fn the_grant_command_raises_a_role_and_never_lowers_it() {
+    let env = TestEnv::new();
+    let [alpha] = env.overlay(["alpha"]).await;
+    let invite = env.run("-n alpha invite --role reader --json").await.exits(0).json();
+    let beta = env.start_with("beta", &[], &["--join", invite["token"].as_str().unwrap()]).await;
+    wait_for_grant(&alpha, "beta", false).await;
+    env.run("-n alpha grant beta").await.exits(2);
+    assert_eq!(env.run("-n alpha grant beta --role member --json").await.exits(0).json()["role"], "member");
+    eventually("beta may write", async || {
+        beta.write(vec![set("k", "v")]).await.map_err(|error| error.to_string())
     })
     .await;
     wait_converged(&[&alpha, &beta]).await;
-    env.run("-n alpha grant guest --for 30d").await.exits(0);
-    // Equal digests don't show that the guest has received its new grant.
-    eventually("the guest may write again", async || {
-        guest.write(vec![set("late", "y")]).await.map_err(|error| error.to_string())
-    })
-    .await;
-    wait_converged(&[&alpha, &beta, &guest]).await;
-    assert_eq!(alpha.get("late").await.unwrap(), register("y"));
-}
-
-#[tokio::test]
-async fn former_member_reports_its_removal_with_and_without_a_daemon() {
-    let env = TestEnv::new();
-    let [alpha, evicted] = env.overlay(["alpha", "evicted"]).await;
-    let invite = env.run("-n alpha invite --expires 12s --for 1s --json").await.exits(0).json();
-    let guest = env.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
-    alpha.client.evict(&evict_request("evicted")).await.unwrap();
-    let former = [
-        (evicted, "was evicted from home", "join again with a new key"),
-        (guest, "its membership has expired", "ask an admin to extend it"),
-    ];
-    for (mut daemon, why, hint) in former {
-        let name = daemon.name.clone();
-        let run = async |line: &str| env.run(&line.replace("NAME", &name)).await;
-        eventually("its files show it", async || {
-            let output = run("up --data NAME").await.exits(0);
-            ensure(output.out.contains(why), || format!("{output:?}"))
-        })
-        .await;
-        let status = run("-n NAME status").await.exits(1);
-        assert!(status.out.lines().nth(1).is_some_and(|line| line.contains(why)), "{status:?}");
-        assert!(status.out.contains(hint), "{status:?}");
-        assert_eq!(status.out.contains("from home by alpha "), name == "evicted", "{status:?}");
-        assert!(!status.out.contains(" alive") && !status.out.contains("not answered"), "{status:?}");
-        let live = run("-n NAME doctor").await.exits(1);
-        assert_eq!(live.out.matches(why).count(), 1, "{live:?}");
-        assert!(!live.out.contains("this machine's network"), "{live:?}");
-        for command in ["set k v", "wait", "watch", "leave"] {
-            run(&format!("-n NAME {command}")).await.exits(4).assert_stderr(why).assert_stderr(hint);
-        }
-        run(&format!("up --data NAME --join {}", alpha.invite().await)).await.exits(4).assert_stderr(why);
-
-        // The daemon exits with success, so that a service manager doesn't restart it.
-        daemon.terminate();
-        assert!(daemon.wait_exit().await.success());
-        run("-n NAME status").await.exits(3).assert_stderr("a former member of home").assert_stderr(why);
-        let doctor = run("doctor --data NAME").await.exits(1);
-        assert!(doctor.out.contains(why) && doctor.out.contains(hint), "{doctor:?}");
-    }
-}
-
-#[tokio::test]
-async fn the_grant_command_keeps_role_and_expiry_unless_a_flag_changes_them() {
-    let env = TestEnv::new();
-    let [alpha] = env.overlay(["alpha"]).await;
-    let invite = env.run("-n alpha invite --role reader --for 1h --json").await.exits(0).json();
-    let guest = env.start_with("guest", &[], &["--join", invite["token"].as_str().unwrap()]).await;
-    wait_converged(&[&alpha, &guest]).await;
-    let grant = async |flags: &str| {
-        let row = env.run(&format!("-n alpha grant guest {flags} --json")).await.exits(0).json();
-        (row["role"].as_str().unwrap().to_owned(), row["ends_unix_ms"].as_u64())
-    };
-    env.run("-n alpha grant guest").await.exits(2);
-    let (role, end) = grant("--for 30d").await;
-    assert!(role == "reader" && end.is_some(), "{role} {end:?}");
-    assert_eq!(grant("--role member").await, ("member".to_owned(), end));
-    env.run("-n alpha grant guest --role admin").await.exits(2).assert_stderr("--forever");
-    env.run("-n alpha grant guest --for 1h").await.exits(4).assert_stderr("never lowers a role");
-    assert_eq!(grant("--forever").await, ("member".to_owned(), None));
+    assert_eq!(alpha.get("k").await.unwrap(), register("v"));
+    env.run("-n alpha grant beta --role reader").await.exits(4).assert_stderr("never lowers a role");
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ async fn standalone_text_output_matches_its_transcript() {
         NAME     STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT
         alpha *  alive          –       0  –        –    –
         $ chinwag status
-        alpha    healthy · up [..] · no overlay · chinwag 0.1.0, protocol 4
+        alpha    healthy · up [..] · no overlay · chinwag 0.1.0, protocol 5
         members  1 alive · 0 suspect · 0 down
         state    3 keys · digest [..] · no other members to sync with
         dht      1 member can own records · 0 records here · 0 B
@@ -134,7 +134,7 @@ async fn standalone_json_output_matches_its_transcript() {
         $ chinwag --json members
         {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
-        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":4,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
+        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":5,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite
         ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    creates one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
         ? 4
@@ -171,7 +171,7 @@ async fn three_member_output_matches_its_transcript() {
         $ chinwag -n beta set k w --wait all
         k = "w" · on 3 of 3 members after [..]
         $ chinwag -n beta status
-        beta     healthy · up [..] · overlay home · chinwag 0.1.0, protocol 4
+        beta     healthy · up [..] · overlay home · chinwag 0.1.0, protocol 5
         members  3 alive · 0 suspect · 0 down[..]
         state    1 key · digest [..] · [..] of 3 members in sync
         dht      3 members can own records · 0 records here · 0 B[..]

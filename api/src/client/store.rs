@@ -92,7 +92,7 @@ impl Client {
         self.get(paths::GRANTS, self.timeout).await
     }
 
-    /// Changes a member's role or expiry by issuing a new grant.
+    /// Raises a member's role by issuing a new grant.
     ///
     /// # Errors
     /// `not_admin`, `no_such_member`, or a transport error.

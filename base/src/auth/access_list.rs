@@ -16,12 +16,10 @@
 
 use super::grant::{Grant, GrantError};
 use super::removal::Removal;
-use super::role::Role;
 use crate::codec;
 use crate::digest::Digest;
 use crate::identity::{NodeId, OverlayId};
 use crate::limits::{ACCESS_CHANGES_MAX, LEAVES_MAX, MEMBERS_MAX};
-use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -126,16 +124,6 @@ impl<N: Ord + Copy> Evicted<N> {
     pub fn allows(&self, admins: &[N], node: N) -> bool {
         !self.has_evicted_admin(admins) && (admins.last() == Some(&node) || self.by(&node).is_none())
     }
-}
-
-/// Why a node with a verified grant is not a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Exclusion<'a> {
-    /// The node has left, or the node or an admin in its grants' chains is evicted.
-    Removed(&'a Removal),
-    /// All of the node's grants have expired, this one last. Expiry depends on the local clock, so it is never stored
-    /// or sent.
-    Ended(&'a Grant),
 }
 
 /// The signed evictions, leaves and later grants of an overlay, and the rights that follow from them.
@@ -292,45 +280,24 @@ impl AccessList {
     }
 
     /// Whether the node of `presented` has a grant that no removal voids: `presented` itself, or a grant in the access list.
-    /// Ignores the expiry of guest grants.
     pub fn admits(&self, presented: &Grant) -> bool {
         self.grants(presented).next().is_some()
     }
 
-    /// Returns the grant that determines a node's role at `now`: among its valid grants, the one with the highest role, then
-    /// the latest expiry. Every decision about a role is made here; the node's own grant, `presented`, must have been
-    /// verified.
-    ///
-    /// # Errors
-    /// Why the node is not a member at `now`.
-    pub fn rights<'a>(&'a self, presented: &'a Grant, now: WallTime) -> Result<&'a Grant, Exclusion<'a>> {
-        if let Some(grant) = self
-            .grants(presented)
-            .filter(|grant| expiry_or_max(grant) > now)
-            .max_by_key(|grant| precedence(grant))
-        {
-            return Ok(grant);
-        }
-        Err(match self.grants(presented).max_by_key(|grant| (expiry_or_max(grant), grant.role())) {
-            Some(last) => Exclusion::Ended(last),
-            None => Exclusion::Removed(self.removal_that_voids(presented)),
-        })
-    }
-
-    /// Returns the best grant of the node that `presented` names, even if that grant has expired. For a node's current role,
-    /// see [`AccessList::rights`].
+    /// Returns the grant that determines a node's role: among its valid grants, the one with the highest role, then the one with
+    /// the highest signer. Every decision about a role is made here; the node's own grant, `presented`, must have been verified.
     ///
     /// # Errors
     /// If all of the node's grants are void: the eviction or leave that voids them.
     pub fn grant<'a>(&'a self, presented: &'a Grant) -> Result<&'a Grant, &'a Removal> {
         self.grants(presented)
-            .max_by_key(|grant| precedence(grant))
+            .max_by_key(|grant| (grant.role(), Reverse(grant.admins().count())))
             .ok_or_else(|| self.removal_that_voids(presented))
     }
 
-    /// The grants of `presented`'s node that no removal voids, including expired ones. `presented` comes last, so `max_by_key`
-    /// prefers it to an equally good grant.
-    pub fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
+    /// The grants of `presented`'s node that no removal voids. `presented` comes last, so `max_by_key` prefers it to an equally
+    /// good grant.
+    fn grants<'a>(&'a self, presented: &'a Grant) -> impl Iterator<Item = &'a Grant> {
         self.listed_grants(&presented.node()).chain([presented]).filter(|grant| self.is_in_force(grant))
     }
 
@@ -342,13 +309,8 @@ impl AccessList {
         })
     }
 
-    /// Whether the node of `presented` has an expiring grant, so that its rights can change with time.
-    pub fn depends_on_time(&self, presented: &Grant) -> bool {
-        self.listed_grants(&presented.node()).chain([presented]).any(|grant| grant.until().is_some())
-    }
-
     /// The nodes to which a grant in the access list gives, or gave, write access. Their writes stay valid when that grant
-    /// expires or is voided.
+    /// is voided.
     pub fn writers(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.grants_of
             .keys()
@@ -377,15 +339,6 @@ impl AccessList {
     }
 }
 
-fn expiry_or_max(grant: &Grant) -> WallTime {
-    grant.until().unwrap_or(WallTime::from_unix_ms(u64::MAX))
-}
-
-/// Orders grants by role, then by expiry, then by the rank of their signer.
-fn precedence(grant: &Grant) -> (Role, WallTime, Reverse<usize>) {
-    (grant.role(), expiry_or_max(grant), Reverse(grant.admins().count()))
-}
-
 /// Orders grants before evictions. A member whose inviter is evicted gets a new grant, which peers must receive before the
 /// eviction.
 fn grants_first<'a>(
@@ -401,8 +354,10 @@ mod sequences;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::auth::role::Role;
     use crate::identity::Keypair;
     use crate::name::Name;
+    use crate::time::WallTime;
 
     const NOW: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 
@@ -424,7 +379,7 @@ mod tests {
     }
 
     fn grant(by: u8, own: &Grant, node: u8, role: Role) -> Grant {
-        Grant::by_admin(&key(by), own, key(node).id(), role, None).unwrap()
+        Grant::by_admin(&key(by), own, key(node).id(), role).unwrap()
     }
 
     fn evict(by: u8, own: &Grant, node: u8) -> Arc<AccessChange> {
@@ -530,15 +485,14 @@ mod tests {
     }
 
     #[test]
-    fn the_grant_with_the_highest_role_and_latest_expiry_applies() {
-        let until =
-            |ms| Grant::by_admin(&key(1), &founder(), key(2).id(), Role::Member, Some(NOW.plus_ms(ms)));
-        let [guest, longer] = [1, 2].map(|ms| until(ms).unwrap());
-        let admin = grant(1, &founder(), 2, Role::Admin);
-        let changes = [&guest, &longer, &admin].map(|grant| Arc::new(AccessChange::Grant(grant.clone())));
-        assert_eq!(list(&[&changes[0]]).grant(&longer), Ok(&longer));
-        assert_eq!(list(&[&changes[1]]).grant(&guest), Ok(&longer));
-        assert_eq!(list(&[&changes[1], &changes[2]]).grant(&guest), Ok(&admin));
+    fn the_grant_with_the_highest_role_and_then_the_highest_signer_applies() {
+        let [reader, member] = [Role::Reader, Role::Member].map(|role| grant(1, &founder(), 2, role));
+        let by_lower = grant(3, &grant(1, &founder(), 3, Role::Admin), 2, Role::Member);
+        let listing = |grant: &Grant| list(&[&Arc::new(AccessChange::Grant(grant.clone()))]);
+        for (worse, better) in [(&reader, &by_lower), (&by_lower, &member)] {
+            assert_eq!(listing(worse).grant(better), Ok(better));
+            assert_eq!(listing(better).grant(worse), Ok(better));
+        }
     }
 
     #[test]

@@ -5,14 +5,12 @@
 //! proves that a peer holds the key that its grant names, so a stolen grant is useless without that key. An admin also signs
 //! the [`Removal`](crate::Removal) of a member; [`AccessList`](crate::AccessList) decides which grants and removals are valid.
 //!
-//! **Grants don't expire**, except those of guests (temporary members). An overlay has no server that could renew grants: the
-//! expiry of an admin's grant would disable the whole overlay at once, and a machine that founds an overlay, or starts, with a
-//! wrong clock would lock itself out. So checking a signature needs no clock, and an admin's grant never expires.
+//! **Grants don't expire.** An overlay has no server that could renew grants: the expiry of an admin's grant would disable the
+//! whole overlay at once, and a machine that founds an overlay, or starts, with a wrong clock would lock itself out.
 
 use super::role::Role;
 use crate::identity::{Keypair, NodeId, OverlayId, Signature};
 use crate::limits::RANK_MAX;
-use crate::time::WallTime;
 use serde::{Deserialize, Serialize};
 
 /// The signed content of a grant.
@@ -21,8 +19,6 @@ struct Terms {
     overlay: OverlayId,
     node: NodeId,
     role: Role,
-    /// When the grant expires, if it is time-limited.
-    until: Option<WallTime>,
 }
 
 impl Terms {
@@ -31,7 +27,6 @@ impl Terms {
         bytes.extend_from_slice(self.overlay.as_bytes());
         bytes.extend_from_slice(self.node.as_bytes());
         bytes.push(self.role as u8);
-        bytes.extend(self.until.into_iter().flat_map(|until| until.unix_ms().to_be_bytes()));
         bytes
     }
 }
@@ -73,28 +68,21 @@ pub enum GrantError {
 impl Grant {
     /// A grant signed by the overlay's root key.
     pub fn by_root(root: &Keypair, node: NodeId, role: Role) -> Self {
-        let terms = Terms { overlay: OverlayId::of_root(&root.id()), node, role, until: None };
+        let terms = Terms { overlay: OverlayId::of_root(&root.id()), node, role };
         let signature = root.sign(&terms.to_signed_bytes());
         Grant { signed: Signed { terms, signature }, admins: Vec::new(), root: root.id() }
     }
 
-    /// A grant signed by an admin, whose own grant is `own`. After `until` members no longer admit the node; an admin's grant
-    /// never expires, whatever `until` is.
+    /// A grant signed by an admin, whose own grant is `own`.
     ///
     /// # Errors
     /// [`GrantError::Forged`] if `own` is not an admin's grant, or is not for `admin`, and [`GrantError::TooDeep`]: no member
     /// would accept the new grant.
-    pub fn by_admin(
-        admin: &Keypair,
-        own: &Grant,
-        node: NodeId,
-        role: Role,
-        until: Option<WallTime>,
-    ) -> Result<Self, GrantError> {
+    pub fn by_admin(admin: &Keypair, own: &Grant, node: NodeId, role: Role) -> Result<Self, GrantError> {
         if own.role() != Role::Admin || own.node() != admin.id() {
             return Err(GrantError::Forged);
         }
-        let terms = Terms { overlay: own.overlay(), node, role, until };
+        let terms = Terms { overlay: own.overlay(), node, role };
         let signature = admin.sign(&terms.to_signed_bytes());
         let admins = [&own.signed].into_iter().chain(&own.admins).cloned().collect();
         let grant = Grant { signed: Signed { terms, signature }, admins, root: own.root };
@@ -132,11 +120,6 @@ impl Grant {
     /// The overlay's root key.
     pub(super) fn root(&self) -> NodeId {
         self.root
-    }
-
-    /// When the grant expires; `None` if it never does.
-    pub fn until(&self) -> Option<WallTime> {
-        self.signed.terms.until.filter(|_| self.role() != Role::Admin)
     }
 
     /// The chain of admins from the one that the root appointed (rank 1) down to this grant's signer. Ends with the grant's
@@ -196,7 +179,7 @@ impl Grant {
 
     /// Upper bound of the grant's encoded size in bytes.
     pub fn weight(&self) -> usize {
-        const SIGNED: usize = 16 + 32 + 1 + 10 + 64;
+        const SIGNED: usize = 16 + 32 + 1 + 64;
         SIGNED * (1 + self.admins.len()) + 32 + 1
     }
 }
@@ -216,7 +199,7 @@ mod tests {
         let overlay = OverlayId::of_root(&root.id());
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
         assert_eq!(admin.verify(overlay, ada.id()), Ok(Role::Admin));
-        let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member, None).unwrap();
+        let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member).unwrap();
         assert_eq!(member.verify(overlay, bob.id()), Ok(Role::Member));
 
         assert_eq!(member.verify(overlay, eve.id()), Err(GrantError::Borrowed));
@@ -229,21 +212,21 @@ mod tests {
         let (root, ada, bob, eve) = (key(1), key(2), key(3), key(4));
         let overlay = OverlayId::of_root(&root.id());
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
-        let second = Grant::by_admin(&ada, &admin, bob.id(), Role::Admin, None).unwrap();
+        let second = Grant::by_admin(&ada, &admin, bob.id(), Role::Admin).unwrap();
         assert_eq!(second.verify(overlay, bob.id()), Ok(Role::Admin));
-        let third = Grant::by_admin(&bob, &second, eve.id(), Role::Member, None).unwrap();
+        let third = Grant::by_admin(&bob, &second, eve.id(), Role::Member).unwrap();
         assert_eq!(third.verify(overlay, eve.id()), Ok(Role::Member));
         assert_eq!((third.signer(), third.admins().collect()), (bob.id(), vec![ada.id(), bob.id()]));
-        assert_eq!(Grant::by_admin(&eve, &third, ada.id(), Role::Member, None), Err(GrantError::Forged));
+        assert_eq!(Grant::by_admin(&eve, &third, ada.id(), Role::Member), Err(GrantError::Forged));
 
         // A member that signs with a root-signed member's grant.
         let member = Grant::by_root(&root, bob.id(), Role::Member);
-        let mut forged = Grant::by_admin(&ada, &admin, eve.id(), Role::Member, None).unwrap();
+        let mut forged = Grant::by_admin(&ada, &admin, eve.id(), Role::Member).unwrap();
         forged.admins = vec![member.signed];
         assert_eq!(forged.verify(overlay, eve.id()), Err(GrantError::Forged));
 
         // A member changes the role in its own grant to admin.
-        let mut forged = Grant::by_admin(&ada, &admin, eve.id(), Role::Member, None).unwrap();
+        let mut forged = Grant::by_admin(&ada, &admin, eve.id(), Role::Member).unwrap();
         forged.signed.terms.role = Role::Admin;
         assert_eq!(forged.verify(overlay, eve.id()), Err(GrantError::Forged));
 
@@ -258,31 +241,21 @@ mod tests {
         let root = key(1);
         let mut own = Grant::by_root(&root, key(2).id(), Role::Admin);
         for n in 2..=RANK_MAX as u8 {
-            own = Grant::by_admin(&key(n), &own, key(n + 1).id(), Role::Admin, None).unwrap();
+            own = Grant::by_admin(&key(n), &own, key(n + 1).id(), Role::Admin).unwrap();
         }
         let last = key(RANK_MAX as u8 + 1);
         assert_eq!(own.verify(own.overlay(), last.id()), Ok(Role::Admin));
-        assert_eq!(Grant::by_admin(&last, &own, root.id(), Role::Admin, None), Err(GrantError::TooDeep));
-        let member = Grant::by_admin(&last, &own, root.id(), Role::Member, None).unwrap();
+        assert_eq!(Grant::by_admin(&last, &own, root.id(), Role::Admin), Err(GrantError::TooDeep));
+        let member = Grant::by_admin(&last, &own, root.id(), Role::Member).unwrap();
         assert_eq!(member.verify(own.overlay(), root.id()), Ok(Role::Member));
         assert!(codec::encode(&member).len() <= member.weight());
-    }
-
-    #[test]
-    fn an_admins_grant_never_expires() {
-        let (root, ada) = (key(1), key(2));
-        let own = Grant::by_root(&root, ada.id(), Role::Admin);
-        let end = Some(WallTime::from_unix_ms(1_800_000_000_000));
-        let until = |role| Grant::by_admin(&ada, &own, key(3).id(), role, end).unwrap().until();
-        assert_eq!([Role::Reader, Role::Member, Role::Admin].map(until), [end, end, None]);
-        assert_eq!(Grant::by_admin(&ada, &own, key(3).id(), Role::Member, None).unwrap().until(), None);
     }
 
     #[test]
     fn a_verified_grant_vouches_only_for_the_links_that_it_shares() {
         let [root, admin, member, other] = [1, 2, 3, 4].map(|n| Keypair::from_secret([n; 32]));
         let admins = Grant::by_root(&root, admin.id(), Role::Admin);
-        let issue = |node: &Keypair| Grant::by_admin(&admin, &admins, node.id(), Role::Member, None).unwrap();
+        let issue = |node: &Keypair| Grant::by_admin(&admin, &admins, node.id(), Role::Member).unwrap();
         let (verified, overlay) = (issue(&member), admins.overlay());
         let check = |grant: &Grant| grant.verify_given(Some(&verified), overlay, other.id());
         assert_eq!(check(&issue(&other)), Ok(Role::Member));

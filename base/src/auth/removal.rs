@@ -126,7 +126,7 @@ mod tests {
         let (overlay, at) = (OverlayId::of_root(&root.id()), WallTime::from_unix_ms(7));
         let name = || "bob".parse::<Name>().unwrap();
         let admin = Grant::by_root(&root, ada.id(), Role::Admin);
-        let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member, None).unwrap();
+        let member = Grant::by_admin(&ada, &admin, bob.id(), Role::Member).unwrap();
         let eviction = Removal::by_admin(&ada, admin.clone(), bob.id(), name(), at).unwrap();
         assert_eq!(eviction.verify(overlay), Ok(()));
         assert_eq!(eviction.admins().collect::<Vec<_>>(), [ada.id()]);

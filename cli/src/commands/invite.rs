@@ -1,5 +1,5 @@
 use crate::context::Context;
-use crate::duration::{guest_ttl, invite_ttl};
+use crate::duration::invite_ttl;
 use crate::exit::Abort;
 use crate::render::output::{Output, Tone};
 use chinwag_api::{Exit, Failure, InviteRequest, Kind, human};
@@ -17,7 +17,7 @@ use std::time::Duration;
 #[command(after_help = "Examples:
   chinwag invite
   chinwag invite --uses 5 --expires 2h
-  chinwag invite --role reader --for 30d  # a guest")]
+  chinwag invite --role reader")]
 pub(crate) struct InviteArgs {
     /// How many machines can join with it
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=INVITE_USES_MAX as i64))]
@@ -28,9 +28,6 @@ pub(crate) struct InviteArgs {
     /// The role of the machines that join
     #[arg(long, value_enum, value_name = "ROLE", default_value_t = RoleArg::Member)]
     role: RoleArg,
-    /// Invite guests: their membership ends this long after the invite expires, such as 30d [default: never]
-    #[arg(long = "for", value_name = "TIME", value_parser = guest_ttl)]
-    guest: Option<Duration>,
     /// Also show the invite as a QR code
     #[arg(long, conflicts_with = "json")]
     qr: bool,
@@ -63,7 +60,6 @@ impl InviteArgs {
             uses: Some(self.uses),
             expires_s: Some(self.expires.as_secs()),
             role: Some(self.role.into()),
-            for_s: self.guest.map(|ttl| ttl.as_secs()),
         };
         let reply = context.client()?.invite(&request).await?;
         if context.out.json(&reply)? {
@@ -72,12 +68,8 @@ impl InviteArgs {
         let uses = if reply.uses == 1 { "one use".to_owned() } else { format!("{} uses", reply.uses) };
         let ttl = human::duration_ms(reply.expires_in_s as f64 * 1_000.0);
         context.out.note(&format!(
-            "Good for {uses} within {ttl}, as {}{}. Type this on the other machine:",
+            "Good for {uses} within {ttl}, as {}. Type this on the other machine:",
             reply.role,
-            reply
-                .for_s
-                .map(|s| format!(" for {}", human::duration_ms(s as f64 * 1_000.0)))
-                .unwrap_or_default()
         ))?;
         context.out.line(&format!("  chinwag join {}", printable(&reply.token)))?;
         if self.qr {

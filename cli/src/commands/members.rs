@@ -14,7 +14,7 @@ use serde::Serialize;
 /// This daemon comes first, marked with *. BEHIND counts the writes that a member is missing. φ rises while a member is silent,
 /// and at 8 the member is declared down. A dash means not measured.
 ///
-/// Some columns appear only when needed: EXPIRES for guests, VIA for relays, HEALTH for a problem such as a full disk, and TAGS.
+/// Some columns appear only when needed: VIA for relays, HEALTH for a problem such as a full disk, and TAGS.
 /// Exits with 1 if no member matches --state or --tag.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -28,7 +28,7 @@ pub(crate) struct MembersArgs {
     /// List only members with this tag; can be repeated, and all must match
     #[arg(long, value_name = "NAME=VALUE")]
     tag: Vec<Tag>,
-    /// Include former members: those that left, were evicted, or were guests
+    /// Include former members: those that left or were evicted
     #[arg(long, conflicts_with_all = ["state", "tag", "first"])]
     all: bool,
     /// Show more columns

@@ -7,7 +7,7 @@ use chinwag_api::{Exit, Status, SyncCount, human};
 use chinwag_base::Address;
 use chinwag_base::key::printable;
 
-/// The kind of problem that a former member reports, whether it was evicted, has left or was a guest.
+/// The kind of problem that a former member reports, whether it was evicted or has left.
 pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
 /// Show the daemon's health, version, members, keys and traffic

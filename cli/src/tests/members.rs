@@ -31,7 +31,6 @@ async fn members_show_roles_and_who_evicted_a_former_member() {
         role,
         rank: (role == Some(Role::Admin)).then_some(1),
         by: by.into(),
-        ends_unix_ms: None,
         evicted_unix_ms: None,
     };
     let alive = |name, n| Member { id: id(n), ..member(name, MemberState::Alive) };

@@ -20,7 +20,6 @@ async fn invite_prints_a_join_command() {
         overlay,
         uses: 1,
         role: chinwag_base::Role::Member,
-        for_s: None,
         expires_unix_ms: 1,
         expires_in_s: 600,
         addresses: vec!["/ip4/192.168.1.20/tcp/7171".parse().unwrap()],

@@ -5,12 +5,11 @@ use crate::events::LogEvent;
 use crate::net::transport::admission::{Admission, Admitted, Issued, Proof, RefusalReason};
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::members;
-use crate::store::state::{JoinerProof, Offer, RedeemOutcome, Storage};
+use crate::store::state::{JoinerProof, RedeemOutcome, Storage};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, human};
 use chinwag_base::{
-    AccessChange, AccessList, Exclusion, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role,
-    WallTime,
+    AccessChange, AccessList, Grant, GrantError, Keypair, NodeId, OverlayId, Removal, Role, WallTime,
 };
 use chinwag_os::clock;
 use chinwag_os::lock;
@@ -51,7 +50,7 @@ impl Authorizer {
 
     /// Checks that this node is still a member. See [`check_member`].
     pub(crate) fn check_member(&self, credentials: &Credentials) -> Result<(), Failure> {
-        check_member(&lock(&self.access_list), credentials, self.now())
+        check_member(&lock(&self.access_list), credentials)
     }
 
     /// A copy of the access list.
@@ -63,33 +62,24 @@ impl Authorizer {
     ///
     /// # Errors
     /// If this node is not an admin, or may not appoint further admins.
-    pub(crate) fn issue(
-        &self,
-        node: NodeId,
-        role: Role,
-        until: Option<WallTime>,
-    ) -> Result<Grant, GrantError> {
-        Grant::by_admin(&self.keypair, &self.grant(), node, role, until)
+    pub(crate) fn issue(&self, node: NodeId, role: Role) -> Result<Grant, GrantError> {
+        Grant::by_admin(&self.keypair, &self.grant(), node, role)
     }
 }
 
-/// Checks that the node with these credentials is a member at `now`.
+/// Checks that the node with these credentials is a member.
 ///
 /// # Errors
 /// `not_member`, with the reason. The last hint explains how to rejoin.
-fn check_member(access_list: &AccessList, credentials: &Credentials, now: WallTime) -> Result<(), Failure> {
+fn check_member(access_list: &AccessList, credentials: &Credentials) -> Result<(), Failure> {
     const JOIN_AGAIN: &str = "ask an admin for an invite, and join again with a new key: chinwag join TOKEN";
     let (overlay, refused) = (&credentials.name, |message: String| Failure::new(Kind::NotMember, message));
-    Err(match access_list.rights(&credentials.grant, now) {
+    Err(match access_list.grant(&credentials.grant) {
         Ok(_) => return Ok(()),
-        Err(Exclusion::Ended(_)) => {
-            refused(format!("this machine was a guest of {overlay}, and its membership has expired"))
-                .hint("ask an admin to extend it: chinwag grant NAME --for 30d")
-        }
-        Err(Exclusion::Removed(_)) if access_list.leave(&credentials.grant.node()).is_some() => {
+        Err(removal) if removal.is_leave() => {
             refused(format!("this machine has left {overlay}")).hint(JOIN_AGAIN)
         }
-        Err(Exclusion::Removed(_)) => refused(format!("this machine was evicted from {overlay}"))
+        Err(_) => refused(format!("this machine was evicted from {overlay}"))
             .because("it no longer receives writes, and no member accepts its writes")
             .hint(SHOW_EVICTION)
             .hint("chinwag data export    prints the keys that are stored here")
@@ -114,13 +104,12 @@ pub(crate) fn stored_exclusion(data_dir: &DataDir) -> Option<Failure> {
     let credentials = data_dir.credentials().ok()??;
     let stored = members::read(&data_dir.members_path(), credentials.overlay()).ok()??;
     let access_list = AccessList::recovered(credentials.overlay(), &stored.access_changes);
-    let mut failure = check_member(&access_list, &credentials, clock::wall()).err()?;
-    if let Err(removal) = access_list.grant(&credentials.grant) {
-        let signer = stored.members.iter().find(|member| member.record.id() == removal.signer());
-        let name = signer.map_or_else(|| removal.signer().short(), |m| m.record.statement().name.to_string());
-        failure.message += &format_eviction(removal, &name);
-        failure.tries.retain(|hint| hint != SHOW_EVICTION);
-    }
+    let mut failure = check_member(&access_list, &credentials).err()?;
+    let removal = access_list.grant(&credentials.grant).err()?;
+    let signer = stored.members.iter().find(|member| member.record.id() == removal.signer());
+    let name = signer.map_or_else(|| removal.signer().short(), |m| m.record.statement().name.to_string());
+    failure.message += &format_eviction(removal, &name);
+    failure.tries.retain(|hint| hint != SHOW_EVICTION);
     Some(failure)
 }
 
@@ -130,7 +119,7 @@ impl Admission for Authorizer {
     }
 
     fn grant(&self) -> Grant {
-        lock(&self.access_list).rights(&self.grant, self.now()).unwrap_or(&self.grant).clone()
+        lock(&self.access_list).grant(&self.grant).unwrap_or(&self.grant).clone()
     }
 
     fn now(&self) -> WallTime {
@@ -145,12 +134,10 @@ impl Admission for Authorizer {
         let proof = match proof {
             Proof::Grant(grant) => {
                 let admitted = grant.verify(self.overlay(), peer).map_err(RefusalReason::from);
-                let admitted =
-                    admitted.and_then(|_| match lock(&self.access_list).rights(&grant, self.now()) {
-                        Ok(_) => Ok(Admitted::Member(Box::new(grant.clone()))),
-                        Err(Exclusion::Removed(_)) => Err(RefusalReason::Revoked),
-                        Err(Exclusion::Ended(_)) => Err(RefusalReason::Expired),
-                    });
+                let admitted = admitted.and_then(|_| match lock(&self.access_list).admits(&grant) {
+                    true => Ok(Admitted::Member(Box::new(grant))),
+                    false => Err(RefusalReason::Revoked),
+                });
                 return std::future::ready(admitted).boxed();
             }
             Proof::Invite(proof) => proof,
@@ -168,10 +155,8 @@ impl Admission for Authorizer {
                 RefusalReason::Busy
             })?;
             match redeemed {
-                RedeemOutcome::Admitted(Offer { role, for_ms }, end, proof) => {
-                    // The grant's term counts from the invite's expiry, so redeeming it again doesn't extend it.
-                    let until = for_ms.map(|ms| end.plus_ms(ms));
-                    let grant = authorizer.issue(peer, role, until).map_err(|_| RefusalReason::NotGranted)?;
+                RedeemOutcome::Admitted(role, proof) => {
+                    let grant = authorizer.issue(peer, role).map_err(|_| RefusalReason::NotGranted)?;
                     Ok(Admitted::Joiner(Box::new(Issued { grant, proof })))
                 }
                 RedeemOutcome::Unknown => Err(RefusalReason::InviteUnknown),

@@ -517,7 +517,6 @@ impl Driver {
             Membership::Down { .. }
             | Membership::Stopped { .. }
             | Membership::Left { .. }
-            | Membership::Expired { .. }
             | Membership::Granted { .. }
             | Membership::Evicted { .. },
         ) = event

@@ -370,7 +370,8 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         let body = match path {
             paths::WRITE => SET_BODY,
             paths::DHT_WRITE => DHT_SET_BODY,
-            paths::GRANTS | paths::EVICT => r#"{"member":"ada"}"#,
+            paths::GRANTS => r#"{"member":"ada","role":"admin"}"#,
+            paths::EVICT => r#"{"member":"ada"}"#,
             paths::LAB_CUT => r#"{"ids":[]}"#,
             _ => "{}",
         };

@@ -15,7 +15,6 @@ use chinwag_base::{
 };
 use chinwag_membership::Input;
 use chinwag_os::clock;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -122,18 +121,18 @@ fn sign_changes(
         }
         (None, _) => own,
     };
-    let grant = |node, role, until| {
-        let grant = Grant::by_admin(me, &own, node, role, until);
+    let grant = |node, role: Role| {
+        let grant = Grant::by_admin(me, &own, node, role.min(Role::Member));
         grant.map(AccessChange::Grant).map_err(|why| not_admin_failure(engine, overlay, why))
     };
     let mut renewed = Vec::new();
     for (name, announced) in members.iter().filter(|(_, grant)| grant.node() != id && grant.node() != me.id())
     {
-        if before.admits(announced) && !after.admits(announced) && is_renewed(&announced.node()) {
-            let terms = before.grants(announced).map(|old| (old.role().min(Role::Member), old.until()));
-            for (role, until) in terms.collect::<BTreeSet<_>>() {
-                changes.push(grant(announced.node(), role, until)?);
-            }
+        if let Ok(old) = before.grant(announced)
+            && !after.admits(announced)
+            && is_renewed(&announced.node())
+        {
+            changes.push(grant(announced.node(), old.role())?);
             renewed.push(Renewed { name: name.to_string(), id: announced.node(), evicted: false });
         }
     }
@@ -142,11 +141,9 @@ fn sign_changes(
     for node in readmit.iter().filter(is_voided).filter(|node| **node != me.id()) {
         match members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == *node) {
             Some(announced) if after.admits(announced) => {}
-            Some(announced) => {
-                changes.push(grant(*node, announced.role().min(Role::Member), announced.until())?)
-            }
+            Some(announced) => changes.push(grant(*node, announced.role())?),
             // The readmitted node was evicted before this node joined, so its role is unknown.
-            None => changes.push(grant(*node, Role::Reader, None)?),
+            None => changes.push(grant(*node, Role::Reader)?),
         }
     }
     let must_evict_again = |evicted: &&Removal| {

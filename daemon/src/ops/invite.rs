@@ -2,13 +2,11 @@
 
 mod addresses;
 
-use super::grants::check_expiry;
 use super::overlay::{self, require_overlay};
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
-use crate::store::state::Offer;
 use chinwag_api::{Failure, InviteReply, InviteRequest, Kind};
 use chinwag_base::auth::invite::{OverlayHint, Secret};
 use chinwag_base::limits::{INVITE_TTL_S_MAX, INVITE_USES_MAX, INVITES_MAX};
@@ -25,9 +23,7 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
     let ttl = request.expires_s.map_or(DEFAULT_TTL, Duration::from_secs);
     let role = request.role.unwrap_or(Role::Member);
     let expires = clock::wall().plus_ms(ttl.as_millis() as u64);
-    check_expiry(role, request.for_s)?;
-    let offer = Offer { role, for_ms: request.for_s.map(|s| s.saturating_mul(1_000)) };
-    let invite = create(state, uses, ttl, offer).await?;
+    let invite = create(state, uses, ttl, role).await?;
     let engine = state.engine().await?;
     let reachable_admins = |node: &Node, reporter: &Reporter, now| {
         let admins = node.membership().members(now).filter(|m| m.state.is_online() && m.role == Role::Admin);
@@ -39,7 +35,6 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
         overlay: overlay::describe(require_overlay(&engine)?),
         uses,
         role,
-        for_s: request.for_s,
         expires_unix_ms: expires.unix_ms(),
         expires_in_s: ttl.as_secs(),
         addresses: invite.addresses,
@@ -49,7 +44,7 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
 }
 
 /// Creates an invite for `uses` nodes that expires after `ttl`. It is durable when this returns.
-pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer) -> Result<Invite, Failure> {
+pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) -> Result<Invite, Failure> {
     let engine = state.member_engine().await?;
     check_limits(uses, ttl)?;
     let credentials = require_overlay(&engine).map_err(|failure| {
@@ -66,7 +61,7 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, offer: Offer
     addresses.extend(engine.external_addresses().invite_addresses());
     let secret = Secret::from_bytes(rand::random());
     let not_after = clock::wall().plus_ms(ttl.as_millis() as u64);
-    match engine.add_invite(secret, offer, uses, not_after).await {
+    match engine.add_invite(secret, role, uses, not_after).await {
         Ok(true) => Ok(Invite {
             overlay_name: credentials.name.clone(),
             overlay: OverlayHint::of(credentials.overlay()),

@@ -22,7 +22,7 @@ pub(crate) async fn leave(
     let Some(credentials) = engine.credentials() else {
         return Err(Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay").hint("chinwag down"));
     };
-    // No member accepts data from an evicted node or an expired guest. A node that has left may still have to erase its key.
+    // No member accepts data from an evicted node. A node that has left may still have to erase its key.
     if !force && engine.authorizer().access_list().leave(&engine.id()).is_none() {
         engine.check_member().map_err(|excluded| excluded.hint(FORCE_HINT))?;
     }
@@ -81,7 +81,7 @@ fn leave_failure(error: LeaveError, overlay: &OverlayName) -> Failure {
     match error {
         LeaveError::NoSuccessor(sole_copies) => refused(
             Kind::Refused,
-            "no other member is online that can take over: it must be a writer, not a guest, and not leaving",
+            "no other member is online that can take over: it must be a writer, and not leaving",
             sole_copies,
         ),
         LeaveError::Timeout(sole_copies) => {

@@ -41,7 +41,7 @@ pub(crate) fn peer_views(node: &Node) -> BTreeMap<NodeId, PeerView> {
     node.gossip().peers().map(|view| (view.peer, view)).collect()
 }
 
-/// Lists the nodes that left or were evicted, and those whose grant expired or was voided by another node's eviction.
+/// Lists the nodes that left or were evicted, and those whose grant was voided by another node's eviction.
 pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
     let kind = |removal: &chinwag_base::Removal| {
         if removal.is_leave() { RemovalReason::Left } else { RemovalReason::Evicted }
@@ -50,11 +50,8 @@ pub(super) fn former_members(membership: &Membership) -> Vec<FormerMember> {
     let removed =
         access_list.removals().map(|removal| (removal.node(), (removal.name(), kind(removal), removal.at())));
     let known = membership.former_records().filter_map(|record| {
-        let (removal, at) = match access_list.grant(record.grant()) {
-            Ok(grant) => (RemovalReason::Expired, grant.until()?),
-            Err(removal) => (kind(removal), removal.at()),
-        };
-        Some((record.id(), (&record.statement().name, removal, at)))
+        let removal = access_list.grant(record.grant()).err()?;
+        Some((record.id(), (&record.statement().name, kind(removal), removal.at())))
     });
     let by_id: BTreeMap<_, _> = known.chain(removed).filter(|(id, _)| !membership.is_member(id)).collect();
     let mut former: Vec<FormerMember> = by_id

@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-pub(crate) const HEADER: &[u8] = b"chinwag members 1\n";
+pub(crate) const HEADER: &[u8] = b"chinwag members 2\n";
 /// The delay before a failed write of a snapshot is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 

@@ -29,7 +29,6 @@ const HOOK_EVENTS: &[&str] = &[
     "member.tagged",
     "member.left",
     "member.evicted",
-    "member.expired",
     "member.name_conflict",
 ];
 /// Environment variables that a command doesn't inherit: secrets, the service manager's socket, and settings that would

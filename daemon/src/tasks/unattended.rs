@@ -14,11 +14,10 @@ use crate::net::transport::identify;
 use crate::ops::invite;
 use crate::ops::join::{StartupJoin, has_overlay_failure};
 use crate::store::data_dir::{Credentials, DataDir};
-use crate::store::state::Offer;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
-use chinwag_base::{Address, Invite, NodeId, OverlayName};
+use chinwag_base::{Address, Invite, NodeId, OverlayName, Role};
 use chinwag_os::clock;
 use chinwag_os::fs::replace;
 use std::fs;
@@ -127,7 +126,7 @@ pub(crate) async fn maintain_invite_file(state: Arc<State>, path: PathBuf) {
 }
 
 async fn renew(state: &Arc<State>, path: &Path) -> Result<(), Failure> {
-    let invite = invite::create(state, INVITE_USES_MAX, INVITE_TTL, Offer::MEMBER).await?;
+    let invite = invite::create(state, INVITE_USES_MAX, INVITE_TTL, Role::Member).await?;
     replace(path, format!("{invite}\n").as_bytes()).map_err(|e| {
         Failure::new(Kind::Storage, format!("cannot write {}", path.display())).because(e.to_string())
     })

@@ -96,7 +96,7 @@ fn network_with_two_offline_members(seed: u64) -> Network {
 /// The identity of node `n`, with a grant signed by node 0.
 fn invitee(n: usize) -> Identity {
     let admin = as_admin(identity(0, 1));
-    let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(n).id(), Role::Member, None).unwrap();
+    let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(n).id(), Role::Member).unwrap();
     Identity { grant, ..identity(n, 1) }
 }
 

@@ -25,7 +25,7 @@ fn founder() -> Identity {
 }
 
 fn grant(by: &Identity, of: usize, role: Role) -> Grant {
-    Grant::by_admin(&by.keypair, &by.grant, keypair(of).id(), role, None).unwrap()
+    Grant::by_admin(&by.keypair, &by.grant, keypair(of).id(), role).unwrap()
 }
 
 fn evict(network: &mut Network, of: usize) {
@@ -153,30 +153,19 @@ fn a_forged_eviction_is_refused() {
 }
 
 #[test]
-fn an_expired_guest_is_removed_until_its_grant_is_extended() {
+fn a_member_whose_grant_is_void_is_removed_until_it_gets_a_new_grant() {
     let mut network = converged_network(6, 3);
-    let until = |ms| {
-        let by = founder();
-        let grant =
-            Grant::by_admin(&by.keypair, &by.grant, keypair(3).id(), Role::Member, Some(NOW.plus_ms(ms)));
-        grant.unwrap()
-    };
-    let guest = Identity { grant: until(5_000), ..identity(3, 1) };
-    network.add_as(guest);
+    let absent_admin = Identity { grant: grant(&founder(), 9, Role::Admin), ..identity(9, 1) };
+    network.add_as(Identity { grant: grant(&absent_admin, 3, Role::Member), ..identity(3, 1) });
     network.seed(3, 0);
-    let set_wall_clock = |network: &mut Network, ms| {
-        (0..4).for_each(|n| network.handle(n, Input::Wall(NOW.plus_ms(ms))));
-        network.run(s(5));
-    };
-    set_wall_clock(&mut network, 0);
+    network.run(s(5));
     assert!(network.is_complete());
-    set_wall_clock(&mut network, 5_000);
+    evict(&mut network, 9);
+    network.run(s(5));
     assert_eq!([0, 1, 2].map(|n| network.state(n, 3)), [None; 3]);
     assert!(!network.membership(0).is_connected(&network.id(3)));
-    set_wall_clock(&mut network, 4_000);
-    assert!(network.is_complete(), "a clock that is set right admits it again");
-    set_wall_clock(&mut network, 5_000);
-    network.handle(0, Input::AccessChanges(vec![Arc::new(AccessChange::Grant(until(60_000)))]));
+    let renewed = AccessChange::Grant(grant(&founder(), 3, Role::Member));
+    network.handle(0, Input::AccessChanges(vec![Arc::new(renewed)]));
     network.run(s(10));
     assert!(network.is_complete(), "{}", network.describe());
 }

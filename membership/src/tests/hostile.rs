@@ -147,7 +147,7 @@ fn a_messages_size_estimate_is_at_least_its_encoded_size() {
     let root = root();
     let admin = keypair(1);
     let own = Grant::by_root(&root, admin.id(), Role::Admin);
-    let longest = Grant::by_admin(&admin, &own, keypair(2).id(), Role::Member, None).unwrap();
+    let longest = Grant::by_admin(&admin, &own, keypair(2).id(), Role::Member).unwrap();
     let word = "w".repeat(64);
     let statement = Statement {
         name: "n".repeat(63).parse().unwrap(),

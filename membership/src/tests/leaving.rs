@@ -63,7 +63,7 @@ fn the_invitees_of_an_admin_that_left_stay_until_its_key_is_evicted() {
     network.admins.insert(0);
     let mut network = network.grow(2, s(5));
     let admin = as_admin(identity(0, 1));
-    let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(2).id(), Role::Member, None).unwrap();
+    let grant = Grant::by_admin(&admin.keypair, &admin.grant, keypair(2).id(), Role::Member).unwrap();
     network.add_as(Identity { grant, ..identity(2, 1) });
     network.seed(2, 0);
     network.run(s(5));

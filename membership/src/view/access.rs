@@ -1,5 +1,4 @@
-//! Access: derives each member's role from the access list and the wall clock, and removes the members that no grant
-//! admits.
+//! Access: derives each member's role from the access list, and removes the members that no grant admits.
 
 use crate::context::{Context, Effect};
 use crate::event::Event;
@@ -7,25 +6,24 @@ use crate::io::Output;
 use crate::view::record::Record;
 use crate::view::snapshots::StoredMember;
 use crate::view::{View, merge};
-use chinwag_base::{AccessChange, AccessList, Digest, Exclusion, Grant, NodeId, Removal, Role, WallTime};
+use chinwag_base::{AccessChange, AccessList, Digest, Grant, NodeId, Removal, Role};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The access list, and the wall clock by which guests' grants expire.
+/// The access list, and this node's own grant.
 #[derive(Debug)]
 pub(crate) struct Access {
     /// This node's grant as it was issued. The access list may have a grant with more rights.
     issued: Grant,
     list: AccessList,
     digest: Digest,
-    wall: WallTime,
 }
 
 impl Access {
     /// The access list that consists of the `stored` changes.
     pub(crate) fn new(issued: Grant, stored: &[Arc<AccessChange>]) -> Self {
         let list = AccessList::recovered(issued.overlay(), stored);
-        Access { issued, digest: list.digest(), list, wall: WallTime::default() }
+        Access { issued, digest: list.digest(), list }
     }
 
     pub(crate) fn list(&self) -> &AccessList {
@@ -40,7 +38,7 @@ impl Access {
     /// The grant that this node presents to peers: the grant that gives its current rights, or the issued grant if it isn't a
     /// member.
     pub(crate) fn own_grant(&self) -> &Grant {
-        self.rights(&self.issued).unwrap_or(&self.issued)
+        self.list.grant(&self.issued).unwrap_or(&self.issued)
     }
 
     /// The eviction or the leave of this node, if it is removed.
@@ -48,23 +46,9 @@ impl Access {
         self.list.grant(&self.issued).err()
     }
 
-    /// Whether the subject of a grant belongs to the overlay now.
-    pub(crate) fn admits(&self, shown: &Grant) -> bool {
-        self.rights(shown).is_ok()
-    }
-
     /// The role of a grant's subject; `None` if the subject isn't a member.
     pub(crate) fn role(&self, shown: &Grant) -> Option<Role> {
-        self.rights(shown).ok().map(Grant::role)
-    }
-
-    /// Whether the subject of a grant is a guest whose grant has expired.
-    pub(crate) fn has_expired(&self, shown: &Grant) -> bool {
-        matches!(self.rights(shown), Err(Exclusion::Ended(_)))
-    }
-
-    fn rights<'a>(&'a self, shown: &'a Grant) -> Result<&'a Grant, Exclusion<'a>> {
-        self.list.rights(shown, self.wall)
+        self.list.grant(shown).ok().map(Grant::role)
     }
 }
 
@@ -85,19 +69,12 @@ pub(crate) fn merge(
         if !was_removed && access.own_removal().is_some() {
             report_removal(cx, view.access(), view.own_record());
         }
-        review_members(cx, view, |_, _| true, true);
+        review_members(cx, view);
     }
     Some(new)
 }
 
-/// Applies a reading of the wall clock to the guests.
-pub(crate) fn on_wall(cx: &mut Context, view: &mut View, wall: WallTime) {
-    // The first wall-clock reading removes the guests that expired before this process started, which is not worth an event.
-    let emit_events = std::mem::replace(&mut view.access_mut().wall, wall) != WallTime::default();
-    review_members(cx, view, AccessList::depends_on_time, emit_events);
-}
-
-/// Derives a member's role again, after its record, the access list or the wall clock has changed.
+/// Derives a member's role again, after its record or the access list has changed.
 pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_event: bool) {
     let Some(record) = view.get(&id).map(|entry| entry.record().clone()) else { return };
     let access = view.access();
@@ -110,34 +87,22 @@ pub(super) fn update_role(cx: &mut Context, view: &mut View, id: NodeId, emit_ev
     }
 }
 
-/// Updates the roles of the nodes whose grant `is_affected` selects, and removes the members that no grant admits.
-/// Restores former members that are admitted again, after an extended grant, a corrected clock or a voided eviction.
-fn review_members(
-    cx: &mut Context,
-    view: &mut View,
-    is_affected: impl Fn(&AccessList, &Grant) -> bool,
-    emit_events: bool,
-) {
+/// Updates all roles, and removes the members that no grant admits. Restores former members that are admitted again, after a
+/// new grant or a voided eviction.
+fn review_members(cx: &mut Context, view: &mut View) {
     let me = cx.me();
-    if is_affected(&view.access().list, &view.access().issued) {
-        update_role(cx, view, me, emit_events);
-        cx.effect(Effect::OwnAccessChanged);
-    }
-    let access = view.access();
-    let is_affected = |record: &&Arc<Record>| record.id() != me && is_affected(&access.list, record.grant());
-    let is_admitted = |record: &Arc<Record>| access.admits(record.grant());
+    update_role(cx, view, me, true);
+    cx.effect(Effect::OwnAccessChanged);
+    let is_admitted = |record: &Arc<Record>| view.access().list.admits(record.grant());
     let (admitted, removed): (Vec<_>, Vec<_>) =
-        view.records().filter(is_affected).cloned().partition(is_admitted);
-    let restored: Vec<_> =
-        view.former_records().filter(is_affected).filter(|r| is_admitted(r)).cloned().collect();
+        view.records().filter(|record| record.id() != me).cloned().partition(is_admitted);
+    let restored: Vec<_> = view.former_records().filter(|record| is_admitted(record)).cloned().collect();
     for record in admitted {
-        update_role(cx, view, record.id(), emit_events);
+        update_role(cx, view, record.id(), true);
     }
     for record in removed {
         let id = record.id();
-        if emit_events {
-            report_removal(cx, view.access(), &record);
-        }
+        report_removal(cx, view.access(), &record);
         view.remove(record);
         cx.effect(Effect::Removed(id));
         if cx.is_connected(&id) {
@@ -152,18 +117,15 @@ fn review_members(
 /// Emits the event that says why no grant admits a node.
 fn report_removal(cx: &mut Context, access: &Access, record: &Record) {
     let (id, name) = (record.id(), record.statement().name.clone());
-    let event = match access.rights(record.grant()) {
+    let event = match access.list.grant(record.grant()) {
         Ok(_) => return,
-        Err(Exclusion::Ended(_)) => Event::Expired { id, name },
-        Err(Exclusion::Removed(removal)) if removal.is_leave() => Event::Left { id, name },
+        Err(removal) if removal.is_leave() => Event::Left { id, name },
         // An evicted node isn't sent the new grants of the members that its evicted admin had invited, so it can't know
         // whether they are still members.
-        Err(Exclusion::Removed(_))
-            if id != cx.me() && access.own_removal().is_some() && access.list.eviction(&id).is_none() =>
-        {
+        Err(_) if id != cx.me() && access.own_removal().is_some() && access.list.eviction(&id).is_none() => {
             return;
         }
-        Err(Exclusion::Removed(eviction)) => Event::Evicted { id, name, by: eviction.signer() },
+        Err(eviction) => Event::Evicted { id, name, by: eviction.signer() },
     };
     cx.event(event);
 }

@@ -20,7 +20,7 @@ pub(crate) enum Unverified {
 #[derive(Debug)]
 pub(crate) struct Entry {
     record: Arc<Record>,
-    /// Derived from the access list and the wall clock.
+    /// Derived from the access list.
     role: Role,
     /// The member's generation, incarnation and state, as this node gossips them.
     version: Version,

@@ -55,7 +55,7 @@ pub struct Member {
     /// Timeout of a ping to the member.
     pub rto: Duration,
     pub tags: Tags,
-    /// The member's current role: see [`AccessList::rights`](chinwag_base::AccessList::rights). A removed node sees
+    /// The member's current role: see [`AccessList::grant`](chinwag_base::AccessList::grant). A removed node sees
     /// itself as a reader.
     pub role: Role,
     /// The accusers of the member: this node, or the author of an accepted claim.

@@ -102,7 +102,7 @@ pub(super) fn insert(cx: &mut Context, view: &mut View, record: Arc<Record>, off
 
 fn verify(cx: &Context, view: &View, record: Arc<Record>) -> Result<Arc<Record>, RecordError> {
     let known = view.get(&record.id());
-    if !view.access().admits(record.grant()) {
+    if !view.access().list().admits(record.grant()) {
         return Err(RecordError::Evicted);
     }
     if known.is_none() && view.is_full() {

@@ -96,7 +96,7 @@ impl Reader<'_> {
             "member.suspect" => self.member_fact(entry, State::Suspect)?,
             "member.down" => self.member_fact(entry, State::Down)?,
             "member.stopped" => self.member_fact(entry, State::Stopped)?,
-            "member.left" | "member.evicted" | "member.expired" => {
+            "member.left" | "member.evicted" => {
                 Fact::MemberRemoved { host: self.host, about: (self.host_of)(entry.field("name"))? }
             }
             "write.applied" => Fact::Applied {

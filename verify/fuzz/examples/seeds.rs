@@ -567,7 +567,7 @@ mod daemon {
             ("welcome", codec::encode(&(0_u8, max, 7_u64, &grant, Some((&grant, proof)), NOW))),
             ("refused", codec::encode(&(1_u8, 0_u8))),
         ] {
-            let framed = [&(bytes.len() as u32 + 8).to_be_bytes()[..], b"chinwag\x01", &bytes].concat();
+            let framed = [&(bytes.len() as u32 + 8).to_be_bytes()[..], b"chinwag\x02", &bytes].concat();
             assert!(fuzzing::admission(&framed).iter().any(Option::is_some), "{name} doesn't decode");
             write("admission", name, &bytes);
         }
@@ -603,8 +603,7 @@ mod daemon {
         let members = StoredMembers { members, ..Default::default() };
         write_row("members", 1, &(overlay, members), fuzzing::members_file);
         // The fields of the daemon's `OpenInvite`.
-        let offer = (chinwag_base::Role::Member, None::<u64>);
-        let invite = (offer, NOW, NOW.plus_ms(600_000), 3_u32, vec![samples::id(3)]);
+        let invite = (chinwag_base::Role::Member, NOW, NOW.plus_ms(600_000), 3_u32, vec![samples::id(3)]);
         write_row("invite", 2, &invite, fuzzing::invite_row);
         for (n, entry) in sample_records().into_iter().map(index_entry).enumerate() {
             let id = entry.key.id();

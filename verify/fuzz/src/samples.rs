@@ -55,7 +55,7 @@ fn issue(n: u8) -> Grant {
     match n {
         ME => admin,
         READER => Grant::by_root(keypair(9), id(n), Role::Reader),
-        _ => Grant::by_admin(keypair(ME), &admin, id(n), Role::Member, None).expect("an admin grants"),
+        _ => Grant::by_admin(keypair(ME), &admin, id(n), Role::Member).expect("an admin grants"),
     }
 }
 

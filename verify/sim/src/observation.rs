@@ -120,14 +120,6 @@ pub enum Fact {
         /// The evicted member.
         about: Host,
     },
-    /// A node disconnects or refuses a guest (a member with a temporary grant) because the grant has expired by the
-    /// node's clock. The node may admit the guest again later.
-    GuestEnded {
-        /// The node's host.
-        host: Host,
-        /// The guest.
-        about: Host,
-    },
     /// A node handles a frame of a hostile member.
     HostileFrame {
         /// The node's host.

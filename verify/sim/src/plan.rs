@@ -58,31 +58,18 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// Late joins, temporary grants and slow starts: the laptop behaviour that a `Step` can't express.
+/// Late joins, readers and slow starts: the laptop behaviour that a `Step` can't express.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LaptopPlan {
-    /// Hosts that join with a read-only grant. When the faults end, they become permanent members, because a reader can't
+    /// Hosts that join with a read-only grant. When the faults end, they become members, because a reader can't
     /// serve a state transfer, so writes that only a reader has stored might never spread.
     pub readers: Vec<Host>,
     /// Maximum time in milliseconds that a restarted process needs to load its replicated state, while membership
     /// already runs. With 0, the process starts in one step.
     pub read_ms: u64,
-    /// Hosts that join with a temporary grant. When the faults end, they become members permanently, or with an odd seed
-    /// are evicted.
-    pub guests: Vec<Guest>,
     /// Hosts that join late: at their first `start` step, or when the faults end.
     pub newcomers: Vec<Newcomer>,
-}
-
-/// A host that joins with a temporary grant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Guest {
-    /// The host.
-    pub host: Host,
-    /// When the grant expires, in milliseconds of real time since the start of the run, including skipped time.
-    pub until_ms: u64,
 }
 
 /// A host that joins after the start of the run.
@@ -97,11 +84,6 @@ pub struct Newcomer {
 }
 
 impl LaptopPlan {
-    /// Whether `host` joins with a temporary grant.
-    pub fn is_guest(&self, host: Host) -> bool {
-        self.guests.iter().any(|guest| guest.host == host)
-    }
-
     /// Whether `host` joins after the start of the run.
     pub fn is_newcomer(&self, host: Host) -> bool {
         self.newcomers.iter().any(|newcomer| newcomer.host == host)
@@ -110,7 +92,6 @@ impl LaptopPlan {
     /// Removes all entries for hosts numbered `hosts` or higher.
     pub fn retain_hosts_below(&mut self, hosts: u32) {
         self.readers.retain(|host| host.0 < hosts);
-        self.guests.retain(|guest| guest.host.0 < hosts);
         self.newcomers.retain(|newcomer| newcomer.host.0 < hosts);
     }
 }
@@ -305,9 +286,6 @@ pub enum Action {
     Grant {
         /// The host.
         host: Host,
-        /// Duration of the grant in milliseconds; `None` for a permanent grant.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        for_ms: Option<u64>,
     },
     /// The founder evicts a host.
     Evict {
@@ -537,7 +515,7 @@ impl Action {
             | Action::Kill { host }
             | Action::PowerCut { host }
             | Action::DeleteRecord { host, .. }
-            | Action::Grant { host, .. }
+            | Action::Grant { host }
             | Action::Evict { host }
             | Action::Stop { host }
             | Action::Leave { host, .. }

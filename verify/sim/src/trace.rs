@@ -169,7 +169,6 @@ pub(crate) fn describe_event(world: &World, host: Host, event: &Event) -> Option
             M::Tagged { id, tags, .. } => format!("{} has the tags {tags:?}", name(world, id)),
             M::Stopped { id, .. } => format!("{} has stopped", name(world, id)),
             M::Left { id, .. } => format!("{} has left", name(world, id)),
-            M::Expired { id, .. } => format!("the grant of {} has ended", name(world, id)),
             M::Evicted { id, by, .. } => format!("{} is evicted by {}", name(world, id), name(world, by)),
             M::Granted { id, role, .. } => format!("{} is {role}", name(world, id)),
             M::SelfRefuted { incarnation } => format!("refutes, incarnation {incarnation}"),

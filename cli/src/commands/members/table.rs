@@ -10,7 +10,7 @@ use std::io;
 /// A table column: its heading, its alignment, and a function that formats a member's cell if the value is known.
 type Column = (&'static str, Align, fn(&Member, Option<&GrantRow>) -> Option<String>);
 
-const COLUMNS: [Column; 12] = [
+const COLUMNS: [Column; 11] = [
     ("NAME", Align::Left, |m, _| Some(format!("{}{}", m.name, if m.is_self { " *" } else { "" }))),
     ("STATE", Align::Left, |m, _| Some(format!("{}{}", m.state, if m.unverified { " ?" } else { "" }))),
     ("LAST SEEN", Align::Right, |m, _| m.heard_ms.map(|ms| human::duration_ms(ms as f64))),
@@ -21,7 +21,6 @@ const COLUMNS: [Column; 12] = [
     ("φ", Align::Right, |m, _| m.phi.map(|phi| format!("{phi:.1}"))),
     ("RTT", Align::Right, |m, _| m.rtt_ms.map(human::duration_ms)),
     ("ROLE", Align::Left, |_, grant| Some(grant?.role?.to_string())),
-    ("EXPIRES", Align::Left, |_, grant| expiry(grant?)),
     ("VIA", Align::Left, |m, _| m.via.map(|_| m.relay.as_deref().unwrap_or("direct").to_owned())),
     ("HEALTH", Align::Left, |m, _| Some(m.health.as_deref().unwrap_or_default().replace('_', " "))),
     ("TAGS", Align::Left, |m, _| {
@@ -55,7 +54,6 @@ pub(super) fn print_members(
     }
     shown.retain(|(name, ..)| match *name {
         "ROLE" => !grants.is_empty(),
-        "EXPIRES" => grants.iter().any(|grant| grant.ends_unix_ms.is_some()),
         "VIA" => any(|member| member.relay.is_some() || member.address.is_some_and(|at| at.is_public())),
         "HEALTH" => any(|member| member.health.is_some()),
         "TAGS" => any(|member| !member.tags.is_empty()),
@@ -104,7 +102,7 @@ pub(super) fn print_former_members(
 
 /// Prints roles and evictions without the members' states.
 pub(super) fn print_grants(out: &mut Output, grants: &[GrantRow]) -> io::Result<()> {
-    let columns = ["NAME", "ROLE", "RANK", "BY", "EXPIRES"].map(|name| (name, Align::Left));
+    let columns = ["NAME", "ROLE", "RANK", "BY"].map(|name| (name, Align::Left));
     let row = |grant: &GrantRow| {
         let role = match (grant.role, grant.evicted_unix_ms) {
             (Some(role), _) => role.to_string(),
@@ -112,16 +110,9 @@ pub(super) fn print_grants(out: &mut Output, grants: &[GrantRow]) -> io::Result<
             (None, None) => "evicted".to_owned(),
         };
         let rank = grant.rank.map(|rank| rank.to_string());
-        [Some(grant.name.clone()), Some(role), rank, Some(grant.by.clone()), expiry(grant)].map(cell).to_vec()
+        [Some(grant.name.clone()), Some(role), rank, Some(grant.by.clone())].map(cell).to_vec()
     };
     out.table(&columns, &grants.iter().map(row).collect::<Vec<_>>(), |_| None)
-}
-
-fn expiry(grant: &GrantRow) -> Option<String> {
-    Some(match grant.ends_unix_ms? {
-        end if end < time::now_unix_ms() => format!("expired {}", time::timestamp(end)),
-        end => time::timestamp_with_countdown(end),
-    })
 }
 
 /// Escapes a value, which may come from another member, for a terminal.

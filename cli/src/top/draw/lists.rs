@@ -174,7 +174,6 @@ fn describe_removal(member: &FormerMember) -> String {
     let what = match member.removal {
         RemovalReason::Left => "left",
         RemovalReason::Evicted => "was evicted",
-        RemovalReason::Expired => "was removed: its grant expired",
     };
     format!("{} {what}", short(&member.name))
 }

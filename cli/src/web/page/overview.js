@@ -10,7 +10,7 @@ const LINES = 8;
 /** Writes that the daemon keeps. */
 const WRITES_KEPT = 256;
 
-const REMOVALS = { left: "left", evicted: "was evicted", expired: "was removed: its grant expired" };
+const REMOVALS = { left: "left", evicted: "was evicted" };
 
 /** Describes a fault of one or several members, in the present or the past tense. */
 function describeFault({ names: all, kind }, open) {

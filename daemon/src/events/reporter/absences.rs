@@ -79,7 +79,7 @@ impl Absences {
             Event::Down { id, .. } => {
                 line.with_after("phi", "silent_ms", millis(&self.begin_absence(now, id, membership)))
             }
-            Event::Left { id, .. } | Event::Evicted { id, .. } | Event::Expired { id, .. } => {
+            Event::Left { id, .. } | Event::Evicted { id, .. } => {
                 self.since.remove(id);
                 self.unreachable.remove(id);
                 line

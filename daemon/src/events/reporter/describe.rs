@@ -121,9 +121,6 @@ impl<'a> Describer<'a> {
             Membership::Left { name, .. } => {
                 LogEvent::new(Level::Info, "member.left").with("name", name.as_str())
             }
-            Membership::Expired { name, .. } => {
-                LogEvent::new(Level::Info, "member.expired").with("name", name.as_str())
-            }
             Membership::SelfRefuted { incarnation } => {
                 LogEvent::new(Level::Info, "self.refuted").with("incarnation", incarnation.get())
             }

@@ -49,7 +49,7 @@ impl World {
         for (host, name) in NAMES.into_iter().enumerate() {
             let keypair = Keypair::from_secret([host as u8 + 1; 32]);
             let (id, name): (_, Name) = (keypair.id(), name.parse().unwrap());
-            let invited = Grant::by_admin(&ada, &admin, id, Role::Member, None).unwrap();
+            let invited = Grant::by_admin(&ada, &admin, id, Role::Member).unwrap();
             let me = chinwag_node::Identity {
                 keypair,
                 grant: if host == 0 { admin.clone() } else { invited },

@@ -2,7 +2,7 @@
 //!
 //! An announced peer that isn't connected is passed to membership, which dials it. If it still isn't connected at a
 //! later announcement, the back-off doubles. So a node that announces our service but doesn't admit us (a non-member,
-//! or a member whose grant has expired) is dialled ever more rarely. Dials to unknown peers per minute and the number
+//! or an evicted member) is dialled ever more rarely. Dials to unknown peers per minute and the number
 //! of tracked peers are bounded.
 
 use chinwag_base::limits::{ADDRESSES_MAX, LAN_PEERS_MAX, LAN_UNKNOWN_DIALS_PER_MINUTE_MAX};

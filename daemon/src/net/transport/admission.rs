@@ -55,9 +55,6 @@ pub enum RefusalReason {
     /// The peer belongs to another overlay.
     #[error("it belongs to another overlay")]
     Foreign,
-    /// The grant was a guest's temporary grant, and has expired.
-    #[error("the grant has expired")]
-    Expired,
     /// The node has been evicted, or an admin in its grant's chain of signers has been evicted.
     #[error("the member was evicted from the overlay")]
     Revoked,

@@ -251,7 +251,7 @@ mod tests {
         assert_eq!(most_informative_failure(&[(here, DialFailure::Refused)], &[]), DialFailure::Refused);
         let both = [(here, DialFailure::Refused), (there, DialFailure::TimedOut)];
         assert_eq!(most_informative_failure(&both, &[]), DialFailure::TimedOut);
-        let denied = DialFailure::Denied(super::super::admission::RefusalReason::Expired);
+        let denied = DialFailure::Denied(super::super::admission::RefusalReason::Revoked);
         assert_eq!(
             most_informative_failure(&[(there, DialFailure::Refused), (here, denied.clone())], &[]),
             denied

@@ -21,7 +21,7 @@ use std::task::{Context, Poll};
 
 const MAGIC: &[u8; 7] = b"chinwag";
 /// The version of the framing and of the messages below, independent of [`PROTOCOL_VERSION`].
-const EXCHANGE_VERSION: u8 = 1;
+const EXCHANGE_VERSION: u8 = 2;
 
 /// The dialler's message in the admission exchange.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -355,7 +355,7 @@ pub(super) mod tests {
         longer.push(0);
         assert_eq!(decode::<Hello>(&longer), Err(UndecodableReason::Malformed));
         let mut newer = bytes[4..].to_vec();
-        newer[7] = 2;
+        newer[7] = EXCHANGE_VERSION + 1;
         assert_eq!(decode::<Hello>(&newer), Err(UndecodableReason::Newer));
     }
 

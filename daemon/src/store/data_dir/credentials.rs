@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 
 /// The version of `overlay.toml`.
-const CREDENTIALS_FORMAT: u64 = 2;
+const CREDENTIALS_FORMAT: u64 = 3;
 
 /// A node's proof of membership: the overlay's name and the node's grant.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -114,7 +114,7 @@ fn damaged_files_are_reported_and_not_overwritten() {
         "",
         "name = \"home\"",
         "nonsense",
-        "format = 2\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
+        "format = 3\nname = \"home\"\nid = \"00\"\nrole = \"admin\"\ngrant = \"0\"\n",
     ] {
         fs::write(&credentials, text).unwrap();
         let error = data_dir.credentials().unwrap_err();

@@ -12,24 +12,10 @@ use chinwag_base::{InviteProof, NodeId, Role, WallTime};
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
 use serde::{Deserialize, Serialize};
 
-/// The grant that an invite offers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Offer {
-    /// The joiner's role.
-    pub(crate) role: Role,
-    /// The grant's duration after the invite's expiry; `None` if it is permanent.
-    pub(crate) for_ms: Option<u64>,
-}
-
-impl Offer {
-    /// The offer of permanent membership with the role `Member`.
-    pub(crate) const MEMBER: Offer = Offer { role: Role::Member, for_ms: None };
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OpenInvite {
-    /// The grant for each joiner.
-    pub(crate) offer: Offer,
+    /// The role of each joiner.
+    pub(crate) role: Role,
     /// The time of creation, by this node's clock.
     pub(crate) created: WallTime,
     /// The invite's expiry, by this node's clock.
@@ -62,9 +48,9 @@ pub(crate) struct JoinerProof {
 /// The result of redeeming an invite.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RedeemOutcome {
-    /// The joiner's key is durably bound to the invite. The fields are the grant to issue, the invite's expiry, and the
-    /// proof that the inviter knows the secret.
-    Admitted(Offer, WallTime, InviteProof),
+    /// The joiner's key is durably bound to the invite. The fields are the joiner's role, and the proof that the inviter knows
+    /// the secret.
+    Admitted(Role, InviteProof),
     /// No stored invite has this secret.
     Unknown,
     Expired,
@@ -127,8 +113,7 @@ pub(super) fn redeem(
         return Ok(RedeemOutcome::Expired);
     }
     let JoinerProof { joiner, inviter, .. } = *shown;
-    let admitted =
-        RedeemOutcome::Admitted(invite.offer.clone(), invite.not_after, key.inviter_proof(&joiner, &inviter));
+    let admitted = RedeemOutcome::Admitted(invite.role, key.inviter_proof(&joiner, &inviter));
     if invite.bound.contains(&joiner) {
         return Ok(admitted);
     }

@@ -4,7 +4,7 @@ use super::faulty::{Faults, alter};
 use super::*;
 use chinwag_base::auth::invite::Secret;
 use chinwag_base::limits::{CLOCK_REPLICAS_MAX, COMMIT_STUCK_MS};
-use chinwag_base::{Keypair, NodeId, OverlayId, ReplicaId};
+use chinwag_base::{Keypair, NodeId, OverlayId, ReplicaId, Role};
 use chinwag_crdt::{
     Checkpoint, Clock, Cursor, Dot, Entry, Extent, Op, Replica, Row as LogRow, Signer, Slice, TransferContext,
 };
@@ -239,13 +239,9 @@ async fn an_invite_binds_to_its_first_joiner_and_redeems_idempotently() {
         let (joiner, inviter) = (node(joiner), node(9));
         JoinerProof { proof: secret.key().joiner_proof(&joiner, &inviter), joiner, inviter }
     };
-    let admitted = RedeemOutcome::Admitted(
-        Offer::MEMBER,
-        NOW.plus_ms(1_000),
-        secret.key().inviter_proof(&node(2), &node(9)),
-    );
+    let admitted = RedeemOutcome::Admitted(Role::Member, secret.key().inviter_proof(&node(2), &node(9)));
     let invite = OpenInvite {
-        offer: Offer::MEMBER,
+        role: Role::Member,
         created: NOW,
         not_after: NOW.plus_ms(1_000),
         uses: 1,

@@ -5,8 +5,7 @@
 //! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
 //!
 //! The members are those that the node has ever shown, and those that its inviter showed when it joined. A member no
-//! longer counts once its removal is signed, or its temporary grant may have expired. A hostile member always counts as
-//! having stored a write.
+//! longer counts once its removal is signed. A hostile member always counts as having stored a write.
 
 use super::Checker;
 use super::reads::format_hosts;

@@ -7,7 +7,7 @@
 //!
 //! A crash is not checked if a link was cut at any moment of that span, or within [`TimeLimits::grace_period`] before it,
 //! because dissemination and verification may then fail. For the same reason an observer is exempt once it is *shut out*:
-//! it is evicted or its grant has expired, and no running host counts it as a member that is alive, so it receives no updates.
+//! it is evicted, and no running host counts it as a member that is alive, so it receives no updates.
 //!
 //! At the end all views are checked once more: no host that has been gone for that long is alive or suspect, and once all
 //! hosts have connected to each other, every running host is alive.
@@ -29,8 +29,8 @@ pub struct CrashDetection {
     faults: Faults,
     /// For each member, the hosts that consider that member alive or suspect.
     present: Vec<BitSet>,
-    /// Pairs of a host and a node that the host refuses, because the node is evicted or its grant has expired.
-    refusals: BTreeSet<(Host, Host)>,
+    /// The nodes whose eviction any host knows.
+    evicted: BTreeSet<Host>,
     /// The latest crash or shutdown of each host that isn't running.
     crashes: BTreeMap<Host, Crash>,
     /// The time by which each crashed host must have been detected, earliest first.
@@ -75,7 +75,7 @@ impl CrashDetection {
             time_limits,
             faults: Faults::default(),
             present: Vec::new(),
-            refusals: BTreeSet::new(),
+            evicted: BTreeSet::new(),
             crashes: BTreeMap::new(),
             deadlines: VecDeque::new(),
             detections: Vec::new(),
@@ -124,11 +124,10 @@ impl Checker for CrashDetection {
                 self.crashes.values_mut().for_each(|crash| crash.is_undisturbed = false);
             }
             Fact::MemberChanged { host, about, state, .. } => {
-                self.refusals.remove(&(*host, *about));
                 self.on_member_changed(*host, *about, Some(*state), now)
             }
-            Fact::GuestEnded { host, about } | Fact::Evicted { host, about } => {
-                self.refusals.insert((*host, *about));
+            Fact::Evicted { about, .. } => {
+                self.evicted.insert(*about);
                 self.exempt_shut_out_observers();
             }
             Fact::MemberRemoved { host, about } => self.on_member_changed(*host, *about, None, now),
@@ -192,9 +191,8 @@ impl CrashDetection {
     }
 
     fn exempt_shut_out_observers(&mut self) {
-        let refused = self.refusals.iter().map(|(_, about)| *about);
         let is_shut_out = |host: &Host| self.present.get(host.index()).is_none_or(BitSet::is_empty);
-        let shut_out: BTreeSet<Host> = refused.filter(is_shut_out).collect();
+        let shut_out: BTreeSet<Host> = self.evicted.iter().copied().filter(is_shut_out).collect();
         shut_out.into_iter().for_each(|observer| self.exempt_observer(observer));
     }
 
@@ -375,16 +373,14 @@ mod tests {
     }
 
     #[test]
-    fn a_guest_that_all_running_hosts_refuse_need_not_detect_a_crash() {
-        let ended = |ms, host| {
-            [(ms, member_removed(host, 1)), (ms, Fact::GuestEnded { host: Host(host), about: Host(1) })]
+    fn an_evicted_host_that_all_running_hosts_refuse_need_not_detect_a_crash() {
+        let evicted = |ms, host| {
+            [(ms, member_removed(host, 1)), (ms, Fact::Evicted { host: Host(host), about: Host(1) })]
         };
         let detected = || [(5500, declared_down_fact(0))].into_iter();
-        assert_eq!(violations(detected().chain(ended(4000, 0))), 0);
-        assert_eq!(violations(detected().chain(ended(5900, 0))), 0);
-        assert_eq!(violations(detected().chain(ended(4000, 2))), 1, "host 0 still sends it updates");
-        let extended = (4500, member_changed(0, 1, State::Alive));
-        assert_eq!(violations(detected().chain(ended(4000, 0)).chain([extended])), 1);
+        assert_eq!(violations(detected().chain(evicted(4000, 0))), 0);
+        assert_eq!(violations(detected().chain(evicted(5900, 0))), 0);
+        assert_eq!(violations(detected().chain(evicted(4000, 2))), 1, "host 0 still sends it updates");
         let only_down = (4000, member_changed(0, 1, State::Down));
         assert_eq!(violations(detected().chain([only_down])), 1, "no host refuses it");
     }

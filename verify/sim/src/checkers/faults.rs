@@ -56,8 +56,6 @@ impl Faults {
                 let sleepers: Vec<usize> = self.running.iter().collect();
                 sleepers.into_iter().for_each(|index| self.record_process_change(Host(index as u32), now));
             }
-            // Once members refuse a host whose temporary grant has expired, that host sees them as if the links were cut.
-            Fact::GuestEnded { about, .. } => self.record_process_change(*about, now),
             Fact::Evicted { about, .. } if self.is_running(*about) => {
                 self.evicted.insert(*about);
             }

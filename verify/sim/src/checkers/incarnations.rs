@@ -46,8 +46,6 @@ impl Checker for Incarnations {
                     *beliefs = Vec::new();
                 }
             }
-            // A member whose expired grant is renewed is restored from its last member record, as at a process start.
-            Fact::GuestEnded { host, about } => *self.belief_mut(*host, *about) = None,
             Fact::MemberChanged { host, about, state, generation, incarnation, unverified } => {
                 let slot = self.belief_mut(*host, *about);
                 let Some(last) = *slot else {

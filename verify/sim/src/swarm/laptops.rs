@@ -2,7 +2,7 @@
 
 use super::{BEGIN_MS, NOT_EMPTY, PlanBuilder};
 use crate::observation::{Damage, Host};
-use crate::plan::{Action, Guest, Newcomer, Plan, PlannedOp, WaitFor};
+use crate::plan::{Action, Newcomer, Plan, PlannedOp, WaitFor};
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -28,7 +28,7 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
     let mut builder = PlanBuilder { rng: &mut rng, plan, begin_ms: BEGIN_MS };
     // Newcomers are drawn first, so that they take part in the steps drawn afterwards.
     type AddSteps = fn(&mut PlanBuilder<'_>);
-    let kinds: [(f64, AddSteps); 11] = [
+    let kinds: [(f64, AddSteps); 10] = [
         (0.3, |builder| builder.add_newcomer(None)),
         (0.3, |builder| builder.add_rejoin()),
         (0.6, |builder| builder.add_mass_shutdown()),
@@ -37,7 +37,6 @@ pub(super) fn draw(plan: &mut Plan, wanted: Option<bool>) {
         (0.3, |builder| builder.add_backup_restore()),
         (0.5, |builder| builder.add_deleted_records()),
         (0.3, |builder| builder.add_reader_promotion()),
-        (0.3, |builder| builder.add_guest()),
         (0.5, |builder| builder.add_slow_starts()),
         (0.05, |builder| builder.add_lasting_full_disk()),
     ];
@@ -116,26 +115,13 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Adds steps in which a read-only member gets write access, permanently or for a while.
+    /// Adds steps in which a read-only member gets write access.
     pub(super) fn add_reader_promotion(&mut self) {
         let has_admin = !self.plan.never_restarted.contains(&Host(0));
         let Some(host) = self.ordinary_member().filter(|_| has_admin) else { return };
         self.plan.laptops.readers.push(host);
         let at = self.any_time();
-        let for_ms = self.rng.random_bool(0.5).then(|| self.rng.random_range(2_000..20_000));
-        self.push(at, Action::Grant { host, for_ms });
-    }
-
-    /// Gives one host a temporary grant that expires during the run or during skipped time. The grant may be extended
-    /// before or after it expires.
-    fn add_guest(&mut self) {
-        let Some(host) = self.ordinary_member() else { return };
-        let until_ms = if self.rng.random_bool(0.7) { self.any_time() } else { 2 * DAY_MS };
-        self.plan.laptops.guests.push(Guest { host, until_ms });
-        if self.rng.random_bool(0.5) {
-            let at = self.any_time();
-            self.push(at, Action::Grant { host, for_ms: None });
-        }
+        self.push(at, Action::Grant { host });
     }
 
     /// Adds steps in which a member leaves or is evicted, and its machine joins again with a new key.
@@ -192,11 +178,8 @@ impl PlanBuilder<'_> {
     fn ordinary_member(&mut self) -> Option<Host> {
         let hosts = self.shuffled_laptops();
         let laptops = &self.plan.laptops;
-        hosts.into_iter().find(|host| {
-            host.0 > 0
-                && !laptops.readers.contains(host)
-                && !laptops.is_newcomer(*host)
-                && !laptops.is_guest(*host)
-        })
+        hosts
+            .into_iter()
+            .find(|host| host.0 > 0 && !laptops.readers.contains(host) && !laptops.is_newcomer(*host))
     }
 }

@@ -36,13 +36,11 @@ const REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 /// Seeds with laptop behaviour that have failed in the past, each with the cause.
-const LAPTOP_REGRESSIONS: [(u64, &str); 15] = [
+const LAPTOP_REGRESSIONS: [(u64, &str); 12] = [
     (409, "a hostile writer sent a value without its lease, so it never expired"),
     (1416, "the last skip was longer than a tombstone's longest retention, and a stray copy was left"),
     (3222, "a newcomer's inviter stopped permanently before it had sent the members"),
-    (3408, "a guest that was down when its time ended is extended, and restored from its last record"),
     (3424, "a host that had slept lost its power, and its only peer decided by silence alone"),
-    (3481, "a guest whose time is over is refused by all members, and declares them down"),
     (
         7001693,
         "a hostile transfer clock left a returning host unsettled, and its repair waits for five seconds",
@@ -56,7 +54,6 @@ const LAPTOP_REGRESSIONS: [(u64, &str); 15] = [
         "a member restarted and crashed unseen, and the event of its verdict didn't name the new generation",
     ),
     (8002858, "the last member waited out the advertised stalls of a peer whose host refused connections"),
-    (8001696, "a guest whose time is over receives no updates, so it can't learn of a crash in time"),
     (
         9000676,
         "the repair of a damaged cell waited for a member that was permanently gone, and no admin evicted it",

@@ -47,13 +47,6 @@ impl World {
                 );
             }
             E::Stopped { id, .. } => self.on_member_changed(host, id, State::Stopped, None, None, false),
-            E::Expired { id, .. } => {
-                self.count("guests_ended");
-                if let Some(about) = self.host_of(&id) {
-                    self.observe(Fact::MemberRemoved { host, about });
-                    self.observe(Fact::GuestEnded { host, about });
-                }
-            }
             E::Left { id, .. } => {
                 if let Some(about) = self.host_of(&id) {
                     self.observe(Fact::MemberRemoved { host, about });

@@ -29,7 +29,7 @@ impl World {
             Action::Leave { host, force } => self.leave(host, force),
             Action::DeleteRecord { host, record } => self.delete_record(host, record),
             Action::Skip { ms } => self.skip(std::time::Duration::from_millis(ms)),
-            Action::Grant { host, for_ms } => self.grant(host, for_ms),
+            Action::Grant { host } => self.grant(host),
             Action::Evict { host } => self.evict(host),
             Action::Start { host, damage } => self.start(host, damage),
             Action::Snapshot { host } => self.machines[host.index()].disk.take_snapshot(),

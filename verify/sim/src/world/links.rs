@@ -8,7 +8,7 @@
 use super::World;
 use super::machine::{Link, ProcessState};
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
-use crate::observation::{Fact, Host, Stop};
+use crate::observation::{Host, Stop};
 use crate::plan::Transport;
 use chinwag_base::{Core, limits::CONNECTIONS_INBOUND_MAX};
 use chinwag_base::{Lane, NodeId};
@@ -128,13 +128,8 @@ impl World {
                 processes,
             });
         }
-        if self.refuses(from, to) || self.refuses(to, from) {
+        if self.knows_removal(from, to) || self.knows_removal(to, from) {
             self.count("evicted_refused");
-            for (host, about) in [(from, to), (to, from)] {
-                if self.refuses(host, about) && !self.knows_removal(host, about) {
-                    self.observe(Fact::GuestEnded { host, about });
-                }
-            }
             let (process, why) = (processes.0, DialFailure::Denied("evicted".to_owned()));
             return self
                 .queue

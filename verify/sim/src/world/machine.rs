@@ -121,16 +121,16 @@ const BEGIN_MS: u64 = 1_790_000_000_000;
 fn first_grant(plan: &Plan, host: Host) -> Grant {
     let is_reader = plan.laptops.readers.contains(&host);
     let role = if is_reader { Role::Reader } else { super::hostile::role(plan, host) };
-    match plan.laptops.guests.iter().find(|guest| guest.host == host) {
-        Some(guest) => grant_by_founder(host, role, Some(WallTime::from_unix_ms(BEGIN_MS + guest.until_ms))),
-        None if host == FOUNDER => Grant::by_root(&root(), keypair(host).id(), role),
-        None => grant_by_founder(host, role, None),
+    if host == FOUNDER {
+        Grant::by_root(&root(), keypair(host).id(), role)
+    } else {
+        grant_by_founder(host, role)
     }
 }
 
-pub(crate) fn grant_by_founder(host: Host, role: Role, until: Option<WallTime>) -> Grant {
+pub(crate) fn grant_by_founder(host: Host, role: Role) -> Grant {
     let own = Grant::by_root(&root(), keypair(FOUNDER).id(), Role::Admin);
-    let grant = Grant::by_admin(&keypair(FOUNDER), &own, keypair(host).id(), role, until);
+    let grant = Grant::by_admin(&keypair(FOUNDER), &own, keypair(host).id(), role);
     grant.expect("a grant, because the founder is an admin")
 }
 

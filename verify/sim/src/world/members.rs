@@ -56,16 +56,12 @@ impl World {
         self.feed(host, chinwag_membership::Input::Seed { peer, addresses });
     }
 
-    /// Whether a host has to stop permanently when the faults end: it is hostile, is being removed, or its temporary
-    /// grant won't be extended.
+    /// Whether a host has to stop permanently when the faults end: it is hostile, or is being removed.
     pub(super) fn must_stop_at_healing(&self, host: Host) -> bool {
-        let is_extended = self.plan.seed.is_multiple_of(2) && !self.plan.never_restarted.contains(&FOUNDER);
-        self.plan.is_hostile(host)
-            || self.removed.contains(&host)
-            || self.plan.laptops.is_guest(host) && !is_extended
+        self.plan.is_hostile(host) || self.removed.contains(&host)
     }
 
-    /// Does the admin's work when the faults end: makes temporary and read-only members permanent writers, and invites
+    /// Does the admin's work when the faults end: makes read-only members writers, and invites
     /// hosts that got no member list from their inviter. Evicts the hosts that `must_stop_at_healing`, and in every
     /// second run also the hosts that are permanently gone.
     pub(super) fn run_admin_tasks(&mut self) {
@@ -74,8 +70,8 @@ impl World {
             let is_gone = self.plan.never_restarted.contains(&host) && self.plan.seed % 2 == 1;
             if machine.is_up() {
                 let is_alone = machine.disk.members.members.is_empty() || !self.knows_all_members(host);
-                if laptops.is_guest(host) || laptops.readers.contains(&host) {
-                    self.grant(host, None);
+                if laptops.readers.contains(&host) {
+                    self.grant(host);
                 }
                 if is_alone {
                     self.give_seed_address(host);
@@ -173,21 +169,10 @@ impl World {
     }
 
     /// Lets the founder grant `host` the member role. Does nothing if the founder has no process.
-    pub(super) fn grant(&mut self, host: Host, for_ms: Option<u64>) {
+    pub(super) fn grant(&mut self, host: Host) {
         self.count("grants_signed");
-        let until = for_ms.map(|ms| self.machines[FOUNDER.index()].wall(self.now).plus_ms(ms));
-        // Like `chinwag grant`, also publish the member's first grant, which may outlast the new temporary grant.
-        let first = until.map(|_| self.machines[host.index()].grant.clone());
-        let grants = [grant_by_founder(host, Role::Member, until)].into_iter().chain(first);
-        let access_changes = grants.map(|grant| Arc::new(AccessChange::Grant(grant))).collect();
-        self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(access_changes));
-    }
-
-    /// Whether the process on `host` refuses connections with `peer`, because `peer` was removed or its temporary grant
-    /// has expired.
-    pub(super) fn refuses(&self, host: Host, peer: Host) -> bool {
-        let (grant, wall) = (&self.machines[peer.index()].grant, self.machines[host.index()].wall(self.now));
-        self.node(host).is_some_and(|node| node.membership().access_list().rights(grant, wall).is_err())
+        let grant = Arc::new(AccessChange::Grant(grant_by_founder(host, Role::Member)));
+        self.feed(FOUNDER, chinwag_membership::Input::AccessChanges(vec![grant]));
     }
 
     /// Whether the access list of the process on `host` has a removal of `peer`.

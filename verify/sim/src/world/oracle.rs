@@ -13,9 +13,7 @@ impl World {
     fn members_counted_by(&self, host: Host) -> impl Iterator<Item = Host> + '_ {
         let machine = &self.machines[host.index()];
         let known = machine.disk.known_members.union(&machine.shown).copied();
-        let others = known.filter(move |other| *other != host);
-        let is_certain = |other: &Host| !self.removed.contains(other) && !self.plan.laptops.is_guest(*other);
-        others.filter(is_certain).chain([host])
+        known.filter(move |other| *other != host && !self.removed.contains(other)).chain([host])
     }
 
     /// Whether a host's disk has ever stored these writes. Always true for a hostile member, which may claim so.
