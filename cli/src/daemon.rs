@@ -37,7 +37,10 @@ pub(crate) fn remove_root(data: &Path) -> Result<(), Failure> {
 
 /// Runs the checks of `chinwag doctor` that need no daemon: the data directory, and this process's resource limits.
 pub(crate) fn examine(data: &Path) -> Vec<Finding> {
-    let mut findings = chinwag_daemon::doctor::examine_data_dir(data);
+    let mut findings = match chinwag_daemon::doctor::examine_formats(data) {
+        Some(unreadable) => vec![unreadable],
+        None => chinwag_daemon::doctor::examine_data_dir(data),
+    };
     // A daemon would raise its limit too.
     chinwag_os::process::raise_open_files_limit();
     findings.extend(chinwag_daemon::doctor::examine_limits());

@@ -16,7 +16,7 @@ pub(crate) mod quic;
 
 pub(crate) use check::check;
 pub use check::check_data_dir;
-pub use data_dir::examine_data_dir;
+pub use data_dir::{examine_data_dir, examine_formats};
 pub use limits::examine_limits;
 
 use crate::engine::State;

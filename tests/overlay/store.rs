@@ -2,10 +2,12 @@
 
 use crate::support::{CmdOutput, TestEnv, add, ensure, eventually, incr, register, rm, set, wait_converged};
 use chinwag_api::{Content, Count};
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 /// Creates a store with some keys, kills its daemon, and returns the store's path.
-async fn create_store(env: &TestEnv) -> std::path::PathBuf {
+async fn create_store(env: &TestEnv) -> PathBuf {
     let mut alpha = env.start("alpha").await;
     for n in 0..50 {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
@@ -29,15 +31,15 @@ async fn unreadable_store_is_reported() {
     use std::os::unix::fs::PermissionsExt as _;
     let env = TestEnv::new();
     let store = create_store(&env).await;
-    std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o000)).unwrap();
+    fs::set_permissions(&store, fs::Permissions::from_mode(0o000)).unwrap();
     // Root ignores a file's mode, unless it runs without its capabilities.
     let is_root = rustix::process::geteuid().is_root();
     let prefix: &[&str] =
         if is_root { &["setpriv", "--bounding-set=-all", "--inh-caps=-all"] } else { &["env"] };
     let refused = env.run_daemon_under(prefix, "alpha").await;
     refused.exits(4).assert_stderr("store.redb").assert_stderr("Permission denied");
-    std::fs::remove_file(&store).unwrap();
-    std::fs::create_dir(&store).unwrap();
+    fs::remove_file(&store).unwrap();
+    fs::create_dir(&store).unwrap();
     assert_start_refused(&env, &store).await.assert_stderr("the store").assert_stderr("cannot be used");
     assert!(store.is_dir());
 }
@@ -46,19 +48,19 @@ async fn unreadable_store_is_reported() {
 async fn corrupt_store_is_reported_and_unchanged() {
     let env = TestEnv::new();
     let store = create_store(&env).await;
-    let whole = std::fs::read(&store).unwrap();
+    let whole = fs::read(&store).unwrap();
     let noise: Vec<u8> = (0u32..65_536).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     let cut = &whole[..whole.len() / 2];
     let headless = [&noise[..512], &whole[512..]].concat();
     for bytes in [&noise[..], &noise[..100], b"SQLite format 3\0", cut, &headless] {
-        std::fs::write(&store, bytes).unwrap();
+        fs::write(&store, bytes).unwrap();
         assert_start_refused(&env, &store)
             .await
             .assert_stderr("cannot be used")
             .assert_stderr("it was not changed");
-        assert_eq!(std::fs::read(&store).unwrap(), bytes);
+        assert_eq!(fs::read(&store).unwrap(), bytes);
     }
-    std::fs::write(&store, whole).unwrap();
+    fs::write(&store, whole).unwrap();
     let alpha = env.start("alpha").await;
     assert_eq!(alpha.get("k49").await, Ok(register("value number 49")));
 }
@@ -69,14 +71,14 @@ async fn a_store_with_flipped_bytes_never_returns_a_wrong_value() {
     const OFFSETS: usize = 16;
     let env = TestEnv::new();
     let store = create_store(&env).await;
-    let whole = std::fs::read(&store).unwrap();
+    let whole = fs::read(&store).unwrap();
     let (mut refused, mut started) = (0, 0);
     for place in 0..OFFSETS {
         let mut bytes = whole.clone();
         // Flips a few bits in a range of bytes, everywhere in the file.
         let at = place * bytes.len() / OFFSETS + 37 * place;
         bytes[at..at + 64].iter_mut().step_by(5).for_each(|byte| *byte ^= 0x21);
-        std::fs::write(&store, &bytes).unwrap();
+        fs::write(&store, &bytes).unwrap();
         let output = env.try_start("alpha").await;
         match output {
             Err(output) => {
@@ -100,13 +102,13 @@ async fn a_store_with_flipped_bytes_never_returns_a_wrong_value() {
 
 /// Flips a bit in each occurrence of `text` in the file. Returns the number of occurrences.
 fn flip_bits(file: &Path, text: &str) -> usize {
-    let mut bytes = std::fs::read(file).unwrap();
+    let mut bytes = fs::read(file).unwrap();
     let found: Vec<usize> =
         (0..bytes.len() - text.len()).filter(|at| bytes[*at..].starts_with(text.as_bytes())).collect();
     for at in &found {
         bytes[*at] ^= 1;
     }
-    std::fs::write(file, bytes).unwrap();
+    fs::write(file, bytes).unwrap();
     found.len()
 }
 
@@ -148,7 +150,7 @@ async fn writes_lost_with_the_journal_are_counted_in_the_log() {
         alpha.write(vec![set(format!("k{n}"), "v")]).await.unwrap();
     }
     alpha.kill_9();
-    std::fs::remove_file(alpha.data.join("store.journal")).unwrap();
+    fs::remove_file(alpha.data.join("store.journal")).unwrap();
     alpha.restart().await;
     let lost = eventually("the loss is logged", async || {
         alpha.events("store.row_quarantined").pop().ok_or_else(|| alpha.log())
@@ -159,12 +161,12 @@ async fn writes_lost_with_the_journal_are_counted_in_the_log() {
 }
 
 pub(crate) fn copy_dir(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+    fs::create_dir_all(to).unwrap();
+    for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
         if file.path().is_dir() {
             copy_dir(&file.path(), &to.join(file.file_name()));
         } else {
-            std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
+            fs::copy(file.path(), to.join(file.file_name())).unwrap();
         }
     }
 }
@@ -184,7 +186,7 @@ async fn data_directory_restored_from_a_backup_loses_no_write() {
     let ops = vec![set("k", "2"), set("new", "v"), incr("n", 10), add("s", &["later"]), rm("s", &["old"])];
     beta.write_everywhere(ops).await;
     beta.kill_9();
-    std::fs::remove_dir_all(&beta.data).unwrap();
+    fs::remove_dir_all(&beta.data).unwrap();
     copy_dir(&backup, &beta.data);
 
     beta.restart().await;
@@ -244,7 +246,7 @@ async fn lost_store_is_refilled_from_peers() {
     }
     wait_converged(&[&alpha, &beta]).await;
     beta.kill_9();
-    std::fs::remove_file(beta.data.join("store.redb")).unwrap();
+    fs::remove_file(beta.data.join("store.redb")).unwrap();
     beta.restart().await;
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.status().await.keys, 200);
@@ -265,11 +267,66 @@ async fn store_of_a_newer_format_is_reported_and_unchanged() {
     output.assert_stderr("try: run the newer chinwag again");
 
     // Replace the store with a redb database of another program.
-    std::fs::remove_file(&store).unwrap();
+    fs::remove_file(&store).unwrap();
     let db = redb::Database::create(&store).unwrap();
     let txn = db.begin_write().unwrap();
     txn.open_table(redb::TableDefinition::<&str, u64>::new("meta")).unwrap().insert("colour", 7).unwrap();
     txn.commit().unwrap();
     drop(db);
     assert_start_refused(&env, &store).await.assert_stderr("not one of chinwag's");
+}
+
+/// The bytes of each file in and below `dir`, except the lock.
+fn files_in(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut files = BTreeMap::new();
+    for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            files.extend(files_in(&path));
+        } else if !path.ends_with("lock") {
+            files.insert(path.clone(), fs::read(path).unwrap());
+        }
+    }
+    files
+}
+
+/// Gives a store the format 1, and leaves it as after a crash.
+fn set_older_format(store: &Path) {
+    let db = redb::Database::open(store).unwrap();
+    let txn = db.begin_write().unwrap();
+    txn.open_table(redb::TableDefinition::<&str, u64>::new("meta")).unwrap().insert("format", 1).unwrap();
+    txn.commit().unwrap();
+    let while_open = fs::read(store).unwrap();
+    drop(db);
+    fs::write(store, while_open).unwrap();
+}
+
+#[tokio::test]
+async fn no_command_changes_the_data_directory_of_an_earlier_build() {
+    let env = TestEnv::new();
+    let [beta, mut alpha] = env.overlay(["beta", "alpha"]).await;
+    alpha.write(vec![set("k", "v")]).await.unwrap();
+    alpha.kill_9();
+    let (data, invite) = (&alpha.data, beta.invite().await);
+    let assert_refused = async |file: &str| {
+        let (before, why) = (files_in(data), format!("{file} was written by an older"));
+        for flags in [&[][..], &["--init", "home"], &["--join", &invite]] {
+            env.run_daemon("alpha", flags).await.exits(4).assert_stderr(&why);
+        }
+        let join = format!("join {invite} --tags a=b");
+        for command in ["up --tags a=b", "init home --tags a=b", &join, "doctor --store"] {
+            let output = env.run(&format!("{command} --data alpha")).await.exits(4).assert_stderr(&why);
+            assert!(!output.err.contains("damaged"), "{output:?}");
+        }
+        let doctor = env.run("doctor --data alpha").await.exits(1);
+        assert!(doctor.out.contains(&why) && !doctor.out.contains("damaged"), "{doctor:?}");
+        assert!(files_in(data) == before, "a file has changed beside an older {file}");
+    };
+    fs::write(data.join("overlay.toml"), "format = 2\n").unwrap();
+    assert_refused("overlay.toml").await;
+    fs::remove_file(data.join("overlay.toml")).unwrap();
+    fs::write(data.join("members"), "chinwag members 1\n").unwrap();
+    assert_refused("members").await;
+    fs::remove_file(data.join("members")).unwrap();
+    set_older_format(&data.join("store.redb"));
+    assert_refused("store.redb").await;
 }

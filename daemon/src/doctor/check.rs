@@ -27,8 +27,10 @@ pub fn check_data_dir(dir: &Path, blobs: bool) -> Result<Check, Failure> {
         return Err(Failure::new(Kind::BadRequest, format!("there is no data directory {}", dir.display()))
             .hint("use another one: --data DIR"));
     }
-    let examined = state::examine(&DataDir::read_only(dir).store_path())?;
-    let dht = dht::examine(&DataDir::read_only(dir).records_path(), blobs)?.map(Ok);
+    let data_dir = DataDir::read_only(dir);
+    data_dir.check_formats()?;
+    let examined = state::examine(&data_dir.store_path())?;
+    let dht = dht::examine(&data_dir.records_path(), blobs)?.map(Ok);
     let live =
         Finding::unknown("live", "no daemon is running on it, so it was not compared with a daemon's memory");
     Ok(match examined {

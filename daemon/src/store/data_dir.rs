@@ -43,6 +43,8 @@ pub(crate) use defaults::default_name;
 pub use http_tokens::{HttpTokens, TokenScope};
 pub use keys::{remove_root, root_of};
 
+use super::state::database::check_file_format;
+use super::{dht, members, state};
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::{create_private_dir_all, open_private, real_path, replace, sync_dir, try_lock};
 use chinwag_os::lock;
@@ -103,7 +105,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If another process holds the lock (the message contains its pid), the directory can't be created or written,
-    /// or its path is not UTF-8.
+    /// its path is not UTF-8, or one of its files has another format.
     pub(crate) fn open(dir: &Path) -> Result<Self, Failure> {
         let failed = |what: &str, error: std::io::Error| {
             Failure::new(Kind::Permission, format!("cannot {what} {}", dir.display()))
@@ -132,7 +134,21 @@ impl DataDir {
         }
         // The pid is only for the message above, so a failed write is ignored.
         let _ = lock.set_len(0).and_then(|()| write!(lock, "{}", std::process::id()));
-        Ok(DataDir { dir, lock: Mutex::new(Some(lock)) })
+        let data_dir = DataDir { dir, lock: Mutex::new(Some(lock)) };
+        data_dir.check_formats()?;
+        Ok(data_dir)
+    }
+
+    /// Refuses a directory that a build with other formats has written. Call it before the first write to any file, so that the
+    /// other build can still use the directory. Damage is left to the code that reads each file.
+    pub(crate) fn check_formats(&self) -> Result<(), Failure> {
+        let path = self.dir.join("overlay.toml");
+        if let Ok(Some(text)) = read_small(&path) {
+            credentials::check_format(&path, &text)?;
+        }
+        check_file_format(&self.store_path(), state::FORMAT)?;
+        check_file_format(&self.records_path(), dht::FORMAT)?;
+        members::check_format(&self.members_path())
     }
 
     /// Opens `dir` read-only: creates no files and doesn't lock it.

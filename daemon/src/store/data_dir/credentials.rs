@@ -69,6 +69,16 @@ fn format_of(text: &str) -> Option<u64> {
     }
 }
 
+/// Refuses the `text` of an `overlay.toml` that has another format.
+pub(super) fn check_format(path: &Path, text: &str) -> Result<(), Failure> {
+    match format_of(text) {
+        Some(found) if found != CREDENTIALS_FORMAT => {
+            Err(format_mismatch_failure(path, found, CREDENTIALS_FORMAT))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The overlay to which the data directory `dir` belongs; `None` if it belongs to none or can't be read.
 pub fn overlay_of(dir: &Path) -> Option<OverlayName> {
     DataDir::read_only(dir).credentials().ok().flatten().map(|credentials| credentials.name)
@@ -82,9 +92,7 @@ impl DataDir {
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>, Failure> {
         let path = self.path().join("overlay.toml");
         let Some(text) = read_small(&path)? else { return Ok(None) };
-        if let Some(found) = format_of(&text).filter(|found| *found != CREDENTIALS_FORMAT) {
-            return Err(format_mismatch_failure(&path, found, CREDENTIALS_FORMAT));
-        }
+        check_format(&path, &text)?;
         let damaged = |why: String| {
             Failure::new(Kind::Storage, format!("{} is damaged", path.display()))
                 .because(why)

@@ -1,9 +1,12 @@
 //! Opening and reading redb databases that may be damaged. A damaged file is reported, never deleted.
 
+mod copy_on_write;
+
 use crate::store::data_dir::format_mismatch_failure;
 use chinwag_api::{Failure, Kind};
 use chinwag_os::fs::open_private;
 use chinwag_os::hints::quote;
+use copy_on_write::CopyOnWrite;
 use redb::backends::FileBackend;
 use redb::{Database, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase};
 use redb::{TableDefinition, TableError, Value};
@@ -66,10 +69,7 @@ pub(crate) fn open_database(
 ) -> Result<(SafeDatabase, bool), Failure> {
     let file = open_private(path).map_err(|e| unusable_database_failure(path, &e.to_string()))?;
     let is_new = file.metadata().map(|m| m.len() == 0).unwrap_or(false);
-    // Opening a file for writing changes it, so its format is read first. After a crash redb can't read it without a repair.
-    if let Ok(Ok(db)) = catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
-        check_format(&db, path, format)?;
-    }
+    check_file_format(path, format)?;
     let create = || -> Result<Database, redb::DatabaseError> {
         redb::Builder::new().set_cache_size(cache_bytes).create_with_backend(FileBackend::new(file)?)
     };
@@ -77,6 +77,21 @@ pub(crate) fn open_database(
     check_format(&*db, path, format)?;
     read_guarded(path, || read_table_definitions(&db))?;
     Ok((db, is_new))
+}
+
+/// Refuses a database of another format without opening it for writing, which would change it. A file that is missing, in use or
+/// unreadable passes.
+pub(crate) fn check_file_format(path: &Path, format: u64) -> Result<(), Failure> {
+    let repair_in_memory = || redb::Builder::new().create_with_backend(CopyOnWrite::open(path)?);
+    match catch_quietly(|| redb::ReadOnlyDatabase::open(path)) {
+        Ok(Ok(db)) => check_format(&db, path, format),
+        // After a crash, redb reads a database only once it has repaired it.
+        Ok(Err(redb::DatabaseError::RepairAborted)) => match catch_quietly(repair_in_memory) {
+            Ok(Ok(db)) => check_format(&*SafeDatabase::from(db), path, format),
+            _ => Ok(()),
+        },
+        _ => Ok(()),
+    }
 }
 
 /// Makes redb panic now if a table's definition is damaged. In a write transaction that panic poisons a lock, the destructor

@@ -170,6 +170,21 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
 }
 
 #[test]
+#[cfg(unix)] // Windows can't read a file that redb has locked.
+fn a_store_of_another_format_is_not_repaired_after_a_crash() {
+    let (dir, path) = temp_store();
+    let running = open(&path, NOW, 1).unwrap();
+    let txn = running.store.db.begin_write().unwrap();
+    txn.open_table(META).unwrap().insert("format", FORMAT - 1).unwrap();
+    txn.commit().unwrap();
+    let (crashed, bytes) = (dir.path().join("crashed.redb"), std::fs::read(&path).unwrap());
+    std::fs::write(&crashed, &bytes).unwrap();
+    let error = open(&crashed, NOW, 2).unwrap_err();
+    assert!(error.message.contains("an older"), "{error}");
+    assert!(std::fs::read(&crashed).unwrap() == bytes);
+}
+
+#[test]
 fn a_file_that_is_not_a_chinwag_store_is_refused_and_left_unchanged() {
     let (dir, path) = temp_store();
     let text = b"this is not a database at all, but somebody's letter".repeat(200);
