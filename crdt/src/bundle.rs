@@ -4,8 +4,8 @@
 //! entry on can't change it, and can't write in another member's name. The signature covers the whole content of the
 //! entries, including the dots that they remove, and the id of the overlay.
 //!
-//! One signature for each entry would cost a writer half a processor core at 10,000 writes a second; one for each commit
-//! costs a fortieth. In return, a bundle is accepted as a whole or not at all. This can't block a replica: the entries of a
+//! One signature for each entry would cost a writer half a processor core at 10,000 writes a second, so the entries of a commit
+//! share one. In return, a bundle is accepted as a whole or not at all. This can't block a replica: the entries of a
 //! bundle come from one commit, so they need nothing that the first of them doesn't need.
 
 use crate::{Dot, Entry};

@@ -194,7 +194,8 @@ pub enum LogFormat {
 impl Config {
     /// The default configuration of a daemon called `name`, with the data directory `data`. It ignores the environment and
     /// `config.toml`, and has no runtime directory and so no API socket.
-    pub fn new(data: impl Into<PathBuf>, name: Name) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(data: impl Into<PathBuf>, name: Name) -> Self {
         Config { data: data.into(), name, ..args::defaults() }
     }
 

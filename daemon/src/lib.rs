@@ -38,8 +38,6 @@
 // Only the complete build shows which code is unused.
 #![cfg_attr(not(all(feature = "port-mapping", feature = "rendezvous")), allow(dead_code))]
 
-#[doc(hidden)]
-pub mod bench;
 pub mod config;
 mod dns;
 pub mod doctor;
@@ -62,7 +60,3 @@ pub use events::log;
 pub use ops::snapshots;
 pub use process::{Background, failure_in_log, init_overlay, last_failure, log_file, program, run};
 pub use store::{data_dir, undo};
-
-// For the benchmark that plays a hostile member. Not a stable interface.
-#[doc(hidden)]
-pub use net::transport;

@@ -6,4 +6,4 @@ pub(crate) mod health_probe;
 pub(crate) mod kad;
 pub(crate) mod mdns;
 pub(crate) mod nat;
-pub mod transport;
+pub(crate) mod transport;

@@ -11,7 +11,7 @@ const LAYERS: [(&str, &[&str]); 2] = [
         "daemon",
         &[
             "store", "config", "events", "net", "engine", "ops", "doctor", "tasks", "dns", "http", "handle",
-            "library", "process", "bench", "fuzzing",
+            "library", "process", "fuzzing",
         ],
     ),
     (

@@ -19,7 +19,7 @@
 //!   through a `relay`.
 
 mod address;
-pub mod admission;
+pub(crate) mod admission;
 mod admission_queue;
 mod auth;
 mod base;
@@ -44,10 +44,10 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-pub use clocks::{ClockOffset, PeerClocks};
-pub use event::{DialFailure, DisconnectReason, NetEvent, Path};
-pub use inbox::Inbox;
-pub use redeem::{RedeemError, Redeemed, identify, redeem};
+pub(crate) use clocks::{ClockOffset, PeerClocks};
+pub(crate) use event::{DialFailure, DisconnectReason, NetEvent, Path};
+pub(crate) use inbox::Inbox;
+pub(crate) use redeem::{RedeemError, Redeemed, identify, redeem};
 
 pub(crate) use address::{from_multiaddr, source_for, to_multiaddr, to_node, to_peer};
 pub(crate) use base::{libp2p_keypair, transport_with_stream_limit};
@@ -108,24 +108,24 @@ const COMMANDS_MAX: usize = 1_024;
 /// The program's name in libp2p's identify protocol.
 pub(crate) const AGENT: &str = concat!("chinwag/", env!("CARGO_PKG_VERSION"));
 
-pub struct NetworkConfig {
+pub(crate) struct NetworkConfig {
     /// The node's key, also its identity on the wire.
-    pub keypair: Keypair,
+    pub(crate) keypair: Keypair,
     /// The listening addresses. Port 0 selects any free port; [`free_port`] finds one for both transports.
-    pub listen: Vec<Address>,
+    pub(crate) listen: Vec<Address>,
     /// Decides which peers may connect.
-    pub admission: Arc<dyn Admission>,
+    pub(crate) admission: Arc<dyn Admission>,
     /// The number of members in a full k-bucket.
-    pub bucket_size: NonZeroUsize,
+    pub(crate) bucket_size: NonZeroUsize,
     /// The node's signature verifier. Connection tasks use it to verify frames before the driver gets them.
-    pub verifier: Verifier,
+    pub(crate) verifier: Verifier,
     /// Whether this node relays for other members.
-    pub relays: bool,
+    pub(crate) relays: bool,
 }
 
 /// Why the network could not start. No listener is left open.
 #[derive(Debug, thiserror::Error)]
-pub enum NetworkError {
+pub(crate) enum NetworkError {
     /// Binding an address failed.
     #[error("cannot listen on {address}: {source}")]
     Listen {
@@ -140,7 +140,7 @@ pub enum NetworkError {
 
 /// Why a frame was not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum SendError {
+pub(crate) enum SendError {
     /// No connection to the peer has open lanes.
     #[error("not connected")]
     NotConnected,
@@ -157,7 +157,7 @@ type ConnectedPeers = Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>;
 
 /// A handle to a running network. Cheap to clone. The network ends when the last handle is dropped.
 #[derive(Clone)]
-pub struct Network {
+pub(crate) struct Network {
     connected_peers: ConnectedPeers,
     shared: Arc<Shared>,
     commands: mpsc::Sender<Command>,
@@ -178,7 +178,7 @@ impl Network {
     ///
     /// # Errors
     /// See [`SendError`].
-    pub fn send(&self, peer: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Result<(), SendError> {
+    pub(crate) fn send(&self, peer: NodeId, lane: Lane, slot: u8, bytes: Vec<u8>) -> Result<(), SendError> {
         if bytes.is_empty() || bytes.len() > lane.frame_bytes_max() {
             return Err(SendError::Length);
         }
@@ -189,19 +189,19 @@ impl Network {
     /// Dials `peer` at these addresses. The result is one [`NetEvent::Connected`] or [`NetEvent::DialFailed`]. For a relayed
     /// peer the result is [`NetEvent::Rerouted`] or no event. Has no effect while the peer is connected directly, or being
     /// dialled at the same addresses. Returns false if too many requests are queued.
-    pub fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
+    pub(crate) fn dial(&self, peer: NodeId, addresses: Vec<Address>) -> bool {
         self.commands.try_send(Command::Dial(peer, addresses)).is_ok()
     }
 
     /// Dials `peer` through each of `relays` in turn; success is reported as [`NetEvent::Connected`], failure not at all.
     /// An existing connection is closed first if it uses an unlisted relay; otherwise it stays, and nothing is dialled.
-    pub fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
+    pub(crate) fn dial_through(&self, peer: NodeId, relays: Vec<NodeId>) {
         let _full = self.commands.try_send(Command::DialThrough(peer, relays));
     }
 
     /// Closes the connection to a peer after all queued frames and a goodbye are written, or after half a second. Further frames
     /// are refused.
-    pub fn close(&self, peer: NodeId) {
+    pub(crate) fn close(&self, peer: NodeId) {
         let route = lock(&self.connected_peers).get(&peer).cloned();
         if let Some(peer) = route {
             peer.close();
@@ -254,12 +254,12 @@ impl Network {
     }
 
     /// The live readings of other members' clocks. They stay available after the network has ended.
-    pub fn clocks(&self) -> PeerClocks {
+    pub(crate) fn clocks(&self) -> PeerClocks {
         self.shared.clocks().clone()
     }
 
     /// Closes all connections with a goodbye and stops listening. Takes about a second at most. The inbox ends.
-    pub async fn shutdown(self) {
+    pub(crate) async fn shutdown(self) {
         let (stopped, done) = oneshot::channel();
         if self.commands.send(Command::Shutdown(stopped)).await.is_ok() {
             let _closed = done.await;
@@ -271,7 +271,7 @@ impl Network {
 ///
 /// # Errors
 /// See [`NetworkError`]. No task or listener is left running.
-pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkError> {
+pub(crate) async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkError> {
     let (events, frames, inbox) = inbox::inbox(config.verifier.clone(), config.admission.overlay());
     let connected_peers = ConnectedPeers::default();
     let shared = Shared::new(config.admission.clone(), rand::random(), &events);
@@ -290,7 +290,7 @@ pub async fn start(config: NetworkConfig) -> Result<(Network, Inbox), NetworkErr
 ///
 /// # Errors
 /// The system's error on the last of several attempts.
-pub fn free_port(ip: std::net::IpAddr) -> std::io::Result<u16> {
+pub(crate) fn free_port(ip: std::net::IpAddr) -> std::io::Result<u16> {
     const TRIES_MAX: usize = 64;
     let mut error = std::io::ErrorKind::AddrInUse.into();
     for _ in 0..TRIES_MAX {

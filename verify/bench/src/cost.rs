@@ -16,16 +16,7 @@ pub fn cpu() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
 }
 
-/// The processor time that this thread has used, in user and kernel mode.
-pub fn thread_cpu() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
-}
-
 /// The processor time that another process has used. The kernel reports it in ticks, usually of 10 ms.
-///
-/// # Errors
-/// If there is no such process.
 pub fn cpu_of(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
@@ -34,9 +25,6 @@ pub fn cpu_of(pid: u32) -> Result<Duration> {
 }
 
 /// The processor time of those children of this process that have ended.
-///
-/// # Errors
-/// If `/proc` can't be read.
 pub fn cpu_of_ended_children() -> Result<Duration> {
     let stat = fs::read_to_string("/proc/self/stat").context("cannot read /proc/self/stat")?;
     let ticks = sum_of_two_fields(&stat, 16).context("/proc/self/stat is not understood")?;
@@ -44,17 +32,11 @@ pub fn cpu_of_ended_children() -> Result<Duration> {
 }
 
 /// The bytes that another process has caused to be written to disks.
-///
-/// # Errors
-/// If there is no such process.
 pub fn written_by(pid: u32) -> Result<u64> {
     number_in(&format!("/proc/{pid}/io"), "write_bytes:")
 }
 
 /// How often the current threads of another process have gone to sleep, and so have been woken.
-///
-/// # Errors
-/// If there is no such process.
 pub fn wakeups_of(pid: u32) -> Result<u64> {
     let threads =
         fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("there is no process {pid}"))?;
@@ -66,9 +48,6 @@ pub fn wakeups_of(pid: u32) -> Result<u64> {
 }
 
 /// The most resident memory that another process has had, in bytes.
-///
-/// # Errors
-/// If there is no such process.
 pub fn peak_resident_of(pid: u32) -> Result<u64> {
     Ok(number_in(&format!("/proc/{pid}/status"), "VmHWM:")? * 1_024)
 }
@@ -121,9 +100,6 @@ pub struct Memory {
 }
 
 /// The memory of another process.
-///
-/// # Errors
-/// If there is no such process.
 pub fn memory_of(pid: u32) -> Result<Memory> {
     let path = format!("/proc/{pid}/smaps_rollup");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;

@@ -56,9 +56,6 @@ impl Connections {
     }
 
     /// Sends a request on an idle or new connection, and returns the response.
-    ///
-    /// # Errors
-    /// If the request fails, or the server refuses it.
     pub async fn ask(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes> {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let mut sender = match idle.filter(|sender| !sender.is_closed()) {
@@ -80,17 +77,11 @@ impl Connections {
     }
 
     /// Sends a POST request with JSON.
-    ///
-    /// # Errors
-    /// See [`Connections::ask`].
     pub async fn post(&self, path: &str, body: Vec<u8>) -> Result<Bytes> {
         self.ask(Method::POST, path, body).await
     }
 
     /// Sends a GET request.
-    ///
-    /// # Errors
-    /// See [`Connections::ask`].
     pub async fn get(&self, path: &str) -> Result<Bytes> {
         self.ask(Method::GET, path, Vec::new()).await
     }

@@ -71,9 +71,6 @@ pub struct Member {
 
 impl Member {
     /// Starts a Kademlia node in a child process, and returns it with its id and address.
-    ///
-    /// # Errors
-    /// If the node doesn't start.
     pub async fn kad(ip: IpAddr, replication: NonZeroUsize) -> Result<(Self, kad::Contact)> {
         let mut member =
             Member::spawn(&["kad".into(), ip.to_string().into(), replication.to_string().into()])?;
@@ -82,9 +79,6 @@ impl Member {
     }
 
     /// Sends a Kademlia node the contacts of all others, and waits until it has bootstrapped.
-    ///
-    /// # Errors
-    /// If the node doesn't bootstrap.
     pub async fn bootstrap(&mut self, contacts: &[kad::Contact]) -> Result<()> {
         let contacts: Vec<_> = contacts.iter().map(|(id, at)| (id.to_string(), at.to_string())).collect();
         let line = serde_json::to_string(&contacts)? + "\n";
@@ -93,9 +87,6 @@ impl Member {
     }
 
     /// Starts a chinwag daemon in a child process, and waits until it has joined.
-    ///
-    /// # Errors
-    /// If the daemon doesn't join.
     pub async fn ours(ip: IpAddr, data: &Path, name: &str, invite: &str) -> Result<Self> {
         let ip = ip.to_string();
         let mut member =
@@ -127,9 +118,6 @@ impl Member {
     }
 
     /// Stops the process; its peers aren't notified.
-    ///
-    /// # Errors
-    /// If the process has already ended.
     pub fn hang(&self) -> Result<()> {
         let pid = self.child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         kill_process(pid.context("the member has ended")?, Signal::STOP).context("cannot stop a member")
@@ -137,9 +125,6 @@ impl Member {
 }
 
 /// The main function of a member process, whose first argument is [`MEMBER`]. It ends when its standard input closes.
-///
-/// # Errors
-/// If the member can't join.
 pub async fn member(args: &[String]) -> Result<()> {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["kad", ip, replication] => {
@@ -154,7 +139,7 @@ pub async fn member(args: &[String]) -> Result<()> {
             run_until_stdin_closes().await
         }
         ["chinwag", ip, data, name, invite] => {
-            let daemon = ours::join(ip.parse()?, Path::new(data), name, invite.parse()?).await?;
+            let daemon = ours::join(ip.parse()?, Path::new(data), name, invite).await?;
             let result = run_until_stdin_closes().await;
             daemon.stop().await;
             result

@@ -62,9 +62,6 @@ enum Command {
 
 impl Node {
     /// Starts a node that stores each record on `replication` nodes and listens on a free port of `ip`.
-    ///
-    /// # Errors
-    /// If the node can't listen on `ip`.
     pub async fn start(ip: IpAddr, replication: NonZeroUsize) -> Result<Self> {
         let mut swarm = build_swarm(replication)?;
         let wish = Multiaddr::from(ip).with(libp2p::multiaddr::Protocol::Tcp(0));
@@ -84,26 +81,17 @@ impl Node {
     }
 
     /// Adds the contacts of the other nodes, and bootstraps.
-    ///
-    /// # Errors
-    /// Kademlia's error.
     pub async fn bootstrap(&self, others: Vec<Contact>) -> Result<(), String> {
         self.request(|reply| Command::Bootstrap(others, reply)).await
     }
 
     /// Puts a record, and waits until a quorum has acknowledged it.
-    ///
-    /// # Errors
-    /// Kademlia's error.
     pub async fn put(&self, key: &str, value: Vec<u8>, quorum: Quorum) -> Result<(), String> {
         let record = Record::new(key.as_bytes().to_vec(), value);
         self.request(|reply| Command::Put(record, quorum, reply)).await
     }
 
     /// Gets a record, and waits for this number of copies, or for all existing ones.
-    ///
-    /// # Errors
-    /// Kademlia's error if the record doesn't exist.
     pub async fn get(&self, key: &str, copies: usize) -> Result<(), String> {
         let key = RecordKey::from(key.as_bytes().to_vec());
         self.request(|reply| Command::Get(key, copies, reply)).await

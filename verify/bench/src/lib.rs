@@ -1,26 +1,12 @@
-//! Benchmarks: cost and speed of chinwag, compared with other systems that do the same work in the same run.
+//! What the benchmarks share, and the systems that they compare. `README.md` explains what each program measures.
 //!
-//! A figure from one machine on one day says little; a ratio between two systems that shared the machine, the minute
-//! and the network says more. So each program measures chinwag *and* a reference: stock libp2p Kademlia, a bare redb
-//! commit, a bare `fsync`, a TCP echo, a process that does nothing. `README.md` explains what each program measures,
-//! and the limits of its figures.
-//!
-//! - [`latency`], [`load`], [`cost`]: basic measurements.
-//! - [`wire`]: a network with a delay, using the kernel's own TCP.
-//! - [`kad`], [`ours`], [`hung`]: the two systems of `dht`, and hanging members of either.
-//! - [`processes`]: real daemons as processes, for `cli`; [`agents`]: daemons and serf's agents, for `daily`.
-//! - [`membership`]: overlays of three systems in virtual time, on one network.
-//! - [`standalone`], [`etcd`], [`sqlite`], [`disk`]: targets of durable writes; [`http`]: client for servers; [`metrics`],
-//!   [`fsyncs`]: counters of a daemon.
-//! - [`state`]: replicated state, compared with other systems.
-//! - [`machine`], [`report`]: output.
+//! - [`latency`], [`load`], [`cost`], [`ping`]: measurements; [`figures`], [`summary`], [`machine`], [`report`]: output.
+//! - [`program`], [`http`], [`scratch`]: real processes and their directories.
+//! - [`membership`], [`spread`]: overlays in virtual time, on one simulated [`network`].
+//! - [`ours`], [`kad`]: the two systems of `dht`; [`hung`]: their hanging members; [`wire`]: a network with a delay.
 
-pub mod agents;
 pub mod cost;
-#[cfg(feature = "in-process")]
-pub mod disk;
-pub mod etcd;
-pub mod fsyncs;
+pub mod figures;
 pub mod http;
 #[cfg(feature = "in-process")]
 pub mod hung;
@@ -31,17 +17,15 @@ pub mod load;
 pub mod machine;
 #[cfg(feature = "in-process")]
 pub mod membership;
-pub mod metrics;
+pub mod network;
 #[cfg(feature = "in-process")]
 pub mod ours;
 pub mod ping;
-pub mod processes;
+pub mod program;
 pub mod report;
 pub mod scratch;
 #[cfg(feature = "in-process")]
-pub mod sqlite;
-pub mod standalone;
-#[cfg(feature = "in-process")]
-pub mod state;
+pub mod spread;
+pub mod summary;
 #[cfg(feature = "in-process")]
 pub mod wire;

@@ -68,18 +68,6 @@ pub struct Figures {
 }
 
 impl Outcome {
-    /// Adds the result of the same load at another time.
-    pub fn absorb(&mut self, other: Outcome) {
-        self.latencies.merge(&other.latencies);
-        self.failed += other.failed;
-        for (reason, count) in other.reasons {
-            *self.reasons.entry(reason).or_default() += count;
-        }
-        self.elapsed += other.elapsed;
-        self.cpu += other.cpu;
-        self.cpu_elsewhere += other.cpu_elsewhere;
-    }
-
     /// Computes the printed percentiles, rates and costs.
     pub fn figures(&self) -> Figures {
         let operations = self.latencies.count();

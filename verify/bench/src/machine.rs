@@ -37,7 +37,6 @@ impl Machine {
     }
 
     /// A description in one line.
-    ///
     pub fn line(&self) -> String {
         let Machine { cores, cpu, kernel, load_1m, optimised } = self;
         let debug = if *optimised { "" } else { "; NOT OPTIMISED, use --release" };

@@ -6,13 +6,9 @@
 use crate::hung::Member;
 use crate::scratch::{self, Store};
 use anyhow::{Context as _, Result, ensure};
-use chinwag_base::address::Transport;
-use chinwag_base::{Address, Invite, Name};
-use chinwag_daemon::config::{InviteSource, Listen};
-use chinwag_daemon::library::{MemberState, Node};
-use chinwag_daemon::{Config, bench};
+use chinwag_daemon::library::{Builder, MemberState, Node};
 use futures::{StreamExt as _, TryStreamExt as _};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,17 +24,11 @@ const CONCURRENT_JOINS_MAX: usize = 8;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Puts a record, and waits until a majority of its owners have stored it.
-///
-/// # Errors
-/// The daemon's error.
 pub async fn put(daemon: &Node, key: &str, value: &[u8]) -> Result<(), String> {
     daemon.dht().timeout(REQUEST_TIMEOUT).set(key, value).await.map_err(|error| error.to_string())
 }
 
 /// Gets a record, with answers from a majority of its owners.
-///
-/// # Errors
-/// The daemon's error, or that the record doesn't exist.
 pub async fn get(daemon: &Node, key: &str) -> Result<(), String> {
     let found = daemon.dht().timeout(REQUEST_TIMEOUT).get(key).await.map_err(|error| error.to_string())?;
     found.map(drop).ok_or_else(|| "not found".to_owned())
@@ -54,9 +44,6 @@ pub struct Overlay {
 
 impl Overlay {
     /// Starts `nodes` daemons on `ip`, `hung` of which can hang later, and waits until all see each other.
-    ///
-    /// # Errors
-    /// If a daemon doesn't start, or the daemons don't converge.
     pub async fn start(
         ip: IpAddr,
         nodes: usize,
@@ -67,21 +54,20 @@ impl Overlay {
         ensure!(nodes > hung, "a member that does not hang is needed");
         let dir = scratch::directory(store, dir)?;
         let data = |number: usize| dir.path().join(daemon_name(number));
-        chinwag_daemon::init_overlay(&data(0), "bench".parse()?, true)?;
-        let first = bench::start(config(ip, &data(0), &daemon_name(0))?).await?;
+        let first = builder(ip, &data(0), &daemon_name(0)).create("bench").start().await?;
         let mut daemons = vec![Arc::new(first)];
         let mut stopped = Vec::new();
         if nodes > 1 {
-            let invite: Invite = daemons[0].invite().uses(u32::try_from(nodes - 1)?).await?.parse()?;
+            let invite = daemons[0].invite().uses(u32::try_from(nodes - 1)?).await?;
             let joining = (1..nodes - hung).map(|number| {
                 let (data, name, invite) = (data(number), daemon_name(number), invite.clone());
-                async move { join(ip, &data, &name, invite).await }
+                async move { join(ip, &data, &name, &invite).await }
             });
             let joining =
                 futures::stream::iter(joining).buffer_unordered(CONCURRENT_JOINS_MAX).map_ok(Arc::new);
             daemons.extend(joining.try_collect::<Vec<_>>().await?);
             for number in nodes - hung..nodes {
-                let (data, name, invite) = (data(number), daemon_name(number), invite.to_string());
+                let (data, name) = (data(number), daemon_name(number));
                 let member = Member::ours(ip, &data, &name, &invite).await;
                 stopped.push(member.context("a member in a process of its own did not join")?);
             }
@@ -116,9 +102,6 @@ impl Overlay {
     }
 
     /// Suspends the members that were started in child processes in order to hang.
-    ///
-    /// # Errors
-    /// If one of these processes has already ended.
     pub fn hang(&self) -> Result<()> {
         self.hung.iter().try_for_each(Member::hang)
     }
@@ -133,30 +116,18 @@ impl Overlay {
 }
 
 /// The number of members that `daemon` sees alive, including itself.
-///
-/// # Errors
-/// The daemon's error.
-pub async fn alive_members(daemon: &Node) -> Result<u64> {
+async fn alive_members(daemon: &Node) -> Result<u64> {
     Ok(daemon.members().await?.iter().filter(|member| member.state == MemberState::Alive).count() as u64)
 }
 
 /// Starts a daemon that joins with an invite.
-///
-/// # Errors
-/// If the daemon can't start or join.
-pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: Invite) -> Result<Node> {
-    let config = Config { join: Some(InviteSource::Invite(invite)), ..config(ip, data, name)? };
-    Ok(bench::start(config).await?)
+pub async fn join(ip: IpAddr, data: &Path, name: &str, invite: &str) -> Result<Node> {
+    Ok(builder(ip, data, name).join(invite).start().await?)
 }
 
-/// The configuration of a daemon that listens on TCP at `ip`.
-///
-/// # Errors
-/// If the name is invalid.
-pub fn config(ip: IpAddr, data: &Path, name: &str) -> Result<Config> {
-    let name: Name = name.parse()?;
-    let listen = Listen::Multiaddr(Address::new(Transport::Tcp, SocketAddr::new(ip, 0)));
-    Ok(Config { listen: vec![listen], ..Config::new(data, name) })
+/// A daemon that listens on TCP at `ip`, which is an IPv4 address.
+fn builder(ip: IpAddr, data: &Path, name: &str) -> Builder {
+    Node::builder(data).name(name).listen(format!("/ip4/{ip}/tcp/0"))
 }
 
 fn daemon_name(number: usize) -> String {

@@ -19,9 +19,6 @@ pub fn note(text: &str) {
 }
 
 /// Prints a result as one JSON object, or else as `text`.
-///
-/// # Errors
-/// If standard output is closed.
 pub fn print(json: bool, result: &Value, text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     if json { writeln!(stdout, "{result:#}") } else { write!(stdout, "{text}") }

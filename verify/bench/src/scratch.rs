@@ -25,9 +25,6 @@ pub enum Store {
 /// Creates a temporary directory that is deleted when this is dropped. It is created in `dir`, if given; otherwise in
 /// memory, or for [`Store::Disk`] under `target/`, because `/tmp` is in memory on many machines. Its path may
 /// be too long for sockets.
-///
-/// # Errors
-/// If the directory can't be created.
 pub fn directory(store: Store, dir: Option<&Path>) -> Result<TempDir> {
     let parent = match (dir, store) {
         (Some(dir), _) => dir.to_owned(),

@@ -40,9 +40,6 @@ const IN_FLIGHT_MAX: usize = 100_000;
 
 /// Restarts this program in its own network namespace, unless it is in one already. `Some` is the exit code of that
 /// run, with which this process should end.
-///
-/// # Errors
-/// If the system doesn't permit it: this needs root, or user namespaces and a `/dev/net/tun` accessible to all users.
 pub fn enter_namespace() -> Result<Option<ExitCode>> {
     if std::env::var_os(IN_NAMESPACE_ENV).is_some() {
         return Ok(None);
@@ -66,9 +63,6 @@ pub struct Wire(Child);
 
 impl Wire {
     /// Sets up the network in a namespace that no other program uses.
-    ///
-    /// # Errors
-    /// If this isn't [such a namespace](enter_namespace), or the system refuses.
     pub fn start(round_trip: Duration) -> Result<Self> {
         ensure!(std::env::var_os(IN_NAMESPACE_ENV).is_some(), "a wire needs a network namespace of its own");
         let program = std::env::current_exe().context("cannot tell which program this is")?;
@@ -144,9 +138,6 @@ struct InFlight {
 const UNPOISONED: &str = "nothing panics while it holds the packets";
 
 /// The main function of the packet-delaying process, whose first argument is [`CARRY`]. It ends when its standard input closes.
-///
-/// # Errors
-/// If there is no device.
 pub fn carry(one_way: Duration) -> Result<()> {
     let device = DeviceBuilder::new().name(DEVICE).mtu(MTU).ipv4(ADDRESS, 16, None);
     let device = device.with(|options| {

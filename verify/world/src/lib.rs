@@ -37,7 +37,7 @@ pub trait World {
         self.perform_all(host);
     }
 
-    /// Passes an input to a host's core. Benchmarks override this method to time the core.
+    /// Passes an input to a host's core. Its outputs wait for [`World::perform_all`].
     fn feed(&mut self, host: usize, input: <Self::Core as Core>::Input) {
         self.hosts().feed(host, input);
     }

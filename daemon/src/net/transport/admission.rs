@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 /// The dialler's credential.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Proof {
+pub(crate) enum Proof {
     /// A member's grant.
     Grant(Grant),
     /// A joiner's proof that it knows an invite's secret, to be exchanged for a grant.
@@ -30,7 +30,7 @@ pub enum Proof {
 
 /// The result of a successful admission.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Admitted {
+pub(crate) enum Admitted {
     /// A member, with the grant that it has shown.
     Member(Box<Grant>),
     /// A joiner, and the inviter's answer with the joiner's new grant. Such a connection ends after the exchange: the
@@ -40,18 +40,18 @@ pub enum Admitted {
 
 /// The inviter's answer to a joiner that redeems an invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Issued {
+pub(crate) struct Issued {
     /// The joiner's grant.
-    pub grant: Grant,
+    pub(crate) grant: Grant,
     /// The proof that the inviter knows the invite's secret.
-    pub proof: InviteProof,
+    pub(crate) proof: InviteProof,
 }
 
 /// Why a peer is refused. The reason is sent to the refused peer, so that its user can fix the cause.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, thiserror::Error,
 )]
-pub enum RefusalReason {
+pub(crate) enum RefusalReason {
     /// The peer belongs to another overlay.
     #[error("it belongs to another overlay")]
     Foreign,
@@ -104,7 +104,7 @@ impl From<GrantError> for RefusalReason {
 }
 
 /// Decides which peers may connect. Many tasks call these methods at once, so they must not block.
-pub trait Admission: Send + Sync + 'static {
+pub(crate) trait Admission: Send + Sync + 'static {
     /// This node's overlay.
     fn overlay(&self) -> OverlayId;
     /// This node's grant.

@@ -47,17 +47,17 @@ fn ms_ahead(theirs: WallTime, ours: WallTime) -> i64 {
 
 /// The estimated difference between another member's clock and ours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ClockOffset {
+pub(crate) struct ClockOffset {
     /// How far the peer's clock is ahead in milliseconds, assuming that it wasn't set since the reading.
-    pub ahead_ms: i64,
+    pub(crate) ahead_ms: i64,
     /// The largest possible error in milliseconds; `None` if unknown.
-    pub error_ms: Option<u64>,
-    pub age: Duration,
+    pub(crate) error_ms: Option<u64>,
+    pub(crate) age: Duration,
 }
 
 /// The newest reading of each member that connected recently.
 #[derive(Debug, Clone, Default)]
-pub struct PeerClocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
+pub(crate) struct PeerClocks(Arc<Mutex<BTreeMap<NodeId, (ClockReading, Moment)>>>);
 
 impl PeerClocks {
     /// Stores a reading of `peer`'s clock that was taken at `taken_at`.
@@ -80,7 +80,7 @@ impl PeerClocks {
 
     /// The offset of each peer's clock at `now`, when the local wall clock reads `wall`. The offsets are corrected for any
     /// step of the local clock since the reading.
-    pub fn offsets(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, ClockOffset> {
+    pub(crate) fn offsets(&self, now: Moment, wall: WallTime) -> BTreeMap<NodeId, ClockOffset> {
         let difference = |(reading, taken_at): &(ClockReading, Moment)| {
             let age = now.since(*taken_at);
             let expected = reading.at.plus_ms(age.as_millis() as u64);

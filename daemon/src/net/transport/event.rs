@@ -5,7 +5,7 @@ use chinwag_base::{Address, Grant, Lane, NodeId, Removal};
 use chinwag_membership::Route;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DisconnectReason {
+pub(crate) enum DisconnectReason {
     /// The connection ended without a goodbye frame: the peer's process died, or the network cut the connection.
     #[error("reset")]
     Reset,
@@ -33,7 +33,7 @@ pub enum DisconnectReason {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DialFailure {
+pub(crate) enum DialFailure {
     /// The remote system refused: no program listens on the port.
     #[error("no daemon listens there")]
     Refused,
@@ -62,25 +62,25 @@ pub enum DialFailure {
 
 /// The route and address of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Path {
+pub(crate) struct Path {
     /// The kind of network, or the relay.
-    pub route: Route,
+    pub(crate) route: Route,
     /// The peer's address on a direct connection: the one dialled, or the source of its connection.
-    pub address: Option<Address>,
+    pub(crate) address: Option<Address>,
     /// Whether this node dialled the connection, rather than accepted it.
-    pub dialled: bool,
+    pub(crate) dialled: bool,
 }
 
 impl Path {
     /// Whether the connection uses no relay.
-    pub fn is_direct(&self) -> bool {
+    pub(crate) fn is_direct(&self) -> bool {
         !matches!(self.route, Route::Relay(_))
     }
 }
 
 /// An event or a frame from the network.
 #[derive(Debug, Clone, PartialEq)]
-pub enum NetEvent {
+pub(crate) enum NetEvent {
     /// The complete list of our listening addresses has changed. `0.0.0.0` and `::` are expanded to the addresses of the
     /// interfaces.
     Listening(Vec<Address>),

@@ -170,7 +170,7 @@ impl Queues {
 }
 
 /// The driver's end of the inbox. A peer's frames are delivered between its `Connected` and `Disconnected` events.
-pub struct Inbox {
+pub(crate) struct Inbox {
     events: tokio::sync::mpsc::Receiver<QueuedEvent>,
     frames: Arc<Shared>,
     /// A `Disconnected` event that is delayed until the peer's last frames have been delivered.
@@ -191,17 +191,17 @@ pub(super) fn inbox(verifier: Verifier, overlay: OverlayId) -> (EventSender, Fra
 
 impl Inbox {
     /// The next event or frame: events first, then probes, then other frames. `None` when the network has ended. Cancel safe.
-    pub async fn next(&mut self) -> Option<NetEvent> {
+    pub(crate) async fn next(&mut self) -> Option<NetEvent> {
         std::future::poll_fn(|cx| self.poll_next(cx)).await
     }
 
     /// The next event or frame that has already arrived.
-    pub fn try_next(&mut self) -> Option<NetEvent> {
+    pub(crate) fn try_next(&mut self) -> Option<NetEvent> {
         self.next().now_or_never().flatten()
     }
 
     /// Adds `took`, the time spent on one of `peer`'s frames, to the peer's cost. Peers with a lower cost are served first.
-    pub fn charge(&mut self, peer: &NodeId, now: Moment, took: Duration) {
+    pub(crate) fn charge(&mut self, peer: &NodeId, now: Moment, took: Duration) {
         let queues = &mut *lock(&self.frames.queues);
         let seconds = now.since(queues.last_decay).as_secs().min(31) as u32;
         if seconds > 0 {
@@ -214,7 +214,7 @@ impl Inbox {
     }
 
     /// Pauses or resumes the delivery of frames from one lane of `peer`. Paused frames are dropped if the peer disconnects.
-    pub fn pause(&mut self, peer: NodeId, lane: Lane, is_paused: bool) {
+    pub(crate) fn pause(&mut self, peer: NodeId, lane: Lane, is_paused: bool) {
         let queues = &mut *lock(&self.frames.queues);
         let Some(queue) = queues.peers.get_mut(&peer) else { return };
         queue.is_paused[lane as usize] = is_paused;

@@ -34,7 +34,7 @@ const BUSY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Why redeeming an invite failed. The joiner can always try again: if the inviter's reply was lost, the same key gets its
 /// grant on the next attempt, as long as the invite hasn't expired.
 #[derive(Debug, thiserror::Error)]
-pub enum RedeemError {
+pub(crate) enum RedeemError {
     /// No node answers at the invite's addresses, the inviter refused, or the node that answered doesn't know the invite's
     /// secret.
     #[error(transparent)]
@@ -56,12 +56,12 @@ pub enum RedeemError {
 
 /// The result of redeeming an invite.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Redeemed {
+pub(crate) struct Redeemed {
     /// The joiner's grant, which names the overlay.
-    pub grant: Grant,
-    pub inviter: NodeId,
+    pub(crate) grant: Grant,
+    pub(crate) inviter: NodeId,
     /// The address at which the inviter answered.
-    pub address: Address,
+    pub(crate) address: Address,
 }
 
 /// Proves knowledge of the invite's secret to the inviter, and returns the grant that it issues to `keypair`. A busy
@@ -69,7 +69,11 @@ pub struct Redeemed {
 ///
 /// # Errors
 /// See [`RedeemError`].
-pub async fn redeem(keypair: &Keypair, invite: &Invite, limit: Duration) -> Result<Redeemed, RedeemError> {
+pub(crate) async fn redeem(
+    keypair: &Keypair,
+    invite: &Invite,
+    limit: Duration,
+) -> Result<Redeemed, RedeemError> {
     at_addresses_or_host(invite, limit, |addresses, limit| redeem_at(keypair, invite, addresses, limit)).await
 }
 
@@ -170,7 +174,7 @@ async fn present_invite(
 ///
 /// # Errors
 /// Any [`RedeemError`] but `Invalid`.
-pub async fn identify(
+pub(crate) async fn identify(
     keypair: &Keypair,
     invite: &Invite,
     limit: Duration,

@@ -30,8 +30,6 @@ use std::time::{Duration, Instant};
 
 /// chinwag's default number of owners per record; Kademlia is set to the same for an equal guarantee.
 const OWNERS_PER_RECORD: usize = 5;
-/// Kademlia's own replication factor.
-const KAD_DEFAULT_REPLICATION: usize = 20;
 /// Unmeasured operations at the start, so that connections and caches are warm.
 const WARM_UP_OPERATIONS: u64 = 64;
 /// Number of records, which gets read repeatedly.
@@ -167,10 +165,8 @@ async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
         systems.push(("chinwag", measure_chinwag(args, ip, &ping).await?));
     }
     if args.system != SystemChoice::Chinwag {
-        note("kad, 5 copies ...");
-        systems.push(("kad", measure_kad(args, ip, &ping, OWNERS_PER_RECORD).await?));
-        note("kad, 20 copies ...");
-        systems.push(("kad_k20", measure_kad(args, ip, &ping, KAD_DEFAULT_REPLICATION).await?));
+        note("kad ...");
+        systems.push(("kad", measure_kad(args, ip, &ping).await?));
     }
     let nodes = usize::from(args.nodes);
     let mut result = json!({
@@ -184,30 +180,9 @@ async fn measure(args: &Args, ip: IpAddr) -> Result<()> {
         .map(|(name, row)| Ok(((*name).to_owned(), serde_json::to_value(row)?)))
         .collect::<Result<_>>()?;
     fields.insert("systems".to_owned(), rows.into());
-    fields.insert("ratio".to_owned(), ratios_to_chinwag(&systems));
     fields.insert("machine".to_owned(), serde_json::to_value(&machine)?);
     report::print(args.json, &result, &format_report(args, &ping, &systems, &machine))?;
     Ok(())
-}
-
-/// Ratios of the other systems' figures to chinwag's, where both did the same work.
-fn ratios_to_chinwag(systems: &[(&str, SystemResult)]) -> Value {
-    let Some((_, ours)) = systems.iter().find(|(name, _)| *name == "chinwag") else {
-        return Value::Null;
-    };
-    let others = systems.iter().filter(|(name, _)| *name != "chinwag");
-    let ratios = others.map(|(name, row)| {
-        let (theirs, ours) = (&row.figures, &ours.figures);
-        let ratio = json!({
-            "p50": theirs.latency.p50_us / ours.latency.p50_us,
-            "p99": theirs.latency.p99_us / ours.latency.p99_us,
-            "p999": theirs.latency.p999_us / ours.latency.p999_us,
-            "cpu_per_op": theirs.cpu_us_per_op / ours.cpu_us_per_op,
-            "per_second": ours.per_second / theirs.per_second.max(1e-9),
-        });
-        (format!("{name}_over_chinwag"), ratio)
-    });
-    Value::Object(ratios.collect())
 }
 
 fn format_report(args: &Args, ping: &Summary, systems: &[(&str, SystemResult)], machine: &Machine) -> String {
@@ -369,11 +344,11 @@ async fn measure_chinwag(args: &Args, ip: IpAddr, ping: &Summary) -> Result<Syst
     Ok(system_result(settings, &outcome, ping, bring_up, idle))
 }
 
-async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize) -> Result<SystemResult> {
+async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary) -> Result<SystemResult> {
     let (nodes, begun) = (usize::from(args.nodes), Instant::now());
     let hung = args.hung.of(nodes);
     // A node doesn't count itself among the nodes that store a record.
-    let replication = NonZeroUsize::new(replication.min(nodes - 1)).context("no other node")?;
+    let replication = NonZeroUsize::new(OWNERS_PER_RECORD.min(nodes - 1)).context("no other node")?;
     let mut running = Vec::new();
     for _ in 0..nodes - hung {
         running.push(Arc::new(Node::start(ip, replication).await?));
@@ -408,8 +383,7 @@ async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize
     check_preparation(&load::drive(preparing, put(phase)).await, &preparing)?;
     let idle = measure_idle_cpu(args).await;
     stopped.iter().try_for_each(Member::hang)?;
-    // With Kademlia's default replication, a get ends with the first copy, as in most programs.
-    let copies = if replication.get() > OWNERS_PER_RECORD { 1 } else { replication.get() / 2 + 1 };
+    let copies = replication.get() / 2 + 1;
     let outcome = match args.op {
         Op::Put => load::drive(load_plan(args), put("put")).await,
         Op::Get => {
@@ -421,9 +395,6 @@ async fn measure_kad(args: &Args, ip: IpAddr, ping: &Summary, replication: usize
             load::drive(load_plan(args), get).await
         }
     };
-    let settings = format!(
-        "libp2p-kad 0.49, replication {replication}, put: majority, get: {copies} {}, in memory",
-        if copies == 1 { "copy" } else { "copies" }
-    );
+    let settings = format!("libp2p-kad 0.49, replication {replication}, majority, in memory");
     Ok(system_result(settings, &outcome, ping, bring_up, idle))
 }

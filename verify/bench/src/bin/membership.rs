@@ -1,31 +1,27 @@
-//! Compares the membership protocols of chinwag, foca and chitchat on one simulated network, in virtual time.
+//! Compares the membership protocols of chinwag and foca on one simulated network, in virtual time.
 //!
 //! ```console
 //! $ cargo run --release --bin membership -- crash --nodes 128 --seeds 20
 //! ```
 
 use anyhow::{Result, ensure};
+use chinwag_bench::figures::Figures;
 use chinwag_bench::machine::Machine;
 use chinwag_bench::membership::Overlay;
 use chinwag_bench::membership::chinwag::{Chinwag, Identities};
-use chinwag_bench::membership::chitchat::ChitchatOverlay;
 use chinwag_bench::membership::experiment::{self, Experiment};
-use chinwag_bench::membership::figures::Figures;
 use chinwag_bench::membership::foca::FocaOverlay;
 use chinwag_bench::membership::options::{Delivery, Part, Setting, Share, Span, Speed, Stall, System};
-use chinwag_bench::membership::summary;
-use chinwag_bench::membership::targets::{self, Target};
+use chinwag_bench::membership::targets;
 use chinwag_bench::report::{self, note};
+use chinwag_bench::summary::{self, Target};
 use clap::{Args, Parser, Subcommand};
 use serde_json::{Map, Value, json};
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// chitchat sends its whole digest in each message; above this size, runs take too long.
-const CHITCHAT_NODES_MAX: usize = 256;
-
-/// Measure detection time, accuracy and cost of membership protocols
+/// Measure detection time, accuracy and traffic of membership protocols
 #[derive(Debug, Parser)]
 #[command(name = "membership")]
 struct Command {
@@ -60,7 +56,7 @@ enum Benchmark {
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// An idle overlay: its cost
+    /// An idle overlay: its traffic
     Steady {
         /// Duration
         #[arg(long = "for", value_name = "TIME", default_value = "60s")]
@@ -109,14 +105,14 @@ struct CommonArgs {
     /// Packet loss
     #[arg(long, value_name = "SHARE", default_value = "0%")]
     loss: Share,
-    /// Delivery of chinwag's frames under loss; the other systems send datagrams
+    /// Delivery of chinwag's frames under loss; foca sends datagrams
     #[arg(long, value_enum, default_value_t = Delivery::Streams)]
     delivery: Delivery,
     /// Waiting time after all members have joined
     #[arg(long, value_name = "TIME", default_value = "20s")]
     settle: Span,
     /// Which systems
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [System::Chinwag, System::Foca, System::Chitchat])]
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [System::Chinwag, System::Foca])]
     systems: Vec<System>,
     /// Print one JSON object
     #[arg(long)]
@@ -180,14 +176,8 @@ fn run() -> Result<ExitCode> {
     systems.dedup();
     let (mut by_system, mut columns, mut targets) = (Map::new(), Vec::new(), Vec::new());
     for system in systems {
-        if let Some(why) = skip_reason(system, nodes) {
-            note(&format!("{system}: skipped, {why}"));
-            by_system.insert(system.to_string(), json!({ "skipped": why }));
-            columns.push((system.to_string(), None));
-            continue;
-        }
         let begun = Instant::now();
-        let figures = measure(system, experiment, &setting, common, &identities)?;
+        let figures = measure(system, experiment, &setting, common, &identities);
         let mut object = figures.json();
         object.insert("took_s".to_owned(), json!((begun.elapsed().as_secs_f64() * 10.0).round() / 10.0));
         if system == System::Chinwag {
@@ -195,7 +185,7 @@ fn run() -> Result<ExitCode> {
             object.insert("targets".to_owned(), json!(targets));
         }
         by_system.insert(system.to_string(), Value::Object(object));
-        columns.push((system.to_string(), Some(figures)));
+        columns.push((system.to_string(), figures));
     }
     let mut result = json!({
         "bench": "membership", "experiment": name, "nodes": nodes, "seeds": common.seeds, "first_seed": common.seed,
@@ -213,21 +203,13 @@ fn run() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn skip_reason(system: System, nodes: usize) -> Option<String> {
-    (system == System::Chitchat && nodes > CHITCHAT_NODES_MAX).then(|| {
-        format!(
-            "its messages hold a line for every member, and a run with more than {CHITCHAT_NODES_MAX} takes too long"
-        )
-    })
-}
-
 fn measure(
     system: System,
     experiment: Experiment,
     setting: &Setting,
     common: &CommonArgs,
     identities: &Rc<Identities>,
-) -> Result<Figures> {
+) -> Figures {
     /// Interval of progress messages.
     const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
     let (mut runs, mut last_progress) = (Vec::new(), Instant::now());
@@ -235,7 +217,6 @@ fn measure(
         let mut overlay: Box<dyn Overlay> = match system {
             System::Chinwag => Box::new(Chinwag::new(setting, identities.clone(), seed)),
             System::Foca => Box::new(FocaOverlay::new(setting, seed)),
-            System::Chitchat => Box::new(ChitchatOverlay::new(setting, seed)?),
         };
         runs.extend(experiment::run(experiment, setting, common.settle.0, seed, overlay.as_mut()));
         if last_progress.elapsed() > PROGRESS_INTERVAL {
@@ -244,7 +225,7 @@ fn measure(
             note(&format!("{system}: {done} of {} seeds", common.seeds));
         }
     }
-    Ok(Figures::of(&runs))
+    Figures::of(&runs)
 }
 
 /// The parameters of the experiment, in addition to the common ones.
@@ -273,7 +254,7 @@ fn format_report(
     experiment: Experiment,
     setting: &Setting,
     common: &CommonArgs,
-    columns: &[(String, Option<Figures>)],
+    columns: &[(String, Figures)],
     targets: &[Target],
     machine: &Machine,
 ) -> String {

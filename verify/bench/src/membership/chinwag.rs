@@ -4,16 +4,14 @@
 mod connection;
 mod frame;
 mod identity;
-mod replay;
 
 pub use self::identity::Identities;
 
 use self::connection::{ConnectionEnd, PartitionedFrames};
-use self::replay::Recording;
 use super::ledger::{Belief, Ledger};
-use super::network::Network;
 use super::options::{Delivery, Setting};
 use super::{Overlay, Suspicions, Traffic};
+use crate::network::Network;
 use chinwag_base::{Lane, Moment, NodeId};
 use chinwag_membership::{
     Config, DialFailure, DisconnectCause, Event, Input, Membership, Message, Output, RecordPool,
@@ -23,7 +21,7 @@ use chinwag_world::{Due, Hosts};
 use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The reading of [`Hosts`]' virtual clock when a simulation starts.
 const EPOCH: Moment = Moment::from_millis(1_000);
@@ -44,10 +42,8 @@ pub struct Chinwag {
     held: BTreeMap<(usize, usize), PartitionedFrames>,
     ledger: Ledger,
     traffic: Traffic,
+    /// Whether messages are encoded to count their bytes.
     measures: bool,
-    /// Members whose inputs are recorded.
-    watched: Vec<usize>,
-    recordings: BTreeMap<usize, Recording>,
 }
 
 /// A member's connections and dials.
@@ -61,10 +57,9 @@ struct Node {
 }
 
 /// A delayed event at a member.
-#[allow(missing_docs, reason = "the fields are ids and numbers of connections")]
 pub enum Arrival {
     /// A frame of an open connection.
-    Frame { from: usize, connection: u64, message: Box<Message>, bytes: Option<Vec<u8>> },
+    Frame { from: usize, connection: u64, message: Box<Message> },
     /// A peer has connected.
     Dial { from: usize, dial: u64 },
     /// A connection has ended.
@@ -93,8 +88,6 @@ impl Chinwag {
             ledger: Ledger::new(setting.nodes),
             traffic: Traffic::default(),
             measures: false,
-            watched: Vec::new(),
-            recordings: BTreeMap::new(),
         }
     }
 
@@ -140,9 +133,6 @@ impl Overlay for Chinwag {
         self.nodes.push(Node::default());
         let seed = self.network.rng().random();
         let now = self.hosts.now();
-        if self.watched.contains(&n) {
-            self.recordings.insert(n, Recording::new(n, seed, now));
-        }
         let membership = Membership::new(self.config.clone(), me, StoredMembers::default(), seed, now);
         chinwag_world::World::start(self, n, membership);
         let first = self.identities.identity(0);
@@ -221,17 +211,8 @@ impl Overlay for Chinwag {
         &self.ledger
     }
 
-    fn record_inputs_of(&mut self, members: &[usize]) {
-        self.watched = members.to_vec();
-    }
-
-    fn replay_times_ns(&self) -> Vec<u32> {
-        self.recordings.values().flat_map(|recording| self.replay(recording)).collect()
-    }
-
     fn measure(&mut self) {
         self.measures = true;
-        self.recordings.values_mut().for_each(Recording::measure);
         self.traffic = Traffic::default();
     }
 
@@ -246,18 +227,6 @@ impl chinwag_world::World for Chinwag {
 
     fn hosts(&mut self) -> &mut Hosts<Membership, Arrival> {
         &mut self.hosts
-    }
-
-    fn feed(&mut self, n: usize, input: Input) {
-        if let Some(recording) = self.recordings.get_mut(&n) {
-            recording.add(self.hosts.now(), &input);
-        }
-        let is_timed = self.measures && matches!(input, Input::Message { .. });
-        let begun = is_timed.then(Instant::now);
-        self.hosts.feed(n, input);
-        if let Some(begun) = begun {
-            self.traffic.handle_ns.push(u32::try_from(begun.elapsed().as_nanos()).unwrap_or(u32::MAX));
-        }
     }
 
     fn perform(&mut self, n: usize, output: Output) {

@@ -1,10 +1,9 @@
 //! Experiments: faults applied to an overlay, and the resulting figures.
 
-use super::figures::Run;
 use super::ledger::{Belief, FalseDeath, Ledger};
 use super::options::{Part, Setting, Stall};
 use super::{Overlay, Suspicions};
-use crate::cost;
+use crate::figures::Run;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -26,9 +25,6 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 const STALLING_SHARE: f64 = 0.05;
 /// Time between two stalls of a member, in milliseconds.
 const STALL_GAP_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
-
-/// Number of members that are also timed alone.
-const MEMBERS_TIMED_ALONE: usize = 8;
 
 /// A fault scenario that is applied to an overlay, with its parameters.
 #[derive(Debug, Clone, Copy)]
@@ -82,10 +78,6 @@ pub fn run(
     let mut rng = ChaCha8Rng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 1);
     if let Experiment::Join { limit } = experiment {
         return vec![measure_join(setting.nodes, limit, overlay)];
-    }
-    if let Experiment::Steady { .. } = experiment {
-        let every = setting.nodes.div_ceil(MEMBERS_TIMED_ALONE);
-        overlay.record_inputs_of(&(0..setting.nodes).step_by(every).collect::<Vec<_>>());
     }
     let is_grown = start_members_and_settle(setting.nodes, settle, &mut rng, overlay);
     if !is_grown {
@@ -205,7 +197,7 @@ fn measure_crash(
     let node_seconds = (overlay.now() - begun).as_secs_f64() * survivors as f64;
     Run {
         spreads: vec![
-            ("first_suspect_s", first_suspect.filter(|_| suspicions != Suspicions::None)),
+            ("first_suspect_s", first_suspect),
             ("all_suspect_s", all_suspect.filter(|_| suspicions == Suspicions::All)),
             ("first_down_s", first_down),
             ("all_down_s", all_down),
@@ -243,25 +235,14 @@ fn measure_join(nodes: usize, limit: Duration, overlay: &mut dyn Overlay) -> Run
 fn measure_idle_overlay(nodes: usize, lasts: Duration, overlay: &mut dyn Overlay) -> Run {
     let begun = overlay.now();
     overlay.measure();
-    let cpu = cost::cpu();
     overlay.run(lasts);
-    let cpu = cost::cpu() - cpu;
     let node_seconds = lasts.as_secs_f64() * nodes as f64;
     let suspicions = overlay.ledger().false_suspicions().iter().filter(|at| **at > begun).count();
     let traffic = overlay.traffic();
-    let handled = traffic.handled.max(1) as f64;
-    let alone = overlay.replay_times_ns();
-    // Some systems decode and encode while handling a message, so these can't be timed separately.
-    let handles_alone = !traffic.handle_ns.is_empty();
     let mut run = Run {
         spreads: vec![
             ("bytes_per_node_second", Some(traffic.bytes as f64 / node_seconds)),
             ("messages_per_node_second", Some(traffic.messages as f64 / node_seconds)),
-            ("handle_alone_ns", mean_without_interruptions(&alone).filter(|_| handles_alone)),
-            ("handle_with_codec_alone_ns", mean_without_interruptions(&alone).filter(|_| !handles_alone)),
-            ("handle_ns", mean_without_interruptions(&traffic.handle_ns)),
-            ("handle_with_codec_ns", mean_without_interruptions(&traffic.with_codec_ns)),
-            ("run_cpu_ns_per_message", Some(cpu.as_nanos() as f64 / handled)),
         ],
         sums: vec![
             ("false_deaths", false_deaths_since(overlay.ledger(), begun).count() as f64),
@@ -272,15 +253,6 @@ fn measure_idle_overlay(nodes: usize, lasts: Duration, overlay: &mut dyn Overlay
         run.sums.push(("false_suspicions", suspicions as f64));
     }
     run
-}
-
-/// The mean of `times` without the slowest thousandth, in which the kernel scheduled other processes.
-fn mean_without_interruptions(times: &[u32]) -> Option<f64> {
-    let mut times = times.to_vec();
-    times.sort_unstable();
-    times.truncate(times.len() - times.len() / 1_000);
-    let sum: u64 = times.iter().map(|ns| u64::from(*ns)).sum();
-    (!times.is_empty()).then(|| sum as f64 / times.len() as f64)
 }
 
 /// One member's stalls: start and duration.
@@ -392,13 +364,5 @@ mod tests {
         assert!(!last_stall_has_precedent(stalls_before(&stalls, secs(12))));
         assert!(!last_stall_has_precedent(stalls_before(&stalls, secs(22))), "the first was shorter");
         assert!(last_stall_has_precedent(stalls_before(&stalls, secs(31))));
-    }
-
-    #[test]
-    fn the_mean_handling_time_omits_the_slowest_thousandth() {
-        let mut times = vec![100; 1_999];
-        times.push(5_000_000);
-        assert_eq!(mean_without_interruptions(&times), Some(100.0));
-        assert_eq!(mean_without_interruptions(&[]), None);
     }
 }

@@ -8,9 +8,9 @@
 //! every second, which any program must do if packets can be lost.
 
 use super::ledger::{Belief, Ledger};
-use super::network::Network;
 use super::options::Setting;
-use super::{Overlay, REPLAY_PASSES, Suspicions, Traffic};
+use super::{Overlay, Suspicions, Traffic};
+use crate::network::Network;
 use ::foca::{
     Config, Foca, Identity, NoCustomBroadcast, Notification, PeriodicParams, PostcardCodec, Runtime, Timer,
 };
@@ -20,10 +20,9 @@ use chinwag_world::Queue;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Speed of `fast` relative to `lan`.
 const FAST_PROFILE_SPEEDUP: u32 = 5;
@@ -115,19 +114,10 @@ enum Machine {
     Gone,
 }
 
-#[derive(Clone)]
 enum SimEvent {
     Data(Vec<u8>),
     Timer(Timer<Id>),
     Announce,
-}
-
-/// All inputs of one member, for a replay.
-struct Recording {
-    seed: u64,
-    inputs: Vec<SimEvent>,
-    /// Earlier inputs aren't timed.
-    measured_from: usize,
 }
 
 /// An overlay of foca members.
@@ -139,10 +129,6 @@ pub struct FocaOverlay {
     queue: Queue<(usize, SimEvent)>,
     ledger: Ledger,
     traffic: Traffic,
-    measures: bool,
-    /// Members whose inputs are recorded.
-    watched: Vec<usize>,
-    recordings: BTreeMap<usize, Recording>,
 }
 
 /// foca's configuration for this number of members.
@@ -183,43 +169,12 @@ impl FocaOverlay {
             queue: Queue::default(),
             ledger: Ledger::new(setting.nodes),
             traffic: Traffic::default(),
-            measures: false,
-            watched: Vec::new(),
-            recordings: BTreeMap::new(),
         }
-    }
-
-    fn member(&self, n: usize, seed: u64) -> Member {
-        Foca::new(Id::new(n), self.config.clone(), ChaCha8Rng::seed_from_u64(seed), PostcardCodec)
-    }
-
-    fn replay_once(&self, n: usize, recording: &Recording) -> Vec<u32> {
-        let (mut foca, mut times) = (self.member(n, recording.seed), Vec::new());
-        for (which, event) in recording.inputs.iter().enumerate() {
-            let mut outcome = FocaOutputs::default();
-            let begun = Instant::now();
-            // Errors concern refused packets, as in the original run.
-            let _ = match event {
-                SimEvent::Data(bytes) => foca.handle_data(bytes, &mut outcome),
-                SimEvent::Timer(timer) => foca.handle_timer(timer.clone(), &mut outcome),
-                SimEvent::Announce if foca.num_members() == 0 => foca.announce(Id::new(0), &mut outcome),
-                SimEvent::Announce => Ok(()),
-            };
-            if which >= recording.measured_from && matches!(event, SimEvent::Data(_)) {
-                times.push(u32::try_from(begun.elapsed().as_nanos()).unwrap_or(u32::MAX));
-            }
-        }
-        times
     }
 
     fn handle(&mut self, n: usize, event: SimEvent) {
-        if let Some(recording) = self.recordings.get_mut(&n) {
-            recording.inputs.push(event.clone());
-        }
         let node = &mut self.nodes[n];
         let mut outcome = FocaOutputs::default();
-        let is_message = matches!(event, SimEvent::Data(_));
-        let begun = (self.measures && is_message).then(Instant::now);
         // Errors concern refused packets; foca's example ignores them too.
         let _ = match event {
             SimEvent::Data(bytes) => node.foca.handle_data(&bytes, &mut outcome),
@@ -230,10 +185,6 @@ impl FocaOverlay {
             }
             SimEvent::Announce => Ok(()),
         };
-        if let Some(begun) = begun {
-            self.traffic.with_codec_ns.push(u32::try_from(begun.elapsed().as_nanos()).unwrap_or(u32::MAX));
-        }
-        self.traffic.handled += u64::from(is_message);
         for (after, timer) in outcome.timers {
             self.queue.put(self.now + after, (n, SimEvent::Timer(timer)));
         }
@@ -266,10 +217,7 @@ impl Overlay for FocaOverlay {
     fn start(&mut self) {
         let n = self.nodes.len();
         let seed = self.network.rng().random();
-        if self.watched.contains(&n) {
-            self.recordings.insert(n, Recording { seed, inputs: Vec::new(), measured_from: 0 });
-        }
-        let foca = self.member(n, seed);
+        let foca = Foca::new(Id::new(n), self.config.clone(), ChaCha8Rng::seed_from_u64(seed), PostcardCodec);
         self.nodes.push(Node { foca, machine: Machine::Runs, inbox: Vec::new(), late: Vec::new() });
         if n > 0 {
             self.handle(n, SimEvent::Announce);
@@ -338,20 +286,7 @@ impl Overlay for FocaOverlay {
         &self.ledger
     }
 
-    fn record_inputs_of(&mut self, members: &[usize]) {
-        self.watched = members.to_vec();
-    }
-
-    fn replay_times_ns(&self) -> Vec<u32> {
-        let passes = |(n, recording): (&usize, &Recording)| -> Vec<u32> {
-            (0..REPLAY_PASSES).flat_map(|_| self.replay_once(*n, recording)).collect()
-        };
-        self.recordings.iter().flat_map(passes).collect()
-    }
-
     fn measure(&mut self) {
-        self.measures = true;
-        self.recordings.values_mut().for_each(|recording| recording.measured_from = recording.inputs.len());
         self.traffic = Traffic::default();
     }
 

@@ -15,8 +15,6 @@ pub enum System {
     Chinwag,
     /// foca 2, SWIM with suspicion and periodic gossip.
     Foca,
-    /// chitchat 0.13, Scuttlebutt with phi accrual.
-    Chitchat,
 }
 
 impl fmt::Display for System {
@@ -24,7 +22,6 @@ impl fmt::Display for System {
         f.pad(match self {
             System::Chinwag => "chinwag",
             System::Foca => "foca",
-            System::Chitchat => "chitchat",
         })
     }
 }

@@ -1,60 +1,19 @@
 //! Performance targets for chinwag's membership.
 
 use super::experiment::Experiment;
-use super::figures::Figures;
 use super::options::{Delivery, Part, Setting};
+use crate::figures::Figures;
+use crate::summary::{Statistic, Target};
 use chinwag_membership::Profile;
-use serde::Serialize;
 use std::time::Duration;
 
 /// Below this number of members a crash can't be confirmed quickly, and the target is only that it is detected.
 const CONFIRMING_NODES_MIN: usize = 6;
 
-/// The statistic of a figure that a target limits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Statistic {
-    /// The median of all runs.
-    Median,
-    /// The 99th percentile of all runs.
-    P99,
-    /// The maximum of all runs.
-    Max,
-    /// The sum over all runs.
-    Sum,
-}
-
-/// A figure and its limit.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub struct Target {
-    /// The figure's name.
-    pub figure: &'static str,
-    /// The statistic that the target limits.
-    pub of: Statistic,
-    /// The maximum, or the minimum for the number of complete runs.
-    pub limit: f64,
-    /// The measured value.
-    pub measured: Option<f64>,
-    /// Whether the target is met.
-    pub met: bool,
-}
-
 /// The targets of an experiment, with their results.
 pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> Vec<Target> {
-    let at_most = |figure, of, limit| {
-        let measured = match of {
-            Statistic::Median => figures.spread(figure).map(|spread| spread.median),
-            Statistic::P99 => figures.spread(figure).map(|spread| spread.p99),
-            Statistic::Max => figures.spread(figure).map(|spread| spread.max),
-            Statistic::Sum => figures.sum(figure),
-        };
-        Target { figure, of, limit, measured, met: measured.is_some_and(|measured| measured <= limit) }
-    };
-    let all_complete = || {
-        let measured = figures.sum("complete_runs");
-        let limit = figures.sum("runs").unwrap_or_default();
-        Target { figure: "complete_runs", of: Statistic::Sum, limit, measured, met: measured >= Some(limit) }
-    };
+    let at_most = |figure, of, limit| Target::at_most(figures, figure, of, limit);
+    let all_complete = || Target::all_complete(figures);
     match experiment {
         Experiment::Crash { gone, kill, .. } => {
             let mut targets = vec![all_complete(), at_most("false_deaths", Statistic::Sum, 0.0)];
@@ -70,7 +29,6 @@ pub fn targets(experiment: Experiment, setting: &Setting, figures: &Figures) -> 
             if setting.profile == Profile::Lan && setting.loss == 0.0 {
                 targets.push(at_most("bytes_per_node_second", Statistic::Median, 60.0));
             }
-            targets.push(at_most("handle_alone_ns", Statistic::Median, 500.0));
             targets
         }
         Experiment::Stalls { .. } => vec![
@@ -116,9 +74,9 @@ fn crash_detection_targets(kill: bool, setting: &Setting) -> Vec<(&'static str, 
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::Run;
     use super::super::options::tests::setting;
     use super::*;
+    use crate::figures::Run;
 
     #[test]
     fn a_target_is_missed_if_its_figure_is_too_high_or_unmeasured() {

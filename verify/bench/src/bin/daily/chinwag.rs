@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use chinwag_api::Client;
 use chinwag_api::runtime::RUNTIME_DIR_ENV;
 use chinwag_bench::http::{Connections, Endpoint};
-use chinwag_bench::processes::Binaries;
+use chinwag_bench::program::Program;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 pub struct Chinwag {
     pub cluster: Cluster,
-    binaries: Binaries,
+    program: Program,
     /// Must be dropped last.
     sockets: TempDir,
 }
@@ -25,10 +25,10 @@ impl Chinwag {
         // A short path, because it contains sockets.
         let sockets = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp")?;
         let cluster = Cluster::new(setup.directory()?);
-        let mut overlay = Chinwag { cluster, binaries: setup.binaries.clone(), sockets };
+        let mut overlay = Chinwag { cluster, program: setup.program.clone(), sockets };
         let invite = overlay.cluster.dir().join("invite");
         for member in 0..size {
-            let mut command = overlay.isolate(overlay.binaries.daemon());
+            let mut command = overlay.isolate(overlay.program.daemon());
             command.args(["--name", &name(member), "--listen", "127.0.0.1:0", "--mdns=off"]);
             command.args(["--log-format", "json"]);
             command.arg("--data").arg(overlay.cluster.home(member));
@@ -75,7 +75,7 @@ impl Chinwag {
     }
 
     async fn run(&self, member: usize, args: &[&str], path: &Path) -> Result<()> {
-        let mut command = self.isolate(self.binaries.chinwag());
+        let mut command = self.isolate(self.program.chinwag());
         command.args(["-n", &name(member)]).args(args).arg(path);
         let output = tokio::process::Command::from(command).output().await.context("cannot run chinwag")?;
         ensure!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr).trim());

@@ -1,11 +1,11 @@
 //! The cost of three members that have nothing to do.
 
+use crate::agents::{Agent, Agents, System};
 use crate::chinwag::Chinwag;
 use crate::cluster::Usage;
 use crate::syncthing::Syncthing;
 use crate::{Figures, MIB, Setup};
 use anyhow::Result;
-use chinwag_bench::agents::{Agent, Agents, System};
 use chinwag_bench::cost;
 use chinwag_bench::report::note;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ const SERF_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Measures all systems at the same time.
 pub async fn run(setup: &Setup, seconds: u64) -> Result<Figures> {
     let chinwag = Chinwag::start(setup, MEMBERS).await?;
-    let serf = Agents::start(System::Serf, &setup.binaries, MEMBERS, SERF_START_TIMEOUT).await?;
+    let serf = Agents::start(System::Serf, &setup.program, MEMBERS, SERF_START_TIMEOUT).await?;
     let syncthing = Syncthing::start(setup, MEMBERS).await?;
     let systems = [
         ("chinwag", chinwag.cluster.pids()),

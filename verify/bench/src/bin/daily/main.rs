@@ -4,8 +4,10 @@
 //! $ cargo run --release --no-default-features --bin daily -- file
 //! ```
 
+mod agents;
 mod chinwag;
 mod cluster;
+mod etcd;
 mod file;
 mod idle;
 mod keys;
@@ -17,7 +19,7 @@ mod syncthing;
 
 use anyhow::{Context as _, Result};
 use chinwag_bench::machine::Machine;
-use chinwag_bench::processes::Binaries;
+use chinwag_bench::program::Program;
 use chinwag_bench::report;
 use chinwag_bench::scratch::{self, Store};
 use clap::{Parser, Subcommand};
@@ -76,9 +78,9 @@ enum Task {
     File(file::FileArgs),
 }
 
-/// The programs and the disk that all tasks use.
+/// The program and the disk that all tasks use.
 struct Setup {
-    binaries: Binaries,
+    program: Program,
     dir: Option<PathBuf>,
 }
 
@@ -120,7 +122,7 @@ fn main() -> ExitCode {
 async fn run() -> Result<ExitCode> {
     let args = Args::parse();
     let machine = Machine::here();
-    let setup = Setup { binaries: Binaries::find(args.bin_dir.as_deref())?, dir: args.dir };
+    let setup = Setup { program: Program::find(args.bin_dir.as_deref())?, dir: args.dir };
     let Figures { mut json, text } = match args.task {
         Task::Idle { seconds } => idle::run(&setup, seconds).await?,
         Task::Writes { clients } => keys::writes(&setup, &clients).await?,

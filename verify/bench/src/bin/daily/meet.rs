@@ -1,10 +1,10 @@
 //! Many members start at once, and some are killed: chinwag's daemons compared with serf's agents.
 
+use crate::agents::{Agents, NotMet, System};
 use crate::{Figures, MIB, Setup, plot};
 use anyhow::{Context as _, Result, ensure};
-use chinwag_bench::agents::{Agents, NotMet, System};
 use chinwag_bench::cost::{cpu_of, memory_of};
-use chinwag_bench::processes::Binaries;
+use chinwag_bench::program::Program;
 use chinwag_bench::report::{self, note, number, us};
 use clap::ValueEnum;
 use serde::Serialize;
@@ -68,8 +68,8 @@ struct Rounds {
 }
 
 pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
-    let binaries = &setup.binaries;
-    let built_s_ago = binaries.age().unwrap_or_default().as_secs();
+    let program = &setup.program;
+    let built_s_ago = program.age().unwrap_or_default().as_secs();
     let mut results = Vec::new();
     for &nodes in &args.nodes {
         for system in [System::Chinwag, System::Serf] {
@@ -79,7 +79,7 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
             );
             if !left_out {
                 note(&format!("{nodes} of {} ...", system.name()));
-                results.push((system, measure(&args, binaries, system, nodes).await?));
+                results.push((system, measure(&args, program, system, nodes).await?));
             }
         }
     }
@@ -122,13 +122,13 @@ pub async fn run(args: MeetArgs, setup: &Setup) -> Result<Figures> {
     Ok(Figures { json: result, text })
 }
 
-async fn measure(args: &MeetArgs, binaries: &Binaries, system: System, nodes: u16) -> Result<Rounds> {
+async fn measure(args: &MeetArgs, program: &Program, system: System, nodes: u16) -> Result<Rounds> {
     let gone = args.gone.unwrap_or((nodes / 10).max(1));
     ensure!(gone < nodes, "--gone must be less than each of --nodes");
     let (settle, limit) = (Duration::from_secs(args.settle), Duration::from_secs(args.limit));
     let mut figures = Rounds { nodes, gone, ..Rounds::default() };
     for round in 0..args.rounds {
-        let mut agents = match Agents::start(system, binaries, usize::from(nodes), limit).await {
+        let mut agents = match Agents::start(system, program, usize::from(nodes), limit).await {
             Err(error) if error.is::<NotMet>() => {
                 figures.join_ms.push(to_millis(limit));
                 figures.never_met += 1;

@@ -3,8 +3,8 @@
 use crate::Setup;
 use crate::chinwag::Chinwag;
 use crate::cluster::{Cluster, until};
+use crate::etcd;
 use anyhow::{Context as _, Result, ensure};
-use chinwag_bench::etcd;
 use chinwag_bench::http::{Connections, Endpoint};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};

@@ -6,8 +6,8 @@
 //! frames that the network loses, and keep their order.
 
 use super::{Arrival, Chinwag};
-use crate::membership::network::first_retry_after;
 use crate::membership::options::Delivery;
+use crate::network::first_retry_after;
 use chinwag_base::{Lane, Moment, NodeId};
 use chinwag_membership::{DialFailure, DisconnectCause, Input};
 use std::time::Duration;

@@ -4,31 +4,24 @@ use super::{Arrival, Chinwag};
 use chinwag_base::{Lane, NodeId};
 use chinwag_membership::{DisconnectCause, Input, Message};
 use chinwag_node::wire::{self, Frame};
-use std::time::Instant;
 
 impl Chinwag {
     pub(super) fn send(&mut self, n: usize, to: NodeId, lane: Lane, message: Message) {
         let Some(peer) = self.hosts.host_of(&to) else { return };
         let Some(connection) = self.nodes[n].ends.get(&peer).map(|end| end.connection) else { return };
         self.traffic.messages += 1;
-        let frame = Frame::Membership(message);
-        let begun = Instant::now();
-        let bytes = self.measures.then(|| wire::encode(&frame));
-        if let Some(bytes) = &bytes {
-            self.traffic.add_encoding(begun.elapsed());
-            self.traffic.bytes += bytes.len() as u64;
+        if self.measures {
+            self.traffic.bytes += wire::encode(&Frame::Membership(message.clone())).len() as u64;
         }
-        let Frame::Membership(message) = frame else { return };
-        let arrival = Arrival::Frame { from: n, connection, message: Box::new(message), bytes };
+        let arrival = Arrival::Frame { from: n, connection, message: Box::new(message) };
         self.transmit_frame(n, peer, lane, arrival);
     }
 
     pub(super) fn arrive(&mut self, to: usize, arrival: Arrival) {
         match arrival {
-            Arrival::Frame { from, connection, message, bytes } => {
+            Arrival::Frame { from, connection, message } => {
                 if self.nodes[to].ends.get(&from).is_some_and(|end| end.connection == connection) {
-                    self.traffic.handled += 1;
-                    self.receive(from, to, *message, bytes);
+                    self.input(to, Input::Message { from: self.id(from), message: *message });
                 } else if self.nodes[from].ends.get(&to).is_some_and(|end| end.connection == connection) {
                     // If the receiver doesn't know the frame's connection, the sender is told that the connection has ended.
                     let ended = Arrival::Ended { peer: to, connection, reason: DisconnectCause::Closed };
@@ -51,19 +44,5 @@ impl Chinwag {
                 }
             }
         }
-    }
-
-    fn receive(&mut self, from: usize, to: usize, message: Message, bytes: Option<Vec<u8>>) {
-        let from = self.id(from);
-        let Some(bytes) = bytes else { return self.input(to, Input::Message { from, message }) };
-        // View exchanges use the bulk lane, whose frame size limit also covers the other lanes.
-        let begun = Instant::now();
-        let decoded = wire::decode(Lane::Bulk, &bytes);
-        let decoding = begun.elapsed();
-        let Ok(Frame::Membership(decoded)) = decoded else { return };
-        let timed = self.traffic.handle_ns.len();
-        self.traffic.begin_encoding();
-        self.input(to, Input::Message { from, message: decoded });
-        self.traffic.add_codec(timed, decoding);
     }
 }

@@ -1,10 +1,10 @@
 //! Membership agents as processes: chinwag's daemon and serf's agent. The beliefs of each agent are read from its log
 //! as it is written, so no agent is polled.
 
-use crate::processes::Binaries;
 use anyhow::{Context as _, Result, bail, ensure};
 use chinwag_api::runtime::Runtime;
 use chinwag_api::{Client, InviteRequest, WriteRequest};
+use chinwag_bench::program::Program;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, PipeReader};
@@ -185,10 +185,7 @@ pub struct Agents {
 
 impl Agents {
     /// Starts one agent, waits until it is ready, then starts the others at once and waits until all know each other.
-    ///
-    /// # Errors
-    /// If an agent doesn't start, or [`NotMet`].
-    pub async fn start(system: System, binaries: &Binaries, count: usize, limit: Duration) -> Result<Self> {
+    pub async fn start(system: System, program: &Program, count: usize, limit: Duration) -> Result<Self> {
         // A short path, because sockets are in it.
         let dir = tempfile::Builder::new().prefix("cw-bench-").tempdir_in("/tmp");
         let dir = dir.context("cannot make a directory in /tmp")?;
@@ -202,7 +199,7 @@ impl Agents {
             _dir: dir,
         };
         let begun = match system {
-            System::Chinwag => agents.start_chinwag(binaries, count).await?,
+            System::Chinwag => agents.start_chinwag(program, count).await?,
             System::Serf => agents.start_serf(count).await?,
         };
         agents.begun = begun;
@@ -212,11 +209,11 @@ impl Agents {
         Ok(agents)
     }
 
-    async fn start_chinwag(&mut self, binaries: &Binaries, count: usize) -> Result<Instant> {
+    async fn start_chinwag(&mut self, program: &Program, count: usize) -> Result<Instant> {
         let runtime = Runtime::at(self._dir.path().join("run"));
         runtime.create()?;
         let command = |n: usize, how: &[&str]| {
-            let mut command = binaries.daemon();
+            let mut command = program.daemon();
             command.env_clear().env("HOME", self._dir.path()).env("CHINWAG_RUNTIME_DIR", runtime.path());
             command.args([
                 "--name",
@@ -308,9 +305,6 @@ impl Agents {
 
     /// Writes at the first daemon with `wait: all`, and returns the time since the start of the others. `None` for serf, which
     /// stores nothing.
-    ///
-    /// # Errors
-    /// If the write fails, or hasn't reached all members within `limit`.
     pub async fn write_to_all(&self, limit: Duration) -> Result<Option<Duration>> {
         let Some(client) = &self.first else { return Ok(None) };
         let ops = json!([{"op": "set", "key": "first", "value": "1"}]);
@@ -333,9 +327,6 @@ impl Agents {
 
     /// Kills the last `gone` agents with `SIGKILL`, at once. Returns the time until all others had declared them down,
     /// or `None` if that took longer than `limit`.
-    ///
-    /// # Errors
-    /// If another agent ends unexpectedly.
     pub async fn kill(&mut self, gone: usize, limit: Duration) -> Result<Option<Duration>> {
         let begun = Instant::now();
         let mut killed = self.agents.split_off(self.agents.len().saturating_sub(gone));

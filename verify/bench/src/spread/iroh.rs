@@ -4,9 +4,11 @@
 //! It is driven like in its own `net` module: frames to a peer arrive in order, and closed connections are reported. As
 //! in its own simulator, and as for chinwag here, each link has a constant latency.
 
-use super::figures::SystemFigures;
-use super::spread::{DELIVERY_TIMEOUT, Options, Spread, VALUE_BYTES, WARM_UP_BROADCASTS, WRITE_GAP};
-use crate::membership::network::Network;
+use super::{
+    DELIVERY_TIMEOUT, LATENCY_US, Options, VALUE_BYTES, WARM_UP_BROADCASTS, WRITE_GAP, run_of_write,
+};
+use crate::figures::Figures;
+use crate::network::Network;
 use anyhow::{Result, ensure};
 use chinwag_base::Moment;
 use chinwag_world::Queue;
@@ -69,7 +71,7 @@ impl World {
             now: Moment::from_millis(1_000),
             origin: Instant::now(),
             nodes: Vec::new(),
-            network: Network::of_links(10_000..50_000, 1, 0.0),
+            network: Network::of_links(LATENCY_US, 1, 0.0),
             queue: Queue::default(),
             arrives: HashMap::new(),
             topic: TopicId::from([1; 32]),
@@ -159,11 +161,8 @@ impl World {
     }
 }
 
-/// Measures the figures of `spread` for iroh-gossip. No frame is lost before the tree exists.
-///
-/// # Errors
-/// If the members don't converge.
-pub fn column(options: &Options) -> Result<SystemFigures> {
+/// Measures `options.writes` broadcasts. No frame is lost before the tree exists.
+pub fn measure(options: &Options) -> Result<Figures> {
     let mut world = World::new();
     let mut rng = ChaCha8Rng::seed_from_u64(2);
     for number in 0..options.nodes {
@@ -172,11 +171,11 @@ pub fn column(options: &Options) -> Result<SystemFigures> {
         world.run(START_EVERY)?;
     }
     world.run(SETTLE_TIME)?;
-    let mut spread = Spread::default();
+    let mut runs = Vec::new();
     for round in 0..WARM_UP_BROADCASTS + options.writes {
         let is_counted = round >= WARM_UP_BROADCASTS;
         if round == WARM_UP_BROADCASTS {
-            world.network = Network::of_links(10_000..50_000, 2, options.loss);
+            world.network = Network::of_links(LATENCY_US, 2, options.loss);
         }
         let writer = rng.random_range(0..options.nodes);
         let mut content = vec![b'v'; VALUE_BYTES];
@@ -187,40 +186,33 @@ pub fn column(options: &Options) -> Result<SystemFigures> {
         world.broadcast(writer, content)?;
         let is_everywhere =
             world.run_until(DELIVERY_TIMEOUT, |world| world.received.len() >= options.nodes)?;
-        ensure!(is_everywhere || is_counted, "a broadcast before any loss has not reached everybody");
-        if !is_everywhere || !is_counted {
-            world.run(WRITE_GAP)?;
-            continue;
-        }
-        let times = world.received.iter().map(|(_, at)| at.since(begun).as_secs_f64() * 1e3).collect();
+        ensure!(is_everywhere || is_counted, "a broadcast before any loss has not reached all members");
+        let arrivals = world.received.iter().map(|(_, at)| at.since(begun)).collect();
         world.run(WRITE_GAP)?;
-        spread.count(times, world.data, world.bytes);
+        runs.push(run_of_write(options.nodes, arrivals, world.data, world.bytes));
     }
-    Ok(spread.column(options.writes))
+    Ok(Figures::of(&runs[WARM_UP_BROADCASTS..]))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::figures::ExperimentResults;
     use super::*;
 
-    fn figures(nodes: usize, loss: f64) -> serde_json::Value {
-        let options = Options { nodes, writes: 5, loss, iroh_gossip: true };
-        let columns = vec![("iroh_gossip", column(&options).unwrap())];
-        ExperimentResults { columns, ..ExperimentResults::default() }.systems()["iroh_gossip"].clone()
+    fn figures(nodes: usize, loss: f64) -> Figures {
+        measure(&Options { nodes, writes: 5, loss }).unwrap()
     }
 
     #[test]
     fn a_broadcast_reaches_all_members_along_a_tree() {
         let of = figures(60, 0.0);
-        assert_eq!(of["delivered_ratio"], 1, "{of:#}");
-        assert!(of["all_have_it_ms"]["median"].as_f64().unwrap() >= 50.0, "{of:#}");
-        assert!(of["duplicates_per_message"]["median"].as_f64().unwrap() < 1.5, "{of:#}");
+        assert_eq!(of.sum("complete_runs"), Some(5.0), "{of:?}");
+        assert!(of.spread("all_have_it_ms").unwrap().median >= 50.0, "{of:?}");
+        assert!(of.spread("duplicates_per_message").unwrap().median < 1.5, "{of:?}");
     }
 
     #[test]
     fn packet_loss_delays_a_broadcast() {
-        let all = |loss| figures(40, loss)["all_have_it_ms"]["median"].as_f64().unwrap();
+        let all = |loss| figures(40, loss).spread("all_have_it_ms").unwrap().median;
         let (without, with) = (all(0.0), all(0.3));
         assert!(with > without + 150.0, "{without} ms, then {with} ms");
     }

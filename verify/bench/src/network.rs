@@ -34,7 +34,7 @@ impl Network {
     }
 
     /// A network with the given one-way latencies, in microseconds.
-    pub fn between(latency_us: Range<u64>, seed: u64, loss: f64) -> Self {
+    fn between(latency_us: Range<u64>, seed: u64, loss: f64) -> Self {
         Network { rng: ChaCha8Rng::seed_from_u64(seed), latency_us, has_links: false, loss, boundary: None }
     }
 
