@@ -24,7 +24,7 @@
 //! |---|---|
 //! | create or join an overlay | [`Node::builder`], [`Node::invite`] |
 //! | write | [`Node::set`], [`Node::del`], [`Node::incr`], [`Node::sadd`], [`Node::srem`], [`Node::batch`]; options in [`Write`] |
-//! | bring keys back | [`Node::import`], [`Node::restore`], [`Write::with_undo`] |
+//! | bring keys back | [`Node::import`], [`Write::with_undo`] |
 //! | read | [`Node::get`], [`Node::keys`], [`Node::cells`], [`Node::watch`] |
 //! | see the other members | [`Node::members`], [`Node::wait_until_in_sync`], [`Node::events`] |
 //! | share files; store records on a few members | [`Node::files`]; [`Node::dht`] |

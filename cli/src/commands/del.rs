@@ -252,13 +252,11 @@ impl DelArgs {
         out.line(&format!("{summary} · {}", self.wait.format_replication(client, reply).await))?;
         for key in absent.iter().take(LISTED_KEYS_MAX) {
             // The daemon suggests a similar key.
-            let missing = client.field(key, &self.field.field, &CellQuery::default()).await.err();
-            for hint in missing
-                .into_iter()
-                .filter(|failure| failure.kind == Kind::NoSuchKey)
-                .flat_map(|failure| failure.tries)
-            {
-                out.note(&format!("try: {}", out.localize_hint(&hint)))?;
+            if let Err(missing) = client.field(key, &self.field.field, &CellQuery::default()).await {
+                missing
+                    .tries
+                    .iter()
+                    .try_for_each(|hint| out.note(&format!("try: {}", out.localize_hint(hint))))?;
             }
         }
         Ok(())

@@ -3,8 +3,8 @@
 use super::files::io_error;
 use super::write::wait_not_met;
 use super::{
-    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, Existing, Files, ImportOptions,
-    Imported, InviteBuilder, Member, NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, Files, ImportOptions, Imported,
+    InviteBuilder, Member, NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
@@ -124,6 +124,8 @@ impl Node {
     /// Writes the keys of an export, like `chinwag data import`. `reader` is verified first, and may be a `&[u8]` or a
     /// `tokio::fs::File`. Some values can't be written again: see [`Imported::is_complete`].
     ///
+    /// To restore a snapshot, like `chinwag data restore`, name it in `options` and pass `tokio::io::empty()`.
+    ///
     /// # Errors
     /// After `check_failed` (the file is damaged) and `no_such_key` (it has no matching key), nothing is written. After
     /// `wait_not_met` the import has finished. Any other error of a [`Write`] names its line, and earlier batches stay written.
@@ -140,23 +142,6 @@ impl Node {
             Some(reply) if !reply.met => Err(wait_not_met(reply, done.undo_file.as_deref())),
             _ => Ok(done),
         }
-    }
-
-    /// Gives the keys that match `pattern` their content in a snapshot, like `chinwag data restore`. `snapshot` is `latest`,
-    /// `yesterday`, or the start of a name. For other options, call [`import`](Self::import) with an empty reader.
-    ///
-    /// # Errors
-    /// `not_found` if there is no such snapshot, and those of [`import`](Self::import).
-    pub async fn restore(&self, snapshot: &str, pattern: &str) -> Result<Imported> {
-        let (snapshot, pattern) = (Some(snapshot.to_owned()), Some(pattern.to_owned()));
-        let options = ImportOptions {
-            snapshot,
-            pattern,
-            existing: Existing::Overwrite,
-            undo: true,
-            ..ImportOptions::default()
-        };
-        self.import(tokio::io::empty(), options).await
     }
 }
 

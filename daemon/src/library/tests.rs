@@ -306,7 +306,7 @@ fn futures_are_send(builder: Builder) -> impl Future<Output = Result<()>> + Send
         node.files().put("f", &b""[..]).await?;
         node.files().get("f", Vec::new()).await?;
         node.files().list("*").await?;
-        node.restore("latest", "*").await?.is_complete();
+        node.import(&b""[..], ImportOptions::default()).await?.is_complete();
         node.leave(MINUTE).await
     }
 }
@@ -347,7 +347,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
     let results = [
         bob.set("k", "v").await.map(drop),
         bob.del("k").with_undo().await.map(drop),
-        bob.restore("latest", "*").await.map(drop),
+        bob.import(&b""[..], ImportOptions::default()).await.map(drop),
         bob.get("k").await.map(drop),
         bob.keys("*").await.map(drop),
         bob.cells("*").await.map(drop),

@@ -25,7 +25,7 @@ use chinwag_base::ReservedPrefix;
 use chinwag_base::limits::{IMPORT_CHANGES_BYTES_MAX, IMPORTS_MAX, KEY_BYTES_MAX};
 use chinwag_os::clock;
 use futures::{Stream, TryStreamExt as _};
-use plan::{BatchSize, Omitted, Plan};
+use plan::{Omitted, Plan};
 use std::fs::File;
 use std::pin::pin;
 
@@ -51,24 +51,19 @@ pub(crate) async fn import(
     let patterns = query.pattern.as_deref().unwrap_or("*").split('\n').map(|text| parse_pattern(Some(text)));
     let patterns: Vec<Pattern> = patterns.collect::<Result<_, _>>()?;
     let dir = state.data_dir().path();
-    let (file, snapshot) = match &query.snapshot {
-        None => (source::receive(dir, body).await?, None),
+    let mut import = Import::new(state, &query);
+    let file = match &query.snapshot {
+        None => source::receive(dir, body).await?,
         Some(_) if pin!(body).try_next().await?.is_some() => {
             return Err(Failure::new(Kind::BadRequest, "an import has a body or a snapshot, not both"));
         }
-        Some(name) => snapshots::open(dir, name).map(|(file, snapshot)| (file, Some(snapshot)))?,
-    };
-    let mut import = Import::new(state, &query);
-    import.done.snapshot = snapshot.as_ref().map(|snapshot| snapshot.name.clone());
-    match (import.run(file, patterns).await, snapshot) {
-        (Ok(()), _) => {}
-        (Err(failure), Some(snapshot)) if failure.kind == Kind::CheckFailed => {
-            return Err(failure
-                .because(format!("the file is {}", snapshot.path.display()))
-                .hint("chinwag data snapshots    lists others; each member has its own"));
+        Some(name) => {
+            let (file, name) = snapshots::open(dir, name)?;
+            import.done.snapshot = Some(name);
+            file
         }
-        (Err(failure), _) => return Err(import.with_progress(failure)),
-    }
+    };
+    import.run(file, patterns).await.map_err(|failure| import.with_progress(failure))?;
     if let Some(reply) = &mut import.done.replication {
         reply.after_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
     }
@@ -90,10 +85,8 @@ async fn write_nothing(
 pub(crate) struct Import<'a> {
     state: &'a State,
     query: &'a ImportQuery,
-    /// The keys of the next batch.
+    /// The keys of the next batch. A key whose operations don't fit into one batch is alone.
     batch: Vec<KeyWrite>,
-    /// The size of their first writes.
-    size: BatchSize,
     /// The size of a dry run's changes as JSON.
     changes_bytes: usize,
     done: Imported,
@@ -105,23 +98,14 @@ struct KeyWrite {
     name: String,
     /// The content that the writes replace.
     overwritten: Option<Cell>,
-    /// The operations for the batch. They begin with the condition that the key is as it was read.
-    first: Vec<Operation>,
-    /// The further batches of a large set or map.
-    rest: Vec<Vec<Operation>>,
-    omitted: Omitted,
+    /// The condition that the key is as it was read.
+    guard: Operation,
+    plan: Plan,
 }
 
 impl<'a> Import<'a> {
     pub(crate) fn new(state: &'a State, query: &'a ImportQuery) -> Self {
-        Import {
-            state,
-            query,
-            batch: Vec::new(),
-            size: BatchSize::default(),
-            changes_bytes: 0,
-            done: Imported::default(),
-        }
+        Import { state, query, batch: Vec::new(), changes_bytes: 0, done: Imported::default() }
     }
 
     async fn run(&mut self, file: File, patterns: Vec<Pattern>) -> Result<(), Failure> {
@@ -152,17 +136,11 @@ impl<'a> Import<'a> {
         let present = read::find_all(self.state, keys).await?;
         for (record, present) in page.into_iter().zip(present) {
             let Some(write) = self.plan_key(record, present)? else { continue };
-            let size =
-                write.first[1..].iter().fold(BatchSize::default(), |sum, op| sum + BatchSize::of(&op.op));
-            if !(self.size + size).fits_batch() {
+            let ops = self.batch.iter().chain([&write]).flat_map(|write| &write.plan.ops);
+            if ops.map(plan::weight).sum::<usize>() > plan::BATCH_WEIGHT_MAX {
                 self.flush().await?;
             }
-            let is_large = !write.rest.is_empty();
-            self.size = self.size + size;
             self.batch.push(write);
-            if is_large {
-                self.flush().await?;
-            }
         }
         Ok(())
     }
@@ -189,26 +167,20 @@ impl<'a> Import<'a> {
             return Ok(None);
         }
         plan.ops.iter_mut().for_each(|op| op.concurrent |= is_added);
-        let mut batches = plan::split_into_batches(plan.ops).into_iter();
-        let Some(first) = batches.next() else {
+        if plan.ops.is_empty() {
             self.count_omitted(&name, plan.omitted);
             return Ok(None);
-        };
-        let first = std::iter::once(plan::guard(&wanted, expected)).chain(first).collect();
-        let overwritten = compared.cloned();
-        let write =
-            KeyWrite { line, name, overwritten, first, rest: batches.collect(), omitted: plan.omitted };
+        }
+        let guard = plan::guard(&wanted, expected);
+        let write = KeyWrite { line, name, overwritten: compared.cloned(), guard, plan };
         if !self.query.dry_run {
             return Ok(Some(write));
         }
         if existing == Existing::Fail && present.is_some() {
             return Err(write.refusal(Failure::new(Kind::ConditionFailed, "")));
         }
-        let change = PlannedChange {
-            key: write.name.clone(),
-            present: present.map(|cell| cell.content),
-            wanted: wanted.content,
-        };
+        let (key, present) = (write.name.clone(), present.map(|cell| cell.content));
+        let change = PlannedChange { key, present, wanted: wanted.content };
         self.changes_bytes += serde_json::to_vec(&change).map_or(0, |json| json.len());
         self.done.changes.extend((self.changes_bytes <= IMPORT_CHANGES_BYTES_MAX).then_some(change));
         self.count_written(write);
@@ -218,7 +190,6 @@ impl<'a> Import<'a> {
     /// Saves the values that the batch overwrites, and writes it without the keys that other clients have written since the plan.
     pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
         let mut batch = std::mem::take(&mut self.batch);
-        self.size = BatchSize::default();
         if self.query.undo && batch.iter().any(|write| write.overwritten.is_some()) {
             let cells = batch.iter().filter_map(|write| write.overwritten.clone()).collect();
             let target = self.done.undo_file.clone().map_or(UndoTarget::Restore, UndoTarget::Earlier);
@@ -226,37 +197,31 @@ impl<'a> Import<'a> {
             self.done.undo_file = Some(file.path().to_owned());
         }
         while let (Some(first), Some(last)) = (batch.first(), batch.last()) {
-            let ops = batch.iter().flat_map(|write| write.first.clone()).collect();
-            let Err(failure) = self.write(ops).await else { break };
-            let mut owners =
-                batch.iter().enumerate().flat_map(|(at, write)| write.first.iter().map(move |_| at));
-            let failure = match (failure.op.and_then(|op| owners.nth(op)), self.query.existing) {
-                (Some(at), existing)
-                    if failure.kind == Kind::ConditionFailed && existing != Existing::Fail =>
-                {
-                    let KeyWrite { name, .. } = batch.remove(at);
-                    match existing {
-                        Existing::Skip => self.done.kept.push(&name),
-                        _ => self.count_omitted(
-                            &name,
-                            Omitted { expired: 0, skipped: [SkipReason::Changed].into() },
-                        ),
-                    }
-                    continue;
-                }
-                (Some(at), _) => batch[at].refusal(failure),
-                (None, _) => first.refusal(failure),
-            };
-            return Err(match first.line == last.line {
-                true => failure,
-                false => failure.because(format!("lines {} to {} were not written", first.line, last.line)),
+            let ops = batch.iter().enumerate().flat_map(|(at, write)| {
+                let ops = &write.plan.ops[..plan::batch_len(&write.plan.ops)];
+                std::iter::once(&write.guard).chain(ops).map(move |op| (at, op.clone()))
             });
+            let (owners, ops): (Vec<usize>, _) = ops.unzip();
+            let Err(failure) = self.write(ops).await else { break };
+            let at = owners[failure.op.unwrap_or(0)];
+            if failure.kind != Kind::ConditionFailed || self.query.existing == Existing::Fail {
+                let mut failure = batch[at].refusal(failure);
+                let lines = format!("lines {} to {} were not written", first.line, last.line);
+                failure.because.extend((batch.len() > 1).then_some(lines));
+                return Err(failure);
+            }
+            let name = batch.remove(at).name;
+            match self.query.existing {
+                Existing::Skip => self.done.kept.push(&name),
+                _ => self.count_omitted(&name, Omitted { expired: 0, skipped: [SkipReason::Changed].into() }),
+            }
         }
-        for mut write in batch {
-            for ops in std::mem::take(&mut write.rest) {
-                let partly =
-                    |failure| write.refusal(failure).because(format!("{} was written in part", write.name));
-                self.write(ops).await.map_err(partly)?;
+        for write in batch {
+            let mut rest = &write.plan.ops[plan::batch_len(&write.plan.ops)..];
+            while let Some((ops, later)) = rest.split_at_checked(plan::batch_len(rest)) {
+                let partly = |failure| write.refusal(failure).because("it was written in part");
+                self.write(ops.to_vec()).await.map_err(partly)?;
+                rest = later;
             }
             self.count_written(write);
         }
@@ -270,16 +235,15 @@ impl<'a> Import<'a> {
     fn count_written(&mut self, write: KeyWrite) {
         self.done.imported += 1;
         self.done.overwritten += u64::from(write.overwritten.is_some());
-        self.count_omitted(&write.name, write.omitted);
+        self.count_omitted(&write.name, write.plan.omitted);
     }
 
     fn count_omitted(&mut self, name: &str, omitted: Omitted) {
         self.done.expired += omitted.expired;
         self.done.incomplete += u64::from(!omitted.skipped.is_empty());
-        omitted
-            .skipped
-            .into_iter()
-            .for_each(|reason| self.done.skipped.entry(reason).or_default().push(name));
+        for reason in omitted.skipped {
+            self.done.skipped.entry(reason).or_default().push(name);
+        }
     }
 
     #[cfg(test)]
@@ -288,21 +252,23 @@ impl<'a> Import<'a> {
     }
 
     fn no_keys_failure(&self) -> Failure {
-        let patterns = self.query.pattern.as_deref().unwrap_or("*").replace('\n', " or ");
-        let no_keys = |message: String| Failure::new(Kind::NoSuchKey, message);
-        match &self.done.snapshot {
-            Some(name) => no_keys(format!("no key in the snapshot {name} matches {patterns}"))
-                .hint("chinwag data snapshots"),
-            None if self.query.pattern.is_some() => {
-                no_keys(format!("no key in the input matches {patterns}"))
-            }
+        let snapshot = self.done.snapshot.as_ref().map(|name| format!("the snapshot {name}"));
+        let file = snapshot.as_deref().unwrap_or("the input");
+        let message = match &self.query.pattern {
+            Some(patterns) => format!("no key in {file} matches {}", patterns.replace('\n', " or ")),
             // Empty input usually comes from an export that failed at once, or from a truncated file.
-            None => no_keys("the input has no keys".into()),
-        }
+            None => format!("{file} has no keys"),
+        };
+        let mut failure = Failure::new(Kind::NoSuchKey, message);
+        failure.tries.extend(snapshot.map(|_| "chinwag data snapshots".into()));
+        failure
     }
 
     fn with_progress(&self, failure: Failure) -> Failure {
         let failure = match self.done.imported {
+            _ if failure.kind == Kind::CheckFailed && self.done.snapshot.is_some() => {
+                failure.hint("chinwag data snapshots    lists others; each member has its own")
+            }
             count if count == 0 || self.query.dry_run => failure,
             1 => failure.because("1 key before this line was written"),
             count => failure.because(format!("{count} keys before this line were written")),

@@ -114,8 +114,8 @@ pub fn list(data: &Path) -> io::Result<Vec<Snapshot>> {
     Ok(snapshots)
 }
 
-/// Opens the snapshot that a client names. The name only selects from the list, and is never used as a path.
-pub(super) fn open(data: &Path, name: &str) -> Result<(File, Snapshot), Failure> {
+/// Opens the snapshot that a client names, and returns its full name. `name` only selects from the list, and is never used as a path.
+pub(super) fn open(data: &Path, name: &str) -> Result<(File, String), Failure> {
     let failed = |error: io::Error| {
         Failure::new(Kind::Storage, format!("cannot read the snapshots in {}", data.display()))
             .because(error.to_string())
@@ -127,7 +127,7 @@ pub(super) fn open(data: &Path, name: &str) -> Result<(File, Snapshot), Failure>
             .hint("chinwag data snapshots --take"));
     }
     let snapshot = find(&snapshots, name, &Zoned::now())?;
-    Ok((File::open(&snapshot.path).map_err(failed)?, snapshot.clone()))
+    Ok((File::open(&snapshot.path).map_err(failed)?, snapshot.name.clone()))
 }
 
 /// Returns the newest snapshot whose name begins with `wanted`. `latest` means the newest of all, and
@@ -193,7 +193,8 @@ async fn take_exclusive(state: Arc<State>) -> Result<SnapshotTaken, Failure> {
 async fn write(state: &State, dir: &Path, temp: &Path) -> Result<SnapshotTaken, Failure> {
     let failed = |error: io::Error| snapshot_failed(error.to_string());
     create_private_dir_all(dir).map_err(failed)?;
-    let mut file = ExportFile::create(temp).map_err(failed)?;
+    let file = chinwag_os::fs::open_private(temp).and_then(|file| file.set_len(0).map(|()| file));
+    let mut file = file.and_then(|file| ExportFile::from_file(temp, file)).map_err(failed)?;
     let (mut keys, mut cursor) = (0, None);
     loop {
         let free = free_bytes(dir).unwrap_or(u64::MAX);

@@ -2,8 +2,8 @@
 //! transfer replaces or a join leaves behind.
 
 use chinwag_api::Cell;
-use chinwag_api::export::Encoder;
-use chinwag_os::fs::{open_private, rename, sync_dir};
+use chinwag_api::export::{Encoder, encode};
+use chinwag_os::fs::{open_private, sync_dir};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -31,13 +31,6 @@ impl ExportFile {
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
         Ok(ExportFile { path: path.to_owned(), file, encoder: Encoder::default(), start, bytes: start })
-    }
-
-    /// Opens an empty file, in place of one that a crash has left.
-    pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        let file = open_private(path)?;
-        file.set_len(0)?;
-        Self::from_file(path, file)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -83,16 +76,12 @@ impl ExportFile {
     }
 }
 
-/// Replaces the file at `path` by an export of `cells`, atomically and durably.
+/// Replaces the `.jsonl` file at `path` by an export of `cells`, atomically and durably.
 pub(crate) fn replace<'a>(path: &Path, cells: impl IntoIterator<Item = &'a Cell>) -> io::Result<()> {
-    let mut new = ExportFile::create(&path.with_extension("new"))?;
-    let written = new.append(cells, true, u64::MAX).and_then(|_| new.file.sync_all());
-    if let Err(error) = written {
-        new.roll_back();
-        return Err(error);
-    }
-    rename(&new.path, path)?;
-    new.sync()
+    // A full disk leaves the temporary file behind.
+    chinwag_os::fs::replace(path, encode(cells).as_bytes())
+        .inspect_err(|_| drop(fs::remove_file(path.with_extension("jsonl.new"))))?;
+    path.parent().map_or(Ok(()), sync_dir)
 }
 
 fn end_of_last_complete_line(file: &mut File) -> io::Result<u64> {

@@ -287,11 +287,18 @@ async fn a_restore_saves_all_overwritten_values_in_one_file() {
     let name = crate::ops::snapshots::take(ada.state()).await.unwrap().name;
     ada.batch(old.iter().map(|cell| ada.set(&cell.key, "new"))).await.unwrap();
     let new = stored(&ada).await;
-    let done = ada.restore("latest", "k*").await.unwrap();
+    let restore = |snapshot: &str| {
+        let (snapshot, pattern) = (Some(snapshot.to_owned()), Some("other\nk*".to_owned()));
+        ada.import(
+            tokio::io::empty(),
+            ImportOptions { snapshot, pattern, undo: true, ..options(Existing::Overwrite) },
+        )
+    };
+    let done = restore("latest").await.unwrap();
     assert_eq!((done.snapshot, stored(&ada).await), (Some(name), old));
     assert_eq!(read_export(&done.undo_file.unwrap()), new);
 
-    assert_eq!(ada.restore("../identity.key", "*").await.unwrap_err().kind, ErrorKind::NotFound);
+    assert_eq!(restore("../identity.key").await.unwrap_err().kind, ErrorKind::NotFound);
     assert_eq!(http(&ada, "POST", "/v1/import?snapshot=latest", "{}").await.0, 400);
     ada.stop().await;
 }

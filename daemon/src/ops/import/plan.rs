@@ -12,12 +12,11 @@ use chinwag_base::limits::{
     BATCH_OPS_MAX, ELEMENT_BYTES_MAX, MAP_FIELDS_MAX, RESTORED_VALUES_MAX, SET_ELEMENTS_MAX, TTL_MS_MAX,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Add;
 
 /// The writes that restore one key.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// The operations, in order. Each operation fits into one batch.
+    /// The operations, in order. Each has one value.
     pub(super) ops: Vec<Operation>,
     /// The wanted values that `ops` doesn't write.
     pub(super) omitted: Omitted,
@@ -29,12 +28,6 @@ pub(super) struct Omitted {
     /// Number of values whose ttl has passed.
     pub(super) expired: u64,
     pub(super) skipped: BTreeSet<SkipReason>,
-}
-
-impl Omitted {
-    fn skip(&mut self, reason: SkipReason) {
-        self.skipped.insert(reason);
-    }
 }
 
 /// A field path (empty for the key itself) with one of its types. A field sorts directly before its subfields.
@@ -64,7 +57,7 @@ impl Plan {
         let key = &wanted.key;
         let mut omitted = Omitted::default();
         if ReservedPrefix::of(key).is_some() {
-            omitted.skip(SkipReason::Reserved);
+            omitted.skipped.insert(SkipReason::Reserved);
             return Plan { ops: Vec::new(), omitted };
         }
         let (wanted, present) = (flatten_cell(wanted), present.map(flatten_cell).unwrap_or_default());
@@ -84,7 +77,7 @@ impl Plan {
                 };
                 for (number, op) in ops_for_value(key, value).into_iter().enumerate() {
                     let concurrent = is_beside_other_type || (number > 0 && place.1 == CellKind::Register);
-                    plan.push(Operation { field: place.0.clone(), ttl_ms, concurrent, ..op.into() });
+                    plan.ops.push(Operation { field: place.0.clone(), ttl_ms, concurrent, ..op.into() });
                 }
             }
         }
@@ -112,7 +105,7 @@ impl Plan {
                 Some(_) => outcome.contains_key(place) || !concurrent,
             };
             if !stays {
-                self.push(Operation {
+                self.ops.push(Operation {
                     field: field.clone(),
                     ..WriteOp::Del { key: key(), kind: Some(*kind) }.into()
                 });
@@ -121,21 +114,8 @@ impl Plan {
             let is_wanted = |element| wanted.get(place).is_some_and(|wanted| wanted.contains_key(element));
             for element in values.keys().filter(|element| !is_wanted(element)).flatten() {
                 let op = WriteOp::Rm { key: key(), elements: vec![element.clone()] };
-                self.push(Operation { field: field.clone(), concurrent, ..op.into() });
+                self.ops.push(Operation { field: field.clone(), concurrent, ..op.into() });
             }
-        }
-    }
-
-    /// Appends an operation. An add or remove is merged into the previous operation if the result still fits into a batch.
-    fn push(&mut self, mut next: Operation) {
-        let last = self.ops.last_mut().filter(|last| last.field == next.field && last.ttl_ms == next.ttl_ms);
-        let last = last.filter(|last| (BatchSize::of(&last.op) + BatchSize::of(&next.op)).fits_batch());
-        match (last.map(|last| &mut last.op), &mut next.op) {
-            (Some(WriteOp::Add { elements, .. }), WriteOp::Add { elements: more, .. })
-            | (Some(WriteOp::Rm { elements, .. }), WriteOp::Rm { elements: more, .. }) => {
-                elements.append(more)
-            }
-            _ => self.ops.push(next),
         }
     }
 }
@@ -171,12 +151,12 @@ fn select_values_to_write(
         };
         match lifetime {
             Lifetime::Until { unix_ms } if *unix_ms <= now_unix_ms => omitted.expired += 1,
-            Lifetime::Ephemeral => omitted.skip(SkipReason::Ephemeral),
-            _ if is_too_large => omitted.skip(SkipReason::TooLarge),
+            Lifetime::Ephemeral => _ = omitted.skipped.insert(SkipReason::Ephemeral),
+            _ if is_too_large => _ = omitted.skipped.insert(SkipReason::TooLarge),
             _ => {
                 if matches!(value, Value::Register(_, concurrent) if concurrent.len() >= RESTORED_VALUES_MAX)
                 {
-                    omitted.skip(SkipReason::TooLarge);
+                    omitted.skipped.insert(SkipReason::TooLarge);
                 }
                 *outcome.entry(place.clone()).or_default() += 1;
                 written.entry(place.clone()).or_default().insert(element.clone(), (value.clone(), *lifetime));
@@ -286,58 +266,24 @@ pub(super) fn guard(wanted: &Cell, present: Option<&Cell>) -> Operation {
     Operation { field: wanted.field.clone(), condition: Some(condition), ..op }
 }
 
-/// Splits operations into batches that stay within the limits of a write.
-pub(super) fn split_into_batches(ops: Vec<Operation>) -> Vec<Vec<Operation>> {
-    let (mut batches, mut size) = (Vec::<Vec<Operation>>::new(), BatchSize::default());
-    for op in ops {
-        size = size + BatchSize::of(&op.op);
-        match batches.last_mut().filter(|_| size.fits_batch()) {
-            Some(batch) => batch.push(op),
-            None => {
-                size = BatchSize::of(&op.op);
-                batches.push(vec![op]);
-            }
-        }
-    }
-    batches
+/// The weight of one batch: 1 MiB, or a quarter of the operations that the node takes. That leaves room for each key's [`guard`],
+/// and for removals of expired values.
+pub(super) const BATCH_WEIGHT_MAX: usize = BATCH_OPS_MAX / 4 * ELEMENT_BYTES_MAX;
+
+/// The bytes of an operation's value, but at least those of the largest element.
+pub(super) fn weight(operation: &Operation) -> usize {
+    let WriteOp::Set { value, .. } = &operation.op else { return ELEMENT_BYTES_MAX };
+    value.as_bytes().len().max(ELEMENT_BYTES_MAX)
 }
 
-/// The approximate size of operations in a request.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct BatchSize {
-    /// The number of writes. Each element of a set counts as one write.
-    writes: usize,
-    bytes: usize,
-}
-
-impl BatchSize {
-    /// Writes in one batch. The node takes four times as many, which leaves room for each key's [`guard`], and for
-    /// removals of expired values.
-    const BATCH_WRITES: usize = BATCH_OPS_MAX / 4;
-    /// The most bytes of keys and values in one batch, so that the writes of other clients don't wait long.
-    const BATCH_BYTES: usize = 1024 * 1024;
-
-    pub(super) fn of(op: &WriteOp) -> Self {
-        let (writes, bytes) = match op {
-            WriteOp::Set { value, .. } => (1, value.as_bytes().len()),
-            WriteOp::Add { elements, .. } | WriteOp::Rm { elements, .. } => {
-                (elements.len(), elements.iter().map(|element| element.as_bytes().len()).sum())
-            }
-            _ => (1, 0),
-        };
-        BatchSize { writes, bytes: op.key().len() + bytes }
-    }
-
-    pub(super) fn fits_batch(self) -> bool {
-        self.writes <= Self::BATCH_WRITES && self.bytes <= Self::BATCH_BYTES
-    }
-}
-
-impl Add for BatchSize {
-    type Output = BatchSize;
-    fn add(self, other: BatchSize) -> BatchSize {
-        BatchSize { writes: self.writes + other.writes, bytes: self.bytes + other.bytes }
-    }
+/// The number of operations at the start of `ops` that fit into one batch; at least one.
+pub(super) fn batch_len(ops: &[Operation]) -> usize {
+    let mut total = 0;
+    let fitting = ops.iter().take_while(|op| {
+        total += weight(op);
+        total <= BATCH_WEIGHT_MAX
+    });
+    fitting.count().max(1)
 }
 
 #[cfg(test)]
@@ -420,8 +366,8 @@ mod tests {
         ] {
             let (ops, omitted) = plan(wanted, None);
             let ops: Vec<Operation> = serde_json::from_value(ops).unwrap();
-            assert!(ops.iter().all(|op| BatchSize::of(&op.op).fits_batch()));
-            assert_eq!(ops.iter().map(|op| BatchSize::of(&op.op).writes).sum::<usize>(), writes);
+            assert!(batch_len(&ops) <= BATCH_OPS_MAX / 4);
+            assert_eq!(ops.len(), writes);
             assert_eq!(omitted.skipped, [SkipReason::TooLarge].into());
         }
     }

@@ -55,15 +55,12 @@ pub(super) async fn commit(
                 saved.extend(Content::from_types(deleted).map(|content| Cell { content, ..cell }));
             }
         }
-        let target = earlier.clone().map_or(UndoTarget::Delete { is_one_type }, UndoTarget::Earlier);
-        let file = match saved.is_empty() {
-            true => None,
-            false => Some(
-                undo::save(state.data_dir().path(), target, saved)
-                    .await
-                    .map_err(|failure| failure.because("nothing was deleted"))?,
-            ),
-        };
+        let mut file = None;
+        if !saved.is_empty() {
+            let target = earlier.clone().map_or(UndoTarget::Delete { is_one_type }, UndoTarget::Earlier);
+            let saved = undo::save(state.data_dir().path(), target, saved).await;
+            file = Some(saved.map_err(|failure| failure.because("nothing was deleted"))?);
+        }
         let failure = match super::commit(state, guarded, wait, timeout).await {
             Ok(written) => return Ok((written, file.map(|file| file.path().to_owned()))),
             Err(failure) => failure,
