@@ -203,7 +203,7 @@ impl Client {
     /// Joins an overlay.
     ///
     /// # Errors
-    /// `has_overlay`, `has_keys`, an `invite_*`, or a transport error.
+    /// `has_overlay`, an `invite_*`, or a transport error.
     pub async fn join(&self, request: &JoinRequest) -> Result<JoinReply, Failure> {
         self.post(paths::JOIN, request, self.timeout_for(request.timeout_ms)).await
     }

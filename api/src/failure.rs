@@ -92,8 +92,6 @@ pub enum Kind {
     NoOverlay,
     /// The daemon belongs to an overlay already.
     HasOverlay,
-    /// A join would merge this daemon's keys into the overlay.
-    HasKeys,
     /// The request needs the admin role.
     NotAdmin,
     /// This daemon is no longer a member of its overlay.
@@ -158,7 +156,6 @@ impl Kind {
         (Kind::Busy, Exit::Refused, 503),
         (Kind::NoOverlay, Exit::Refused, 409),
         (Kind::HasOverlay, Exit::Refused, 409),
-        (Kind::HasKeys, Exit::Refused, 409),
         (Kind::NotAdmin, Exit::Refused, 403),
         (Kind::NotMember, Exit::Refused, 403),
         (Kind::ReadOnly, Exit::Refused, 403),

@@ -131,7 +131,7 @@ fn requests_round_trip_and_reject_unknown_fields() {
     let empty: InviteRequest = serde_json::from_str("{}").unwrap();
     assert_eq!(empty, InviteRequest::default());
     let join: JoinRequest = serde_json::from_str(r#"{"token":"t"}"#).unwrap();
-    assert_eq!(join, JoinRequest { token: "t".into(), merge: false, leave_keys: false, timeout_ms: None });
+    assert_eq!(join, JoinRequest { token: "t".into(), timeout_ms: None });
     assert!(serde_json::from_str::<InitRequest>(r#"{"name":"Not a name"}"#).is_err());
 }
 

@@ -34,6 +34,9 @@ pub struct InitReply {
     pub id: NodeId,
     /// The overlay's root key as text, a secret that authorises evicting any member.
     pub root: String,
+    /// The files with keys from before an `init` or `join`, until they are imported or deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsent: Vec<Unsent>,
 }
 
 /// `POST /v1/invite`. The defaults are one use, ten minutes and the role `member`.
@@ -82,14 +85,6 @@ pub struct InviteReply {
 pub struct JoinRequest {
     /// The invite.
     pub token: String,
-    /// Has no effect: without `leave_keys`, a daemon that has keys refuses with `has_keys`. `chinwag join --merge` itself
-    /// compares the local keys with the overlay's keys and writes the new keys.
-    #[serde(default)]
-    pub merge: bool,
-    /// Discard this daemon's keys once the inviter has admitted the daemon. The client should save the keys first, as
-    /// `chinwag join` does.
-    #[serde(default)]
-    pub leave_keys: bool,
     /// The timeout of the join.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u64>,
@@ -108,12 +103,12 @@ pub struct JoinReply {
     pub members: u64,
     /// Number of live keys after the join.
     pub keys: u64,
-    /// Writes that this node made when it was a member before, and that the overlay lacks; absent if there are none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unsent: Option<Unsent>,
+    /// The files with keys from before an `init` or `join`, until they are imported or deleted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unsent: Vec<Unsent>,
 }
 
-/// Keys with writes that this node made, but never sent, when it was a member before. The overlay doesn't have these writes.
+/// A file with keys that a node stored before it created or joined its overlay, and that the overlay lacked then.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsent {
     /// The number of keys.

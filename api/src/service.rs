@@ -248,8 +248,8 @@ pub struct CatalogMember {
 /// The reply to `GET /v1/services`: the services of all members, as one daemon sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
-    /// The overlay's name; null if the daemon belongs to none.
-    pub overlay: Option<String>,
+    /// The overlay's name.
+    pub overlay: String,
     /// All members, sorted by name.
     pub members: Vec<CatalogMember>,
     /// All instances, sorted by service name, member name and id.

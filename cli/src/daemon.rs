@@ -1,6 +1,6 @@
 //! The CLI's imports of the daemon's crate: to run a daemon, and to prepare or examine its data directory.
 
-use chinwag_api::{Failure, Finding, InitReply, Overlay};
+use chinwag_api::{Failure, Finding, InitReply, InitRequest};
 use chinwag_base::{OverlayName, RootCode};
 use std::path::{Path, PathBuf};
 
@@ -14,15 +14,9 @@ pub(crate) use chinwag_daemon::{
 pub(crate) use chinwag_daemon::{snapshots, undo};
 
 /// Creates an overlay in the data directory of `args`, which no daemon uses.
-pub(crate) fn init_overlay(
-    args: &DaemonArgs,
-    overlay: OverlayName,
-    keeps_root: bool,
-) -> Result<InitReply, Failure> {
+pub(crate) fn init_overlay(args: &DaemonArgs, request: InitRequest) -> Result<InitReply, Failure> {
     let config::Config { data, name, .. } = config::Config::from_args(args)?;
-    let (credentials, id, root) = chinwag_daemon::init_overlay(&data, overlay, keeps_root)?;
-    let overlay = Overlay { id: credentials.overlay(), name: credentials.name };
-    Ok(InitReply { overlay, name: name.to_string(), id, root: root.to_string() })
+    chinwag_daemon::init_overlay(&data, &name, request)
 }
 
 /// Reads the overlay's root key from a data directory. Returns the overlay's name, and the key as a printable code.

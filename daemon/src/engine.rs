@@ -18,7 +18,7 @@ mod state;
 mod supervisor;
 
 pub(crate) use command::{Command, EngineError, ReplicaSummary, StopMode, StopReason, stopping};
-pub(crate) use state::{ExistingStore, State};
+pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 
 use crate::config::{Announce, Config};
@@ -99,9 +99,7 @@ impl Engine {
         if let Some(credentials) = &credentials {
             recovery::check_grant(credentials, keypair.id())?;
         }
-        // A node that has just joined (it has a `seed`) is not expected to have database files yet.
-        let missing =
-            crate::store::missing::lost_files_at_start(data_dir, credentials.is_some() && seed.is_none());
+        let missing = crate::store::missing::lost_files_at_start(data_dir, credentials.is_some());
         let opened = storage::open(&data_dir.store_path(), clock::wall(), rand::random())?;
         let Opened { store, generation } = opened;
         let record_store = records::open(&data_dir.records_path())?;
@@ -141,8 +139,9 @@ impl Engine {
         let (records, record_threads) =
             RecordStorage::start(record_store.store, report).map_err(thread_start_failure)?;
         let grant = credentials.as_ref().map(|credentials| credentials.grant.clone());
-        // Without an overlay, a node is its own root and the only member.
-        let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Admin));
+        // Without an overlay, a node is its own root and the only member. It is a reader, so that it doesn't even delete expired
+        // values: if its credentials are restored, the members would refuse entries that are signed for no overlay.
+        let grant = grant.unwrap_or_else(|| Grant::by_root(&keypair, keypair.id(), Role::Reader));
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
@@ -296,6 +295,20 @@ impl Engine {
     /// The overlay's name and this node's grant; `None` outside an overlay.
     pub(crate) fn credentials(&self) -> Option<&Credentials> {
         self.credentials.as_ref()
+    }
+
+    /// The credentials, or `no_overlay` with the commands that create them.
+    pub(crate) fn require_overlay(&self) -> Result<&Credentials, Failure> {
+        self.credentials().ok_or_else(|| {
+            Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet")
+                .hint("chinwag init NAME    creates one")
+                .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
+        })
+    }
+
+    /// The credentials, unless the node was evicted or has left.
+    pub(crate) fn valid_credentials(&self) -> Option<&Credentials> {
+        self.credentials().filter(|_| self.check_member().is_ok())
     }
 
     pub(crate) fn authorizer(&self) -> &Authorizer {

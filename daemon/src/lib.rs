@@ -57,6 +57,7 @@ mod tasks;
 // For the commands of `chinwag` that start a daemon or read its data directory.
 pub use config::{Config, DaemonArgs};
 pub use events::log;
+pub use ops::overlay::init_overlay;
 pub use ops::snapshots;
-pub use process::{Background, failure_in_log, init_overlay, last_failure, log_file, program, run};
+pub use process::{Background, failure_in_log, last_failure, log_file, program, run};
 pub use store::{data_dir, undo};

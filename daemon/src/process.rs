@@ -10,14 +10,11 @@ pub use launch::program;
 
 use crate::config::{Config, DaemonArgs};
 use crate::engine::StopMode;
-use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::{Exit, Failure, Kind};
-use chinwag_base::{NodeId, OverlayName, RootCode};
 use chinwag_os::autostart::launchd;
-use chinwag_os::{clock, process, reaper};
+use chinwag_os::{process, reaper};
 use launch::Launch;
 use std::io::{self, Write as _};
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -79,19 +76,4 @@ fn try_run(args: &DaemonArgs) -> Result<(), Failure> {
 /// Converts the error of a system call, for `map_err`.
 fn os_failure(message: &'static str) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::new(Kind::Permission, message).because(error.to_string())
-}
-
-/// Creates an overlay in the data directory `data`. Returns this node's credentials and id, and the root code, which is
-/// stored only if `keeps_root` is set.
-///
-/// # Errors
-/// If a daemon runs there, the directory already belongs to an overlay, or a write fails.
-pub fn init_overlay(
-    data: &Path,
-    name: OverlayName,
-    keeps_root: bool,
-) -> Result<(Credentials, NodeId, RootCode), Failure> {
-    let data_dir = DataDir::open(data)?;
-    let (credentials, root) = data_dir.init_overlay(name, keeps_root, clock::entropy)?;
-    Ok((credentials, data_dir.keypair(clock::entropy)?.id(), root))
 }

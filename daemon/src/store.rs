@@ -9,3 +9,4 @@ pub(crate) mod members;
 pub(crate) mod missing;
 pub(crate) mod state;
 pub mod undo;
+pub(crate) mod unsent;

@@ -11,6 +11,7 @@ mod runtime_dir;
 mod services;
 mod snapshots;
 pub(crate) mod unattended;
+mod unsent;
 
 use crate::engine::{State, Supervisor};
 use crate::events::bus::Subscription;
@@ -35,6 +36,7 @@ pub(crate) fn spawn_all(
     tasks.spawn("services", services::run(state.clone()));
     tasks.spawn("history", state.history().clone().persist());
     tasks.spawn("backlog", state.events().clone().persist());
+    tasks.spawn("unsent", unsent::review(state.clone()));
     if let Some(dir) = config.runtime_dir.clone() {
         tasks.spawn("runtime-entry", runtime_dir::publish(state.clone()));
         tasks.spawn("runtime-scan", runtime_dir::scan(state.clone(), dir));

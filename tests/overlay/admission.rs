@@ -117,7 +117,7 @@ async fn invite_for_another_overlay_is_refused() {
     token.addresses = yankee.status().await.addresses;
     let output = y.cli(["-n", "solo", "join", &token.to_string()]).await.exits(4);
     output.assert_stderr("the daemon at 127.0.0.1:").assert_stderr("does not know this invite");
-    let request = JoinRequest { token: token.to_string(), merge: false, leave_keys: false, timeout_ms: None };
+    let request = JoinRequest { token: token.to_string(), timeout_ms: None };
     assert_eq!(solo.client.join(&request).await.unwrap_err().kind, Kind::InviteUnknown);
     assert_eq!(solo.status().await.overlay, None);
     assert_eq!(yankee.status().await.members.alive, 1);
@@ -241,8 +241,8 @@ async fn a_pending_join_is_repeated_until_the_inviter_admits_or_refuses_it() {
     let says_why =
         |problem: &Problem| problem.kind == "join" && problem.message.contains("reached at 127.0.0.1:1");
     assert!(status.overlay.is_none() && status.problems.iter().any(says_why), "{status:?}");
-    assert_eq!(beta.write(vec![set("early", "1")]).await.unwrap_err().kind, Kind::NotMember);
-    assert_eq!(beta.client.services().await.unwrap_err().kind, Kind::NotMember, "no empty catalog");
+    assert_eq!(beta.write(vec![set("early", "1")]).await.unwrap_err().kind, Kind::NoOverlay);
+    assert_eq!(beta.client.services().await.unwrap_err().kind, Kind::NoOverlay, "no empty catalog");
     write(&valid);
     eventually("beta joins", async || {
         let status = beta.client.status().await.map_err(|failure| failure.to_string())?;
@@ -297,70 +297,6 @@ async fn unusable_invite_file_is_reported_once_per_change() {
         ensure(status.healthy, || format!("{:?}", status.problems))
     })
     .await;
-}
-
-#[tokio::test]
-async fn join_with_local_keys_requires_merge_or_leave_keys() {
-    let env = TestEnv::new();
-    let [alpha] = env.overlay(["alpha"]).await;
-    alpha.write(vec![set("lunch", "pizza"), set("same", "x")]).await.unwrap();
-    let beta = env.start("beta").await;
-    beta.write(vec![set("lunch", "salad"), set("same", "x"), set("notes/1", "mine")]).await.unwrap();
-    let token = alpha.invite().await;
-    let join = async |flag: &str| env.run(&format!("-n beta join {token} {flag}")).await;
-    join("")
-        .await
-        .exits(4)
-        .assert_stderr("this daemon holds 3 keys of its own: lunch, notes/1 and same")
-        .assert_stderr("--leave-keys");
-    assert_eq!(beta.status().await.overlay, None);
-
-    // The overlay's value wins, and the local value is saved to a file.
-    let output = join("--merge").await.exits(0);
-    let output = output
-        .assert_stderr("Left behind, because home has other values: lunch")
-        .assert_stderr("data import --existing overwrite");
-    wait_converged(&[&alpha, &beta]).await;
-    assert_eq!(alpha.get("lunch").await, Ok(register("pizza")));
-    assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
-    let (_, command) = output.err.split_once("chinwag data import").unwrap();
-    let command = command.lines().next().unwrap();
-    env.run(&format!("-n beta data import {command}")).await.exits(0);
-    wait_converged(&[&alpha, &beta]).await;
-    assert_eq!(alpha.get("lunch").await, Ok(register("salad")));
-
-    let gamma = env.start("gamma").await;
-    gamma.write(vec![set("secret", "gamma's")]).await.unwrap();
-    let token = alpha.invite().await;
-    let output = env.run(&format!("-n gamma join {token} --leave-keys --json")).await.exits(0).json();
-    assert_eq!(output["left_behind"], serde_json::json!(["secret"]), "{output}");
-    assert!(std::fs::read_to_string(output["saved_to"].as_str().unwrap()).unwrap().contains("gamma's"));
-    wait_converged(&[&alpha, &beta, &gamma]).await;
-    assert!(alpha.get("secret").await.is_err());
-}
-
-/// A standalone daemon first binds its port when it joins an overlay, so a port conflict fails the join after admission.
-#[tokio::test]
-async fn join_that_fails_after_admission_keeps_the_daemons_local_data() {
-    let env = TestEnv::new();
-    let [alpha] = env.overlay(["alpha"]).await;
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let listen = taken.local_addr().unwrap().to_string();
-    let mut beta = env.start_with("beta", &["--listen", &listen], &[]).await;
-    beta.write(vec![set("notes/1", "mine")]).await.unwrap();
-    let output = env.run(&format!("-n beta join {} --merge", alpha.invite().await)).await.exits(4);
-    let output = output.assert_stderr("a copy of this daemon's own keys is in ");
-    let (_, file) = output.err.split_once("own keys is in ").unwrap();
-    let file = file.lines().next().unwrap();
-    assert!(std::fs::read_to_string(file).unwrap().contains("mine"), "{file}");
-
-    beta.kill_9();
-    beta.restart().await;
-    assert_eq!((beta.status().await.overlay, beta.get("notes/1").await), (None, Ok(register("mine"))));
-    drop(taken);
-    env.run(&format!("-n beta join {} --merge", alpha.invite().await)).await.exits(0);
-    wait_converged(&[&alpha, &beta]).await;
-    assert_eq!(alpha.get("notes/1").await, Ok(register("mine")));
 }
 
 /// The files of a data directory in the obsolete format 1.

@@ -77,7 +77,7 @@ async fn write_at_random(daemon: &Daemon, rng: &mut Rng) {
 #[ignore = "slow"]
 async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
     let env = TestEnv::new();
-    let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
+    let (alpha, beta) = (env.start_founder("alpha").await, env.start_founder("beta").await);
     let mut rng = Rng::new(1);
     for round in 0..25 {
         write_at_random(&alpha, &mut rng).await;
@@ -101,7 +101,7 @@ async fn every_state_survives_export_and_import_and_snapshot_and_restore() {
 #[ignore = "slow"]
 async fn largest_set_and_map_survive_import_and_restore() {
     let env = TestEnv::new();
-    let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
+    let (alpha, beta) = (env.start_founder("alpha").await, env.start_founder("beta").await);
     for first in (0..SET_ELEMENTS_MAX).step_by(1_000) {
         let elements = (first..first + 1_000).map(|n| n.to_string().as_str().into()).collect();
         alpha.write(vec![WriteOp::Add { key: "hosts".into(), elements }]).await.unwrap();
@@ -136,7 +136,7 @@ async fn largest_set_and_map_survive_import_and_restore() {
 #[tokio::test]
 async fn import_does_not_make_expiring_elements_permanent() {
     let env = TestEnv::new();
-    let (alpha, beta) = (env.start("alpha").await, env.start("beta").await);
+    let (alpha, beta) = (env.start_founder("alpha").await, env.start_founder("beta").await);
     let ephemeral = Operation { ephemeral: true, ..add("web", &["with-its-daemon"]).into() };
     write(&alpha, vec![add("web", &["lasting"]).into(), with_ttl(3_000, add("web", &["for-3s"])), ephemeral])
         .await;
@@ -154,7 +154,7 @@ async fn import_does_not_make_expiring_elements_permanent() {
 #[tokio::test]
 async fn damaged_or_truncated_snapshot_is_refused_and_reported_by_check() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![set("a", "1"), set("gateway", "10.0.0.1")]).await.unwrap();
     let name = alpha.client.snapshot().await.unwrap().name;
     alpha.write(vec![del("a")]).await.unwrap();

@@ -73,7 +73,7 @@ async fn the_catalog_follows_checks_kills_and_restarts() {
 #[tokio::test]
 async fn a_restored_file_of_services_wins_and_a_damaged_one_stops_the_start() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     let file = alpha.data.join("services.json");
     env.run("services add old --port 1").await.exits(0);
     let backup = std::fs::read(&file).unwrap();
@@ -93,11 +93,14 @@ async fn a_restored_file_of_services_wins_and_a_damaged_one_stops_the_start() {
 async fn services_survive_a_join_and_end_with_a_leave() {
     let env = TestEnv::new();
     let [alpha] = env.overlay(["alpha"]).await;
-    let beta = env.start("beta").await;
+    let mut beta = env.start_founder("beta").await;
     env.run("-n beta services add web --port 80").await.exits(0);
     beta.write(vec![set("own", "v")]).await.unwrap();
-    let joined = env.cli(["-n", "beta", "join", &alpha.invite().await, "--merge"]).await.exits(0);
-    assert!(!joined.out.contains("_services") && !joined.err.contains("_services"), "{joined:?}");
+    beta.kill_9();
+    std::fs::remove_file(beta.data.join("overlay.toml")).unwrap();
+    beta.restart().await;
+    let joined = env.cli(["-n", "beta", "join", &alpha.invite().await]).await.exits(0);
+    joined.assert_stderr("had 1 key with writes that the overlay lacks");
     wait_for_catalog(&alpha, &["beta/web: passing"]).await;
 
     env.run("-n beta leave").await.exits(0);
@@ -108,7 +111,7 @@ async fn services_survive_a_join_and_end_with_a_leave() {
 #[tokio::test]
 async fn commands_for_keys_leave_services_alone() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let line = r#"{"key":"_services/x/web","kind":"register","value":"{}"}"#;
     std::fs::write(env.path().join("line.jsonl"), line).unwrap();
     assert_transcript(

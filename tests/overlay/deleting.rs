@@ -28,7 +28,7 @@ async fn assert_undoes(env: &TestEnv, args: &[&str]) {
 #[tokio::test]
 async fn the_command_that_del_prints_undoes_it() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let many = (0..300).map(|n| set(format!("many/{n}"), "v"));
     alpha.write(many.chain([set("k", "v"), incr("n", 3), add("s", &["a", "b"])]).collect()).await.unwrap();
     for field in ["name", "city"] {
@@ -44,7 +44,7 @@ async fn the_command_that_del_prints_undoes_it() {
 #[tokio::test]
 async fn an_undo_restores_all_values_and_types_of_a_conflict() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let ops = [set("c/note", "a"), set("c/note", "b"), set("c/mixed", "v"), incr("c/mixed", 3)];
     let ops = ops.map(|op| Operation { concurrent: true, ..op.into() }).into();
     alpha.client.write(&WriteRequest { ops, ..WriteRequest::default() }).await.unwrap();
@@ -65,7 +65,7 @@ async fn an_undo_restores_all_values_and_types_of_a_conflict() {
 #[tokio::test]
 async fn an_undo_has_every_write_that_the_delete_has_removed() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![incr("n", 1)]).await.unwrap();
     let (is_deleted, increments) = (Cell::new(false), Cell::new(1));
     let write = async {
@@ -97,7 +97,7 @@ async fn an_undo_has_every_write_that_the_delete_has_removed() {
 #[tokio::test]
 async fn an_undo_keeps_and_names_newer_values() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let many = (0..11).map(|n| set(format!("many/{n}"), "old"));
     alpha.write(many.chain([set("few/0", "old"), set("few/1", "old")]).collect()).await.unwrap();
     for prefix in ["many", "few"] {
@@ -157,7 +157,7 @@ async fn a_full_disk_refuses_an_undo_and_an_import_and_changes_no_key() {
 #[tokio::test]
 async fn commands_share_one_pattern_rule_and_del_takes_no_key_for_a_prefix() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let keys = ["cfg", "cfg/a", "cfg/b", "cfg2", "why?", "whys"];
     alpha.write(keys.map(|key| set(key, "v")).into()).await.unwrap();
     assert_transcript(

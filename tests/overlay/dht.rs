@@ -180,9 +180,9 @@ async fn every_request_of_a_burst_succeeds() {
 }
 
 #[tokio::test]
-async fn standalone_daemon_stores_records() {
+async fn a_single_member_stores_records() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     env.run("dht put k v").await.exits(0).out.contains("on 1 of 1 owner").then_some(()).unwrap();
     let hash = alpha.client.dht_put_blob(b"hello".to_vec(), &Default::default()).await.unwrap().hash;
     assert_eq!(hash, BlobHash::of(b"hello"));

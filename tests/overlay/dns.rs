@@ -93,8 +93,7 @@ async fn a_name_that_does_not_resolve_is_reported_and_blocks_no_ip_address() {
     let beta = there.start("beta").await;
     let invite = invite_by_name_only(&alpha).await;
     assert_eq!(invite.host, Some(HostAddress { name: "nowhere.invalid".parse().unwrap(), port: 7171 }));
-    let join =
-        |token, timeout_ms| chinwag_api::JoinRequest { token, merge: false, leave_keys: false, timeout_ms };
+    let join = |token, timeout_ms| chinwag_api::JoinRequest { token, timeout_ms };
     let failure = beta.client.join(&join(invite.to_string(), Some(100))).await.unwrap_err();
     assert!(failure.to_string().contains("nowhere.invalid does not resolve"), "{failure}");
 

@@ -4,7 +4,7 @@ use crate::support::{Daemon, TestEnv, del, ensure, eventually, register, set, wa
 use chinwag_api::{EvictRequest, JoinRequest, Kind, MemberState};
 use std::fs;
 
-fn evict_request(member: &str) -> EvictRequest {
+pub(crate) fn evict_request(member: &str) -> EvictRequest {
     EvictRequest { member: member.into(), root: None, renew: None, readmit: Vec::new(), dry_run: false }
 }
 
@@ -64,7 +64,7 @@ async fn evicted_member_cannot_return_by_restart_invite_or_copy() {
     gamma.kill_9();
     let thief = env.start("copy").await;
     // A copy without the store learns of the eviction from the first member that it dials.
-    let join = JoinRequest { token: unused, merge: false, leave_keys: false, timeout_ms: None };
+    let join = JoinRequest { token: unused, timeout_ms: None };
     thief.client.join(&join).await.unwrap_err();
     assert_evicted("copy").await;
     drop(thief);
@@ -258,7 +258,7 @@ async fn a_rejoining_machine_takes_the_overlays_state_and_saves_its_unsent_write
 
     let invite = env.run("-n alpha invite --role reader --json").await.exits(0).json();
     let joined = env.cli(["-n", "beta", "--json", "join", invite["token"].as_str().unwrap()]).await;
-    let unsent = joined.exits(0).json()["unsent"].clone();
+    let unsent = joined.exits(0).json()["unsent"][0].clone();
     wait_converged(&[&alpha, &beta]).await;
     assert_eq!(beta.get("kept").await, Ok(register("good")));
     assert_eq!(alpha.get("unsent").await.unwrap_err().kind, Kind::NoSuchKey);

@@ -132,12 +132,12 @@ async fn paused_member_is_suspected_catches_up_and_suspects_no_peer() {
     gamma.wait_for_events("self.stalled", 1).await;
 }
 
-/// Kills a standalone daemon repeatedly at arbitrary moments, including during startup.
+/// Kills a single member repeatedly at arbitrary moments, including during startup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_at_any_moment_loses_no_acknowledged_write() {
     const KILLS: u64 = 12;
     let env = TestEnv::new();
-    let mut solo = env.start("solo").await;
+    let mut solo = env.start_founder("solo").await;
     let mut history = History::default();
     for round in 0..KILLS {
         let client = solo.client.clone();

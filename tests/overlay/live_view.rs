@@ -88,7 +88,7 @@ async fn a_request_to_cut_links_is_refused_outside_a_lab() {
 #[tokio::test]
 async fn health_history_is_served_incrementally_and_completed_minutes_survive_kill_9() {
     let env = TestEnv::new();
-    let mut daemon = env.start("ada").await;
+    let mut daemon = env.start_founder("ada").await;
     let before = history(&daemon).await;
     daemon.write(vec![set("greeting", &"é".repeat(100))]).await.unwrap();
     let written = daemon.client.writes(9).await.unwrap().writes;

@@ -8,7 +8,7 @@ use chinwag_api::{MemberState, TracePath};
 #[tokio::test]
 async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
     let env = TestEnv::new();
-    let _alpha = env.start("alpha").await;
+    let _alpha = env.start_founder("alpha").await;
     assert_transcript(
         &env,
         r#"
@@ -58,7 +58,7 @@ async fn the_check_compact_trace_and_diff_commands_match_their_transcript() {
 #[tokio::test]
 async fn restore_reverts_keys_to_a_snapshot() {
     let env = TestEnv::new();
-    let _alpha = env.start("alpha").await;
+    let _alpha = env.start_founder("alpha").await;
     assert_transcript(
         &env,
         r#"
@@ -135,7 +135,7 @@ async fn restore_reverts_keys_to_a_snapshot() {
 #[tokio::test]
 async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     for n in 0..50 {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
     }
@@ -180,7 +180,9 @@ async fn the_check_command_finds_store_damage_with_and_without_a_daemon() {
 #[ignore = "slow"]
 async fn the_check_command_sees_one_consistent_commit_during_writes() {
     let env = TestEnv::new();
-    let alpha = env.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
+    let alpha = env
+        .start_with("alpha", &["--listen", "127.0.0.1:0", "--checkpoint-every", "64"], &["--init", "home"])
+        .await;
     let (client, checker) = (alpha.client.clone(), alpha.client.clone());
     let writing = tokio::spawn(async move {
         for n in 0..600 {

@@ -134,7 +134,8 @@ fn the_up_command_finds_the_daemon_of_an_earlier_login_session() {
         mount -t tmpfs none /tmp; cd /; install -d -o 4711 /run/home
         login() { install -d -o 4711 -m 700 /run/user/4711; }
         c() { setpriv --reuid 4711 --regid 4711 --clear-groups env -i HOME=/run/home /run/bin/chinwag "$@"; }
-        login; c up; c set greeting hello
+        ip link set lo up
+        login; c up --init home; c set greeting hello
         rm -r /run/user/4711
         timeout 30 sh -c 'until ls /tmp/chinwag-4711/*.json; do sleep 0.1; done'
         login; c up; c get greeting

@@ -37,7 +37,7 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
     env.run("--socket nowhere.sock status").await.exits(3).assert_stderr("no daemon answers on nowhere.sock");
 
     // A killed daemon leaves a stale entry in the runtime directory.
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     alpha.kill_9();
     let output = env.run("status").await.exits(3);
     output
@@ -48,8 +48,8 @@ async fn commands_fail_with_a_hint_when_no_daemon_runs() {
 #[tokio::test]
 async fn commands_require_a_name_when_several_daemons_run() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
-    let beta = env.start("beta").await;
+    let alpha = env.start_founder("alpha").await;
+    let beta = env.start_founder("beta").await;
     let output = env.run("status").await.exits(2);
     output
         .assert_stderr("2 daemons are running (alpha, beta); pick one with -n")
@@ -70,7 +70,7 @@ async fn commands_require_a_name_when_several_daemons_run() {
 #[tokio::test]
 async fn invalid_writes_are_refused_with_a_reason() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![set("name", "v"), incr("n", 1)]).await.unwrap();
     let digest = alpha.status().await.digest;
 
@@ -109,7 +109,7 @@ async fn invalid_writes_are_refused_with_a_reason() {
 #[tokio::test]
 async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     let mut watch = env.chinwag();
     watch.args(["watch", "--json"]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut watch = watch.spawn().unwrap();
@@ -136,7 +136,7 @@ async fn a_watch_ends_with_an_error_when_its_daemon_is_killed() {
 #[tokio::test]
 async fn slow_watcher_gets_a_reset_for_missed_changes() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let mut watch = alpha.client.watch(None).await.unwrap();
     for _ in 0..24 {
         alpha.write((0..1_000).map(|_| incr("n", 1)).collect()).await.unwrap();
@@ -175,7 +175,7 @@ async fn slow_watcher_gets_a_reset_for_missed_changes() {
 #[ignore = "slow"]
 async fn watch_reset_completes_under_concurrent_writes() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let value = "v".repeat(20_000);
     for from in (0..1_000).step_by(50) {
         alpha.write((from..from + 50).map(|n| set(format!("k{n:04}"), &value)).collect()).await.unwrap();
@@ -218,7 +218,7 @@ async fn watch_reset_completes_under_concurrent_writes() {
 #[ignore = "slow"]
 async fn clients_that_do_not_read_cost_little_memory() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let socket = alpha.client.socket();
     let resident = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", alpha.pid())).unwrap();
@@ -285,7 +285,7 @@ pub(crate) fn get(path: &str) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn api_answers_malformed_requests_with_structured_errors() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![set("k", "v")]).await.unwrap();
     let digest = alpha.status().await.digest;
     let socket = alpha.client.socket();
@@ -423,7 +423,7 @@ async fn metrics_are_valid_openmetrics_and_track_members() {
 #[tokio::test]
 async fn a_page_of_keys_built_from_several_queries_lists_each_key_once() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let elements: Vec<String> = (0..QUERY_STEP_VALUES_MAX / 2).map(|n| n.to_string()).collect();
     let elements: Vec<&str> = elements.iter().map(String::as_str).collect();
     for key in ["a", "b", "c", "d", "e"] {

@@ -311,7 +311,7 @@ async fn completion_offers_keys_daemons_and_commands() {
         [""; 0],
         "silent where no daemon runs"
     );
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let keys = ["greeting", "group", "visits", "x;reboot"];
     alpha.write(keys.map(|key| crate::support::set(key, "v")).to_vec()).await.unwrap();
 
@@ -330,7 +330,7 @@ async fn completion_offers_keys_daemons_and_commands() {
     assert_completes(&["chinwag", "stat"], &["status"]).await;
 
     // With two daemons, the one named in the command line is used.
-    let beta = env.start("beta").await;
+    let beta = env.start_founder("beta").await;
     beta.write(vec![crate::support::set("green", "v")]).await.unwrap();
     assert_completes(&["chinwag", "-n", ""], &["alpha", "beta"]).await;
     assert_completes(&["chinwag", "-n", "beta", "get", "gre"], &["green"]).await;
@@ -341,7 +341,7 @@ async fn completion_offers_keys_daemons_and_commands() {
 #[tokio::test]
 async fn the_generated_completion_script_works_in_bash() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![crate::support::set("greeting", "v")]).await.unwrap();
     let script = r#"source <("$0" completions bash)
         COMP_WORDS=(chinwag get gr) COMP_CWORD=2 COMP_TYPE=9

@@ -152,7 +152,7 @@ async fn up_succeeds_if_the_daemon_already_runs() {
 #[tokio::test]
 async fn detached_daemon_serves_requests_until_stopped() {
     let env = TestEnv::new();
-    let output = env.run("up --data solo --name solo").await.exits(0);
+    let output = env.run("up --data solo --name solo --init home --listen 127.0.0.1:0").await.exits(0);
     assert!(output.out.starts_with("✓ solo is running (pid "), "{output:?}");
     let guard = KillOnDrop(&env);
     let log = std::fs::read_to_string(env.data_dir("solo").join("chinwag.log")).unwrap();

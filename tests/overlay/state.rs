@@ -17,7 +17,7 @@ fn write_file(env: &TestEnv, name: &str, text: &str) {
 #[tokio::test]
 async fn batch_is_atomic() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![set("title", "draft"), incr("n", 1)]).await.unwrap();
     let good = r#"
         {"op":"set","key":"title","value":"final"}
@@ -66,7 +66,7 @@ async fn batch_is_atomic() {
 #[tokio::test]
 async fn conditional_write_applies_only_if_its_condition_holds() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     alpha.write(vec![incr("n", 7), add("s", &["a", "b"])]).await.unwrap();
     write_file(
         &env,
@@ -141,7 +141,7 @@ async fn conditional_write_applies_only_if_its_condition_holds() {
 #[tokio::test]
 async fn exactly_one_concurrent_conditional_write_succeeds() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let clients = (0..64).map(|n| {
         let client = alpha.client.clone();
         tokio::spawn(async move {
@@ -176,7 +176,7 @@ async fn exported_lines(env: &TestEnv, line: &str) -> Vec<serde_json::Value> {
 #[tokio::test]
 async fn export_and_import_preserve_all_values() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let bytes = |key: &str, value: Vec<u8>| WriteOp::Set { key: key.into(), value: value.into() };
     let element =
         |key: &str, element: Vec<u8>| WriteOp::Add { key: key.into(), elements: vec![element.into()] };
@@ -224,7 +224,7 @@ async fn export_and_import_preserve_all_values() {
     let file = env.path().join("all");
     std::fs::write(&file, env.run("data export").await.out).unwrap();
     let fresh = TestEnv::new();
-    let beta = fresh.start("beta").await;
+    let beta = fresh.start_founder("beta").await;
     let file = file.to_str().unwrap();
     let output = fresh.cli(["data", "import", file, "--wait", "1"]).await.exits(0);
     assert!(
@@ -271,7 +271,7 @@ async fn export_and_import_preserve_all_values() {
 #[tokio::test]
 async fn importing_a_field_keeps_the_other_fields() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let of = |name: &str, op| Operation { field: vec![name.into()], ..Operation::from(op) };
     for op in [of("a", set("m", "1")), of("b", incr("m", 2)), of("raw", set("m", "x"))] {
         alpha.client.write(&WriteRequest { ops: vec![op], ..Default::default() }).await.unwrap();
@@ -343,7 +343,7 @@ async fn importing_a_field_keeps_the_other_fields() {
 #[tokio::test]
 async fn invalid_import_line_is_reported_and_aborts_its_batch() {
     let env = TestEnv::new();
-    let _alpha = env.start("alpha").await;
+    let _alpha = env.start_founder("alpha").await;
     let good = r#"{"schema":"chinwag.cell/1","key":"a","kind":"register","value":"1"}"#;
     for (name, line) in [
         ("torn", r#"{"key":"b","kind":"register","val"#),
@@ -469,7 +469,7 @@ async fn invalid_token_is_refused_and_an_unknown_one_times_out() {
     env.run("-n alpha get a --timeout 1").await.exits(2).assert_stderr("--after");
     // The token of a write in another overlay.
     let other_env = TestEnv::new();
-    let gamma = other_env.start("gamma").await;
+    let gamma = other_env.start_founder("gamma").await;
     let foreign = gamma.write(vec![set("a", "1")]).await.unwrap().token.0;
     let output = env.run(&format!("-n beta get a --after {foreign} --timeout 0.3")).await.exits(5);
     output
@@ -534,7 +534,7 @@ fn changes(items: &[WatchItem]) -> (Vec<String>, Option<Position>) {
 #[tokio::test]
 async fn watch_resumes_without_a_gap_or_sends_a_reset() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     let mut watch = alpha.client.watch(Some("w/*")).await.unwrap();
     alpha.write(vec![set("w/1", "a"), set("other", "x"), set("w/2", "b")]).await.unwrap();
     let (values, position) = changes(&take(&mut watch, 3).await);
@@ -583,7 +583,7 @@ async fn watch_resumes_without_a_gap_or_sends_a_reset() {
 #[tokio::test]
 async fn watch_with_reconnect_survives_a_daemon_restart() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     alpha.write(vec![set("before", "1")]).await.unwrap();
     // The text output doesn't signal when a watch is ready, unless it begins with the current values.
     let mut watch = tokio::process::Command::from(env.chinwag());
@@ -607,7 +607,7 @@ async fn watch_with_reconnect_survives_a_daemon_restart() {
 #[tokio::test]
 async fn concurrent_increments_return_distinct_counts() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let mut clients = tokio::task::JoinSet::new();
     for _ in 0..100 {
         let client = alpha.client.clone();
@@ -655,7 +655,7 @@ async fn keys_deleted_by_a_state_transfer_can_be_imported_again() {
 #[tokio::test]
 async fn key_listing_fills_each_page_even_if_few_keys_match() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let all: Vec<String> = (0..1_024).map(|n| format!("k{n:04}")).collect();
     alpha.write(all.iter().map(|key| set(key, "v")).collect()).await.unwrap();
     for (end, limit) in [("", 512), ("", 1_000), ("11", 7), ("1023", 1)] {
@@ -675,7 +675,7 @@ async fn key_listing_fills_each_page_even_if_few_keys_match() {
 #[tokio::test]
 async fn watch_exits_when_its_stdout_closes() {
     let env = TestEnv::new();
-    let _alpha = env.start("alpha").await;
+    let _alpha = env.start_founder("alpha").await;
     let mut watch = tokio::process::Command::from(env.chinwag());
     let mut watch =
         watch.args(["watch", "--json"]).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();

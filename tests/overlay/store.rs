@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 /// Creates a store with some keys, kills its daemon, and returns the store's path.
 async fn create_store(env: &TestEnv) -> PathBuf {
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     for n in 0..50 {
         alpha.write(vec![set(format!("k{n}"), &format!("value number {n}"))]).await.unwrap();
     }
@@ -145,7 +145,7 @@ async fn damaged_row_is_quarantined_and_repaired_from_peers() {
 #[tokio::test]
 async fn writes_lost_with_the_journal_are_counted_in_the_log() {
     let env = TestEnv::new();
-    let mut alpha = env.start("alpha").await;
+    let mut alpha = env.start_founder("alpha").await;
     for n in 0..5 {
         alpha.write(vec![set(format!("k{n}"), "v")]).await.unwrap();
     }

@@ -209,6 +209,12 @@ impl TestEnv {
         self.start_with(name, &["--listen", LOOPBACK], &[]).await
     }
 
+    /// Starts a daemon as the only member of a new overlay.
+    pub(crate) async fn start_founder(&self, name: &str) -> Daemon {
+        self.init(name, "home").await;
+        self.start(name).await
+    }
+
     /// Starts a daemon that may refuse to start.
     pub(crate) async fn try_start(&self, name: &str) -> Result<Daemon, CmdOutput> {
         // A refused start is quick and changes nothing, so the daemon is run a second time to capture its error message.

@@ -4,9 +4,9 @@ use crate::support::transcript::assert_transcript;
 use crate::support::{TestEnv, set, wait_converged};
 
 #[tokio::test]
-async fn standalone_text_output_matches_its_transcript() {
+async fn text_output_matches_its_transcript() {
     let env = TestEnv::new();
-    let _alpha = env.start("alpha").await;
+    let _alpha = env.start_founder("alpha").await;
     assert_transcript(
         &env,
         r#"
@@ -79,27 +79,33 @@ async fn standalone_text_output_matches_its_transcript() {
         ? 1
 
         $ chinwag members
-        NAME     STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT
-        alpha *  alive          –       0  –        –    –
+        NAME     STATE  LAST SEEN  BEHIND  ADDRESS  φ  RTT  ROLE
+        alpha *  alive          –       0  [..]  –    –  admin
         $ chinwag status
-        alpha    healthy · up [..] · no overlay · chinwag 0.1.0, protocol 5
+        alpha    healthy · up [..] · overlay home · chinwag 0.1.0, protocol 5
         members  1 alive · 0 suspect · 0 down
         state    3 keys · digest [..] · no other members to sync with
         dht      1 member can own records · 0 records here · 0 B
         gossip   [..]queue 0/8192
-        address  none, so no member can connect to it
+        address  [..]
         "#,
     )
     .await;
 }
 
 #[tokio::test]
-async fn standalone_json_output_matches_its_transcript() {
+async fn json_output_matches_its_transcript() {
     let env = TestEnv::new();
     let _alpha = env.start("alpha").await;
     assert_transcript(
         &env,
         r#"
+        $ chinwag --json invite
+        ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    creates one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
+        ? 4
+        $ chinwag --json init home
+        {"schema":"chinwag.init/1","overlay":{"name":"home","id":"[..]"},"name":"alpha","id":"12D3KooW[..]"}
+
         $ chinwag --json set greeting hello
         {"schema":"chinwag.write/1","token":"[..]","holders":1,"of":1,"met":true,"after_ms":[..],"results":[{"op":"set","key":"greeting","value":"hello"}]}
         $ chinwag --json get greeting
@@ -132,14 +138,9 @@ async fn standalone_json_output_matches_its_transcript() {
         ? 4
 
         $ chinwag --json members
-        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":1,"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":[],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
+        {"schema":"chinwag.members/1","members":[{"name":"alpha","id":"12D3KooW[..]","self":true,"state":"alive","phi":null,"incarnation":[..],"generation":"[..]","rtt_ms":null,"heard_ms":null,"behind":0,"digest":"[..]","via":null,"addresses":["/ip4/127.0.0.1/tcp/[..]"],"stall_ms":300,"suspected_by":[],"down_in_ms":null}],"probe_loss":[..]}
         $ chinwag --json status
-        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":null,"role":null,"pid":[..],"version":"0.1.0","protocol":5,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":[],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
-        $ chinwag --json invite
-        ! {"schema":"chinwag.error/1","kind":"no_overlay","message":"this daemon belongs to no overlay yet","because":[],"try":["chinwag init NAME    creates one","chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN"],"exit":4}
-        ? 4
-        $ chinwag --json init home
-        {"schema":"chinwag.init/1","overlay":{"name":"home","id":"[..]"},"name":"alpha","id":"12D3KooW[..]"}
+        {"schema":"chinwag.status/1","name":"alpha","id":"12D3KooW[..]","generation":"[..]","overlay":{"name":"home","id":"[..]"},"role":"admin","pid":[..],"version":"0.1.0","protocol":5,"uptime_ms":[..],"healthy":true,"problems":[],"members":{"alive":1,"suspect":0,"down":0,"stopped":0},"phi_highest":null,"keys":2,"conflicts":0,"digest":"[..]","in_sync":{"members":1,"of":1},"only_here":0,"gossip":{"queue":0,"queue_max":8192,"rounds_per_s":[..],"in_bytes_per_s":[..],"out_bytes_per_s":[..]},"addresses":["/ip4/127.0.0.1/tcp/[..]"],"socket":"[..]/run/alpha.sock","data":"[..]/alpha"}
         $ chinwag --json invite --uses 3 --expires 2h --role admin
         {"schema":"chinwag.invite/1","token":"cw2home-[..]","overlay":{"name":"home","id":"[..]"},"uses":3,"role":"admin","expires_unix_ms":[..],"expires_in_s":7200,"addresses":["/ip4/127.0.0.1/tcp/[..]","/ip4/127.0.0.1/udp/[..]/quic-v1"]}
         $ chinwag --json leave --force
@@ -204,7 +205,7 @@ async fn three_member_output_matches_its_transcript() {
 #[tokio::test]
 async fn watch_output_matches_its_transcript() {
     let env = TestEnv::new();
-    let alpha = env.start("alpha").await;
+    let alpha = env.start_founder("alpha").await;
     let writes = async {
         // The text output doesn't signal when the watch is ready, so keep writing until it exits.
         for n in 0u64.. {

@@ -46,9 +46,10 @@ impl InitArgs {
         let args =
             DaemonArgs { data: self.data, ..DaemonArgs::from_env(context.global.name.as_ref(), None)? };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
+        let request = InitRequest { name: self.overlay, keep_root: self.keep_root };
         let reply = match &running {
-            Some(client) => client.init(&InitRequest { name: self.overlay, keep_root: self.keep_root }).await,
-            None => daemon::init_overlay(&args, self.overlay, self.keep_root),
+            Some(client) => client.init(&request).await,
+            None => daemon::init_overlay(&args, request),
         };
         if reply.is_err() {
             saved.undo().await;
@@ -62,6 +63,7 @@ impl InitArgs {
                 "Write down its root code. It lets you evict a stolen machine, and is not shown again:",
             )?;
             context.out.line(&format!("  {}", printable(&reply.root)))?;
+            super::join::print_unsent(context, &reply.unsent)?;
         }
         saved.report(&mut context.out)?;
         // If other daemons are running, the suggested command must select the new daemon with `-n`.

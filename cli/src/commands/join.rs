@@ -1,5 +1,3 @@
-mod own_keys;
-
 use super::autostart::AutostartFlag;
 use super::config;
 use crate::context::Context;
@@ -7,11 +5,9 @@ use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::render::text;
 use crate::{progress, select, start};
-use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Schema, Status, Unsent};
+use chinwag_api::{Client, Exit, Failure, JoinReply, JoinRequest, Status, Unsent};
 use chinwag_base::key::printable;
 use indicatif::ProgressBar;
-use own_keys::{MergeOutcome, OwnKeys};
-use serde::Serialize;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -27,23 +23,16 @@ const CATCH_UP_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// Starts the daemon in the background, unless it is already running, and offers to start it at each login.
 ///
-/// If this daemon has keys of its own, they are saved to a file first. Choose what happens to them with --merge or --leave-
-/// keys; without either, `join` asks on a terminal and fails elsewhere.
+/// A member can also use an invite to find the others again after all their addresses have changed.
 ///
-/// A member can also use an invite to find the others again after all their addresses have changed. An evicted machine
-/// joins as a new member, and the writes that it never sent are saved to a file for `chinwag data import`.
+/// A machine that was evicted, or has lost its credentials, takes the overlay's keys. Its own keys that the overlay lacks are
+/// saved to a file for `chinwag data import`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag join cw2home-7QX4-M2KD-9ZTA-8FJ2-C0A8-0114-0G3B-N5WR")]
 pub(crate) struct JoinArgs {
     /// The invite, which starts with cw2; spaces and line breaks in it are ignored
     #[arg(required = true, num_args = 1.., value_name = "TOKEN")]
     words: Vec<String>,
-    /// Add this daemon's own keys to the overlay, except those that have a different value there
-    #[arg(long)]
-    merge: bool,
-    /// Join without this daemon's own keys
-    #[arg(long, conflicts_with = "merge")]
-    leave_keys: bool,
     /// The data directory of the daemon
     #[arg(long, value_name = "DIR", env = "CHINWAG_DATA")]
     data: Option<PathBuf>,
@@ -53,44 +42,29 @@ pub(crate) struct JoinArgs {
     settings: SettingFlags,
 }
 
-/// The result of a join, and whether the keys that the daemon stored before the join were merged.
-#[derive(Debug, Serialize)]
 struct Joined {
-    #[serde(flatten)]
     reply: JoinReply,
-    #[serde(flatten, skip_serializing_if = "Option::is_none")]
-    own_keys: Option<MergeOutcome>,
-    #[serde(skip)]
+    /// Whether the node has only reconnected.
     was_member: bool,
 }
 
-impl Schema for Joined {
-    const SCHEMA: &'static str = JoinReply::SCHEMA;
-}
-
-impl Joined {
-    fn print(&self, context: &mut Context) -> std::io::Result<()> {
-        context.out.done(&summary(&self.reply, self.was_member))?;
-        if let Some(Unsent { keys, file }) = &self.reply.unsent {
-            let (keys, file) = (text::count(*keys, "key"), text::argument(file));
-            let import = context.out.localize_hint(&format!("chinwag data import {file}"));
-            context.out.note(&format!(
-                "This machine never sent its last writes to {keys}, and the overlay doesn't have them.\n  \
-                 review the file, and to write them again: {import}"
-            ))?;
-        }
-        if let Some(outcome) = &self.own_keys {
-            context.out.note(&outcome.summary(&self.reply.overlay.name))?;
-        }
-        Ok(())
+/// Names the files with keys that the overlay lacks, and the command that imports each.
+pub(super) fn print_unsent(context: &mut Context, files: &[Unsent]) -> std::io::Result<()> {
+    for Unsent { keys, file } in files {
+        let import = context.out.localize_hint(&format!("chinwag data import {}", text::argument(file)));
+        context.out.note(&format!(
+            "This machine had {} with writes that the overlay lacks. Review the file, then import or delete it:\n  {import}",
+            text::count(*keys, "key")
+        ))?;
     }
+    Ok(())
 }
 
 impl JoinArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
         let token = self.words.join(" ");
         // Parse the token first, so that a typing error fails before a daemon starts or dials.
-        let overlay = daemon::parse_invite(&token)?.overlay_name;
+        daemon::parse_invite(&token)?;
         self.autostart.check(self.data.as_deref())?;
         let running = select::find_for_init_or_join(
             &context.global.selector(),
@@ -101,92 +75,55 @@ impl JoinArgs {
         let args = DaemonArgs { data: self.data.clone(), ..args };
         let saved = config::save(&self.settings, &args, running.as_ref()).await?;
         let joined = match &running {
-            Some(client) => self
-                .join(context, client, token, overlay.as_str())
-                .await
-                .map(|joined| (joined, client.clone())),
-            None => self.start_and_join(context, &args, token, overlay.as_str()).await,
+            Some(client) => join(context, client, token).await.map(|joined| (joined, client.clone())),
+            None => start_and_join(context, &args, token).await,
         };
         if joined.is_err() {
             saved.undo().await;
         }
-        let (joined, client) = joined?;
+        let (Joined { reply, was_member }, client) = joined?;
         saved.report(&mut context.out)?;
-        if !context.out.json(&joined)? {
-            joined.print(context)?;
+        if !context.out.json(&reply)? {
+            context.out.done(&summary(&reply, was_member))?;
+            print_unsent(context, &reply.unsent)?;
         }
         self.autostart.offer(context, &client).await?;
         Ok(Exit::Yes)
     }
+}
 
-    /// Starts a daemon in the background, and joins with it.
-    async fn start_and_join(
-        &self,
-        context: &mut Context,
-        args: &DaemonArgs,
-        token: String,
-        overlay: &str,
-    ) -> Result<(Joined, Client), Abort> {
-        let started = start::start(context, args).await?;
-        let client = started.client();
-        let joined = self.join(context, &client, token, overlay).await;
-        if joined.is_err() && !started.was_running {
-            // The daemon was started for this join only. A failure to stop it must not hide the join's error.
-            let _ = start::stop(&client).await;
-        }
-        Ok((joined?, client))
+/// Starts a daemon in the background, and joins with it.
+async fn start_and_join(
+    context: &mut Context,
+    args: &DaemonArgs,
+    token: String,
+) -> Result<(Joined, Client), Failure> {
+    let started = start::start(context, args).await?;
+    let client = started.client();
+    let joined = join(context, &client, token).await;
+    if joined.is_err() && !started.was_running {
+        // The daemon was started for this join only. A failure to stop it must not hide the join's error.
+        let _ = start::stop(&client).await;
     }
+    Ok((joined?, client))
+}
 
-    async fn join(
-        &self,
-        context: &mut Context,
-        client: &Client,
-        token: String,
-        overlay: &str,
-    ) -> Result<Joined, Abort> {
-        let status = client.status().await?;
-        let mut was_member = status.overlay.is_some();
-        let own = match &status.overlay {
-            None if status.keys > 0 => {
-                let is_merged = (self.merge || self.leave_keys).then_some(self.merge);
-                Some(OwnKeys::save(context, client, &status, is_merged, overlay).await?)
-            }
-            _ => None,
-        };
-        let request = JoinRequest {
-            token,
-            merge: false,
-            leave_keys: own.is_some(),
-            timeout_ms: Some(JOIN_TIMEOUT.as_millis() as u64),
-        };
-        let (mut reply, is_in_sync) = match join_and_catch_up(context, client, &request).await {
-            Ok(joined) => joined,
-            // Keep the file of saved keys: a join can fail after the daemon has moved its store aside.
-            Err(failure) => {
-                return Err(own.iter().fold(failure, |failure, own| own.add_file_to_error(failure)).into());
-            }
-        };
-        let own_keys = match own {
-            Some(own) => Some(own.merge_or_leave(client, is_in_sync).await?),
-            None => None,
-        };
-        // The join has succeeded, so a failure of this status request is ignored.
-        if let Ok(after) = client.status().await {
-            (reply.members, reply.keys) = (after.in_sync.of, after.keys);
-            // An evicted node has joined anew, with another identity key.
-            was_member &= after.id == status.id;
-        }
-        Ok(Joined { reply, own_keys, was_member })
-    }
+async fn join(context: &Context, client: &Client, token: String) -> Result<Joined, Failure> {
+    let before = client.status().await?;
+    let request = JoinRequest { token, timeout_ms: Some(JOIN_TIMEOUT.as_millis() as u64) };
+    let (mut reply, after) = join_and_catch_up(context, client, &request).await?;
+    (reply.members, reply.keys) = (after.in_sync.of, after.keys);
+    // An evicted node has joined anew, with another identity key.
+    Ok(Joined { reply, was_member: before.overlay.is_some() && after.id == before.id })
 }
 
 /// Joins, and waits until the new member is in sync with another member, or until no cell has arrived for
-/// [`CATCH_UP_IDLE_TIMEOUT`]. Returns the reply, and whether the member is in sync.
+/// [`CATCH_UP_IDLE_TIMEOUT`]. Returns the reply, and the last status.
 async fn join_and_catch_up(
     context: &Context,
     client: &Client,
     request: &JoinRequest,
-) -> Result<(JoinReply, bool), Failure> {
+) -> Result<(JoinReply, Status), Failure> {
     let mut transfer_bar = TransferBar::default();
     let mut join = pin!(client.join(request));
     let reply = loop {
@@ -204,14 +141,11 @@ async fn join_and_catch_up(
     let mut last_progress = Instant::now();
     loop {
         let status = client.status().await?;
-        if status.in_sync.members > 1 {
-            return Ok((reply, true));
-        }
         if transfer_bar.update(context, &status) {
             last_progress = Instant::now();
         }
-        if last_progress.elapsed() >= CATCH_UP_IDLE_TIMEOUT {
-            return Ok((reply, false));
+        if status.in_sync.members > 1 || last_progress.elapsed() >= CATCH_UP_IDLE_TIMEOUT {
+            return Ok((reply, status));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -180,8 +180,11 @@ mod tests {
         let up = UpArgs { data: data.clone(), ..UpArgs::default() };
         let work: OverlayName = "work".parse().unwrap();
         assert!(up.selector_error(Some(&work)).tries[0].starts_with("chinwag up --init work,"));
-        daemon::init_overlay(&DaemonArgs { data, ..DaemonArgs::default() }, "home".parse().unwrap(), false)
-            .unwrap();
+        daemon::init_overlay(
+            &DaemonArgs { data, ..DaemonArgs::default() },
+            chinwag_api::InitRequest { name: "home".parse().unwrap(), keep_root: false },
+        )
+        .unwrap();
         let failure = up.selector_error(Some(&work));
         assert!(failure.tries[0].starts_with("chinwag up --data DIR --init work,"), "{failure}");
         assert_eq!(up.selector_error(Some(&"home".parse().unwrap())).tries, ["chinwag up"]);

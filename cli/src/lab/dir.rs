@@ -2,7 +2,7 @@
 
 use crate::daemon;
 use chinwag_api::runtime::Runtime;
-use chinwag_api::{Failure, Kind};
+use chinwag_api::{Failure, InitRequest, Kind};
 use chinwag_os::fs::{create_private_dir, create_private_dir_all, real_path};
 use std::fs;
 use std::io;
@@ -56,7 +56,7 @@ impl LabDir {
             "lab".parse().map_err(|_| Failure::new(Kind::Internal, "lab is not a valid overlay name"))?;
         self.write_default_config(name)?;
         let args = daemon::DaemonArgs { data: Some(self.data(name)), ..Default::default() };
-        daemon::init_overlay(&args, overlay, true).map(|_| ())
+        daemon::init_overlay(&args, InitRequest { name: overlay, keep_root: true }).map(|_| ())
     }
 
     /// Writes a daemon's `config.toml` unless the file exists, so that `chinwag daemon --data DIR/NAME` runs the same daemon again.

@@ -205,7 +205,7 @@ fn cells_finding(examined: &ExaminedStore) -> Finding {
     Finding::good("cells", format!("{counts} match the clock, the log and the digests"))
 }
 
-fn plural(n: u64, noun: &str) -> String {
+pub(super) fn plural(n: u64, noun: &str) -> String {
     format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
 }
 

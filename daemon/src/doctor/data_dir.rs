@@ -1,12 +1,15 @@
 //! Checks a data directory: its disk, keys, credentials and settings.
 
+use super::check::plural;
 use super::databases;
 use crate::config::{Config, DaemonArgs};
 use crate::store::data_dir::{Credentials, DataDir};
-use chinwag_api::{Failure, Finding, human};
+use crate::store::unsent;
+use chinwag_api::{Failure, Finding, Unsent, human};
 use chinwag_base::{NodeId, OverlayId};
 use chinwag_os::User;
 use chinwag_os::fs::{Access, free_bytes, private_options};
+use chinwag_os::hints::quote;
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
@@ -84,6 +87,10 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
             let members = crate::store::members::read(&data_dir.members_path(), credentials.overlay());
             findings.extend(members.err().map(|failure| failure_finding("members", &failure)));
         }
+        Ok(None) if data_dir.members_path().exists() => findings.push(
+            Finding::bad("grant", "this machine was a member, but overlay.toml is missing", "restore it from a backup")
+                .hint("chinwag join TOKEN    with an admin's invite; keys that the overlay lacks are saved to a file"),
+        ),
         Ok(None) => findings.push(
             Finding::unknown("grant", "this daemon belongs to no overlay yet")
                 .hint("chinwag init NAME    creates one")
@@ -91,7 +98,14 @@ pub fn examine_data_dir(dir: &Path) -> Vec<Finding> {
         ),
         Err(failure) => findings.push(failure_finding("grant", &failure)),
     }
+    findings.extend(unsent::list(dir).iter().map(unsent_finding));
     findings
+}
+
+fn unsent_finding(Unsent { keys, file }: &Unsent) -> Finding {
+    let message = format!("{file} has {} from before this machine's last init or join", plural(*keys, "key"));
+    Finding::warning("unsent", message, format!("review it, then: chinwag data import {}", quote(file)))
+        .hint("delete the file, if you don't need these keys")
 }
 
 /// Checks that the stored grant is valid for `node`.

@@ -10,7 +10,8 @@ use crate::events::bus::EventBus;
 use crate::events::history::History;
 use crate::events::{EventSink, LogEvent};
 use crate::net::mdns::MdnsStatus;
-use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::data_dir::DataDir;
+use crate::store::state::raise_generation;
 use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Entry};
 use chinwag_api::{Failure, Kind};
@@ -21,6 +22,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{RwLock, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 /// Time for the sockets of a new engine to open.
@@ -74,15 +76,6 @@ pub(crate) struct OperationLocks {
     pub(crate) file_transfers: Slots<FILE_TRANSFERS_MAX>,
     /// One is held while a chunk of a file is stored or fetched.
     pub(crate) file_chunks: Slots<FILE_CHUNKS_MAX>,
-}
-
-/// What happens to a daemon's existing store when the daemon founds or joins an overlay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExistingStore {
-    /// The store is kept, and its keys are replicated to the overlay.
-    Keep,
-    /// The next engine starts with an empty store.
-    SetAside,
 }
 
 impl State {
@@ -230,6 +223,21 @@ impl State {
         Ok(engine)
     }
 
+    /// The engine, for a request that changes replicated data.
+    ///
+    /// # Errors
+    /// As [`State::member_engine`], or `no_overlay` before `init` and `join`.
+    pub(crate) async fn overlay_engine(&self) -> Result<Arc<Engine>, Failure> {
+        let engine = self.member_engine().await?;
+        if engine.credentials().is_none() && self.config.join.is_some() {
+            return Err(Failure::new(Kind::NoOverlay, "this daemon has not joined its overlay yet")
+                .because("it was started with --join, and is still trying to reach the inviter")
+                .hint("chinwag status"));
+        }
+        engine.require_overlay()?;
+        Ok(engine)
+    }
+
     /// Removes the engine for the shutdown. Later requests fail with `leaving`.
     pub(crate) async fn take_engine(&self) -> Option<Arc<Engine>> {
         self.engine.write().await.take()
@@ -250,22 +258,18 @@ impl State {
         reason.ok().flatten().expect("a reason, because `self` owns the sender")
     }
 
-    /// Stores `credentials`, stops the engine and starts another. Dropping the future doesn't interrupt the restart.
+    /// Stops the engine, applies `change` to the data directory, and starts another engine. Dropping the future doesn't interrupt
+    /// the restart.
     ///
     /// # Errors
-    /// If storing fails, nothing changes. If the new engine doesn't start, a store that was set aside is restored, and the
-    /// daemon stops with that error.
-    pub(crate) async fn restart(
+    /// The error of `change`, after which the daemon keeps running. If the new engine doesn't start, the daemon stops with that
+    /// error.
+    pub(crate) async fn restart<T: Send + 'static>(
         self: &Arc<Self>,
-        credentials: &Credentials,
         seed: Option<Seed>,
-        store: ExistingStore,
-    ) -> Result<(), Failure> {
-        match store {
-            ExistingStore::Keep => self.data_dir.save_credentials(credentials)?,
-            ExistingStore::SetAside => self.data_dir.save_credentials_without_store(credentials)?,
-        }
-        tokio::spawn(self.clone().replace_engine(seed, store)).await.unwrap_or_else(|panic| {
+        change: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        tokio::spawn(self.clone().replace_engine(seed, change)).await.unwrap_or_else(|panic| {
             self.stop(StopReason::Failed(panic.to_string()));
             Err(Failure::new(Kind::Internal, "the restart of the node panicked").because(panic.to_string()))
         })
@@ -273,34 +277,36 @@ impl State {
 
     /// Replaces the engine by a new engine whose generation is higher than `floor`.
     pub(crate) async fn restart_above(self: &Arc<Self>, floor: Generation) -> Result<(), Failure> {
-        // The store must be closed before its generation is raised.
-        self.engine().await?.stop(StopMode::Restart).await;
-        crate::store::state::raise_generation(&self.data_dir.store_path(), floor)?;
-        self.clone().replace_engine(None, ExistingStore::Keep).await
+        self.restart(None, move |data_dir| raise_generation(&data_dir.store_path(), floor)).await
     }
 
-    async fn replace_engine(
+    /// Runs `work` on a thread that may block.
+    pub(crate) async fn with_data_dir<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let state = self.clone();
+        spawn_blocking(move || work(&state.data_dir)).await.map_err(|panic| {
+            Failure::new(Kind::Internal, "a change of the data directory panicked").because(panic.to_string())
+        })?
+    }
+
+    async fn replace_engine<T: Send + 'static>(
         self: Arc<Self>,
         seed: Option<Seed>,
-        store: ExistingStore,
-    ) -> Result<(), Failure> {
+        change: impl FnOnce(&DataDir) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
         let mut slot = self.engine.write().await;
-        if let Some(old) = slot.take() {
-            old.stop(StopMode::Stop).await;
-        }
+        slot.take().ok_or_else(stopping)?.stop(StopMode::Stop).await;
         self.addresses.send_replace(Vec::new());
-        let mut failure = match self.start_engine(seed).await {
+        let changed = self.with_data_dir(change).await;
+        let failure = match self.start_engine(seed.filter(|_| changed.is_ok())).await {
             Ok(engine) => {
                 *slot = Some(engine);
-                return Ok(());
+                return changed;
             }
             Err(failure) => failure,
         };
-        if store == ExistingStore::SetAside
-            && let Err(why) = self.data_dir.restore_store()
-        {
-            failure = failure.because(why.to_string());
-        }
         drop(slot);
         let reason = StopReason::Failed(failure.to_string());
         tokio::spawn(async move {

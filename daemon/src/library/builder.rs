@@ -71,7 +71,7 @@ impl Builder {
     /// Starts the node on the current tokio runtime, which needs its I/O and time drivers.
     ///
     /// Without [`create`](Self::create) and [`join`](Self::join), the node stays a member of the data directory's overlay. If
-    /// there is none, the node stores keys for itself alone.
+    /// there is none, writes fail with `no_overlay` until [`Node::join`] has succeeded.
     ///
     /// # Errors
     /// `bad_request` for an invalid setting, `taken` if another node uses the data directory or the port, `has_overlay` if the

@@ -270,13 +270,13 @@ impl Node {
     }
 
     /// Joins the overlay of `invite`, like `chinwag join`. A member only connects to the inviter, which helps if all addresses that
-    /// it knows are out of date. An evicted node joins with a new id, and sets its old keys aside in the data directory.
+    /// it knows are out of date. An evicted node joins with a new id; its keys that the overlay lacks are saved to `unsent-*.jsonl` in the
+    /// data directory.
     ///
     /// # Errors
-    /// `has_overlay` if the node belongs to another overlay, `has_keys` if it has written keys before its first join, or the reason
-    /// why the invite failed.
+    /// `has_overlay` if the node is a member of another overlay, or the reason why the invite failed.
     pub async fn join(&self, invite: impl Into<String>) -> Result<()> {
-        let request = JoinRequest { token: invite.into(), merge: false, leave_keys: false, timeout_ms: None };
+        let request = JoinRequest { token: invite.into(), timeout_ms: None };
         ops::join::join(self.state(), request).await?;
         self.handle.opened().await
     }

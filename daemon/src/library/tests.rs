@@ -128,7 +128,7 @@ async fn invalid_settings_are_refused_before_anything_is_created() {
 #[tokio::test]
 async fn a_batch_of_removals_can_be_repeated() {
     let dir = tempfile::tempdir().unwrap();
-    let node = builder(&dir, "ada").start().await.unwrap();
+    let node = builder(&dir, "ada").create("home").start().await.unwrap();
     let writes = [node.set("k", "v"), node.sadd("s", "a"), node.set_flag("f", true), node.incr("n", 2)];
     assert_eq!(node.batch(writes).await.unwrap().count(), Some(2));
     for is_first in [true, false] {
@@ -146,7 +146,7 @@ async fn a_batch_of_removals_can_be_repeated() {
 #[tokio::test]
 async fn keys_cells_and_watches_select_the_same_keys() {
     let dir = tempfile::tempdir().unwrap();
-    let node = builder(&dir, "ada").start().await.unwrap();
+    let node = builder(&dir, "ada").create("home").start().await.unwrap();
     // More keys than one query scans, so that a page continues behind keys that don't match.
     let others = (0..600).map(|n| format!("b{n}"));
     let keys = others.chain(["cfg", "cfg/a", "cfg/b/c", "cfg2"].map(String::from));
@@ -169,7 +169,7 @@ async fn keys_cells_and_watches_select_the_same_keys() {
 #[tokio::test]
 async fn a_watch_with_the_current_values_misses_no_change_and_ends_with_its_node() {
     let dir = tempfile::tempdir().unwrap();
-    let node = builder(&dir, "ada").start().await.unwrap();
+    let node = builder(&dir, "ada").create("home").start().await.unwrap();
     node.set("a", "old").await.unwrap();
     let mut watch = node.watch("*").current().await.unwrap();
     assert!(matches!(watch.next().await, Ok(WatchItem::Cell(cell)) if cell.content.text() == Some("old")));

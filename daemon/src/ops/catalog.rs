@@ -25,11 +25,10 @@ use tokio::sync::watch;
 /// Returns the catalog. It is cached until a service, a member or a connection changes.
 ///
 /// # Errors
-/// `not_member` on a former member and before `--join` has succeeded, `leaving` during the shutdown, and `busy` while a new
+/// `not_member` on a former member, `no_overlay` before `init` and `join`, `leaving` during the shutdown, and `busy` while a new
 /// member waits for the overlay's state. None of them may be mistaken for an empty catalog.
 pub(crate) async fn current(state: &State) -> Result<Arc<Catalog>, Failure> {
-    state.member_engine().await?;
-    super::join::check_not_pending(state).await?;
+    state.overlay_engine().await?;
     state.services().catalog(derive(state)).await
 }
 
@@ -85,7 +84,7 @@ async fn assemble(state: &State) -> Result<(Catalog, bool), Failure> {
     // The sort is stable, and keeps the order of members and ids.
     instances.sort_by(|a, b| a.service.name.cmp(&b.service.name));
     let catalog = Catalog {
-        overlay: engine.credentials().map(|credentials| credentials.name.to_string()),
+        overlay: engine.require_overlay()?.name.to_string(),
         members: publishers.into_iter().map(|publisher| publisher.member).collect(),
         instances,
     };

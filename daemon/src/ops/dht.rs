@@ -31,7 +31,7 @@ const TTL_MS_MAX: u64 = 100 * 366 * 24 * 3_600 * 1_000;
 
 /// Changes a cell (a key's CRDT value), and returns once a quorum of its owners has stored the change.
 pub(crate) async fn write(state: &State, request: DhtWrite) -> Result<DhtWritten, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.overlay_engine().await?;
     let key = parse_key(&request.key)?;
     let to_value = |bytes: &Bytes| {
         bytes.to_value().map_err(|e| {
@@ -82,18 +82,17 @@ pub(crate) async fn cell(state: &State, key: &str, query: DhtCellQuery) -> Resul
     let replies = ask_routed(&engine, ask, routing).await?;
     let found = match replies.outcome()? {
         Outcome::Found(Some(Record { content: Content::Cell(cell), expires, .. })) => {
-            cell.read().map(|read| (cell, read, expires))
+            cell.read().map(|read| (read, expires))
         }
         _ => None,
     };
-    let Some((cell, read, expires)) = found else {
+    let Some((read, expires)) = found else {
         replies.check_conclusive()?;
         return Err(no_such_cell(&engine, &key).await?);
     };
     let content = engine
         .query(move |_, reporter, _| {
-            // A value's author is its signer, even if its dot names another node.
-            let author = |dot: &Dot| reporter.name(&cell.author(dot).unwrap_or(dot.replica.node));
+            let author = |dot: &Dot| reporter.name(&dot.replica.node);
             content(&read, query.siblings, &author)
         })
         .await?;
@@ -165,7 +164,7 @@ async fn find(state: &State, key: RecordKey, query: DhtTimeQuery) -> Result<DhtF
 
 /// Stores a blob under its hash, and returns once a quorum of its owners has it.
 pub(crate) async fn put_blob(state: &State, bytes: &[u8], query: DhtBlobQuery) -> Result<DhtBlob, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.overlay_engine().await?;
     if bytes.len() > BLOB_BYTES_MAX {
         return Err(Failure::new(Kind::TooLarge, format!("a blob of {} bytes is too large", bytes.len()))
             .because(format!("a blob has at most {BLOB_BYTES_MAX} bytes"))

@@ -5,7 +5,6 @@
 
 use super::grants::{announced_grants, not_admin_failure};
 use super::member_name::{NamedNode, resolve_with_former};
-use super::overlay::require_overlay;
 use crate::engine::{Command, Engine, State};
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
@@ -28,7 +27,7 @@ const ACK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub(crate) async fn evict(state: &State, request: EvictRequest) -> Result<Evicted, Failure> {
     let EvictRequest { member, root, renew, readmit, dry_run } = request;
     let engine = state.engine().await?;
-    let overlay = require_overlay(&engine)?;
+    let overlay = engine.require_overlay()?;
     let NamedNode { name, id } = resolve_with_former(&engine, member, "evict").await?;
     if id == engine.id() {
         return Err(Failure::new(Kind::Refused, "a member cannot evict itself").hint("chinwag leave"));

@@ -1,7 +1,6 @@
 //! Lists the members' grants, and raises a member's role.
 
 use super::member_name::{NamedNode, resolve_with_former};
-use super::overlay::require_overlay;
 use crate::engine::{Command, Engine, State};
 use crate::net::transport::admission::Admission;
 use crate::store::data_dir::Credentials;
@@ -23,7 +22,7 @@ pub(super) async fn announced_grants(engine: &Engine) -> Result<Vec<(Name, Grant
 /// need the list before an eviction with the root code.
 pub(crate) async fn list(state: &State) -> Result<Grants, Failure> {
     let engine = state.engine().await?;
-    require_overlay(&engine)?;
+    engine.require_overlay()?;
     let (members, access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
     let name = |id: NodeId, root: bool| match members.iter().find(|(_, grant)| grant.node() == id) {
         _ if root => "root".to_owned(),
@@ -68,7 +67,7 @@ fn grant_row(name: String, grant: &Grant, by: String) -> GrantRow {
 /// Issues a grant with a higher role. Only an eviction takes rights away.
 pub(crate) async fn grant(state: &State, request: GrantRequest) -> Result<GrantRow, Failure> {
     let engine = state.member_engine().await?;
-    let overlay = require_overlay(&engine)?;
+    let overlay = engine.require_overlay()?;
     let NamedNode { name, id } = resolve_with_former(&engine, request.member, "grant").await?;
     let (members, mut access_list) = (announced_grants(&engine).await?, engine.authorizer().access_list());
     let announced = members.iter().map(|(_, announced)| announced).find(|announced| announced.node() == id);

@@ -15,6 +15,7 @@ use super::write::{self, Batch};
 use super::{read, snapshots};
 use crate::engine::State;
 use crate::store::undo::{self, UndoTarget};
+use crate::store::unsent;
 use bytes::Bytes;
 use chinwag_api::lines::at_line;
 use chinwag_api::{
@@ -28,6 +29,8 @@ use futures::{Stream, TryStreamExt as _};
 use plan::{Omitted, Plan};
 use std::fs::File;
 use std::pin::pin;
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
 
 /// Imports `body`, or the snapshot that `query` names. Skipped values and an unmet wait are not errors: see
 /// [`Imported::is_complete`].
@@ -40,7 +43,7 @@ pub(crate) async fn import(
     body: impl Stream<Item = Result<Bytes, Failure>>,
 ) -> Result<Imported, Failure> {
     let started = clock::now();
-    state.member_engine().await?;
+    state.overlay_engine().await?;
     if !query.dry_run {
         // A reader, or a wait for more members than there are, is refused before the body is read.
         write_nothing(state, &query, Some(0)).await?;
@@ -63,7 +66,14 @@ pub(crate) async fn import(
             file
         }
     };
-    import.run(file, patterns).await.map_err(|failure| import.with_progress(failure))?;
+    let file = Arc::new(file);
+    import.run(file.clone(), patterns).await.map_err(|failure| import.with_progress(failure))?;
+    let has_all = import.done.kept.count == 0 && !import.done.skipped.contains_key(&SkipReason::Changed);
+    if has_all && !query.dry_run && query.pattern.is_none() {
+        let dir = dir.to_owned();
+        // If this fails, `join` and `doctor` keep naming the file.
+        let _ = spawn_blocking(move || unsent::mark_imported(&dir, &file)).await;
+    }
     if let Some(reply) = &mut import.done.replication {
         reply.after_ms = clock::now().since(started).as_secs_f64() * 1_000.0;
     }
@@ -108,11 +118,10 @@ impl<'a> Import<'a> {
         Import { state, query, batch: Vec::new(), changes_bytes: 0, done: Imported::default() }
     }
 
-    async fn run(&mut self, file: File, patterns: Vec<Pattern>) -> Result<(), Failure> {
+    async fn run(&mut self, file: Arc<File>, patterns: Vec<Pattern>) -> Result<(), Failure> {
         let (sender, mut pages) = tokio::sync::mpsc::channel(1);
         let is_partial = self.query.partial;
-        let reader =
-            tokio::task::spawn_blocking(move || source::send_pages(&file, is_partial, &patterns, &sender));
+        let reader = spawn_blocking(move || source::send_pages(&file, is_partial, &patterns, &sender));
         let mut is_empty = true;
         while let Some(page) = pages.recv().await {
             is_empty = false;

@@ -2,7 +2,7 @@
 
 mod addresses;
 
-use super::overlay::{self, require_overlay};
+use super::overlay;
 use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::transport::admission::Admission;
@@ -32,7 +32,7 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
     let open_admins = engine.query(reachable_admins).await?;
     Ok(InviteReply {
         token: invite.to_string(),
-        overlay: overlay::describe(require_overlay(&engine)?),
+        overlay: overlay::describe(engine.require_overlay()?),
         uses,
         role,
         expires_unix_ms: expires.unix_ms(),
@@ -47,11 +47,7 @@ pub(crate) async fn invite(state: &State, request: InviteRequest) -> Result<Invi
 pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) -> Result<Invite, Failure> {
     let engine = state.member_engine().await?;
     check_limits(uses, ttl)?;
-    let credentials = require_overlay(&engine).map_err(|failure| {
-        failure
-            .hint("chinwag init NAME    creates one")
-            .hint("chinwag join TOKEN    joins one; a member's `chinwag invite` prints the TOKEN")
-    })?;
+    let credentials = engine.require_overlay()?;
     check_may_invite(&engine, credentials).await?;
     let mut addresses = state.wait_for_listen_addresses().await;
     if addresses.is_empty() {

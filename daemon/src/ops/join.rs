@@ -1,28 +1,30 @@
 //! Joins an overlay with an invite: on a client's request, or at startup.
+//!
+//! A node without valid credentials takes one path, whether it is new, was evicted or has lost `overlay.toml`: it redeems the
+//! invite, and starts with an empty store. [`unsent`] describes what happens to its keys.
 
 mod redeem;
-mod unsent_writes;
 
 pub(crate) use redeem::format_sockets;
 
 use super::overlay;
 use super::status::NodeStats;
 use crate::config::{InviteSource, parse_invite};
-use crate::engine::{ExistingStore, State};
-use crate::events::{EventSink, LogEvent};
-use crate::net::transport::Redeemed;
+use crate::engine::State;
+use crate::engine::authorizer::stored_exclusion;
+use crate::events::{EventSink, LogEvent, Reporter};
 use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::unsent;
 use chinwag_api::event::Level;
-use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, text_file};
-use chinwag_base::{Address, Invite, Keypair, NodeId};
-use chinwag_os::clock;
+use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
+use chinwag_base::{Address, Invite, NodeId};
+use chinwag_node::Node;
 use chinwag_os::hints::quote;
-use redeem::{identify_inviter, redeem};
+use redeem::{RedeemedInvite, identify_inviter, redeem};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use unsent_writes::UnsentWrites;
 
 /// Default time to reach the inviter and redeem the invite.
 const REDEEM_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,7 +33,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const INVITE_FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Joins the invite's overlay. A member only reconnects through the inviter, and a former member rejoins with a new key.
+/// Joins the invite's overlay. A member only reconnects through the inviter.
 pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<JoinReply, Failure> {
     let join = Join {
         state,
@@ -41,18 +43,23 @@ pub(crate) async fn join(state: &Arc<State>, request: JoinRequest) -> Result<Joi
     };
     let _guard = state.locks().join.lock().await;
     let engine = state.engine().await?;
-    let Some(credentials) = engine.credentials() else { return join.first_join(request.leave_keys).await };
-    if !join.invite.is_to(credentials.overlay()) {
-        return Err(wrong_overlay_failure(state.data_dir(), credentials, &join.invite));
-    }
-    if engine.check_member().is_ok() {
+    if let Some(credentials) = engine.valid_credentials() {
+        if !join.invite.is_to(credentials.overlay()) {
+            return Err(wrong_overlay_failure(state.data_dir(), credentials, &join.invite));
+        }
         let reconnected = join.reconnect().await;
-        // If the reconnect failed because the inviter reported this node's eviction, continue with a rejoin.
-        if reconnected.is_ok() || engine.check_member().is_ok() {
+        // The reconnect also fails if the inviter reports this node's eviction.
+        if reconnected.is_ok() || engine.valid_credentials().is_some() {
             return reconnected;
         }
     }
-    join.rejoin(credentials).await
+    let joined = join.join_anew().await;
+    joined.map_err(|failure| {
+        let saved = unsent::list(state.data_dir().path()).into_iter();
+        saved.fold(failure, |failure, saved| {
+            failure.because(format!("this machine's keys are in {}", saved.file))
+        })
+    })
 }
 
 /// A join request in progress.
@@ -64,19 +71,11 @@ struct Join<'a> {
 }
 
 impl Join<'_> {
-    async fn first_join(&self, set_keys_aside: bool) -> Result<JoinReply, Failure> {
-        if !set_keys_aside {
-            self.check_no_keys().await?;
-        }
-        let keypair = self.state.data_dir().keypair(clock::entropy)?;
-        let Redeemed { grant, inviter, address } = redeem(&keypair, &self.invite, self.timeout).await?;
-        // Check again, because a client may have written a key while the invite was being redeemed.
-        if !set_keys_aside {
-            self.check_no_keys().await?;
-        }
-        let store = if set_keys_aside { ExistingStore::SetAside } else { ExistingStore::Keep };
-        let credentials = Credentials { name: self.invite.overlay_name.clone(), grant };
-        self.state.restart(&credentials, Some((inviter, self.invite.addresses_with(address))), store).await?;
+    async fn join_anew(&self) -> Result<JoinReply, Failure> {
+        let RedeemedInvite { key, credentials, inviter, address } =
+            redeem(self.state.data_dir(), &self.invite, self.timeout).await?;
+        let seed = (inviter, self.invite.addresses_with(address));
+        self.state.restart(Some(seed), move |data_dir| data_dir.begin_membership(&key, &credentials)).await?;
         self.finish(inviter, address).await
     }
 
@@ -88,64 +87,69 @@ impl Join<'_> {
             return Err(Failure::new(Kind::HasOverlay, "this daemon created the invite")
                 .hint("run the same command on the machine that should join"));
         }
+        // The file may have been deleted while the daemon runs.
+        if let Ok(None) = self.state.data_dir().credentials() {
+            self.state.data_dir().save_credentials(engine.require_overlay()?)?;
+        }
         engine.seed(inviter, self.invite.addresses_with(address));
         self.finish(inviter, address).await
     }
 
-    /// Joins again with a new key and an empty store. Writes that the overlay lacks are saved to a file.
-    async fn rejoin(&self, old: &Credentials) -> Result<JoinReply, Failure> {
-        let (state, data_dir) = (self.state, self.state.data_dir());
-        let keypair = Keypair::from_secret(clock::entropy());
-        let writes = UnsentWrites::collect(&*state.engine().await?, data_dir.path()).await?;
-        let Redeemed { grant, inviter, address } = redeem(&keypair, &self.invite, self.timeout).await?;
-        writes.save()?;
-        // Move the old databases aside before storing the new grant. In the other order, a crash in between would leave a member
-        // that replicates the old store's writes.
-        data_dir.set_databases_aside()?;
-        data_dir.change_key(&keypair)?;
-        let credentials = Credentials { name: old.name.clone(), grant };
-        state
-            .restart(&credentials, Some((inviter, self.invite.addresses_with(address))), ExistingStore::Keep)
-            .await?;
-        let reply = self.finish(inviter, address).await?;
-        let unsent = writes.retain_missing(&*state.engine().await?).await?;
-        Ok(JoinReply { unsent, ..reply })
-    }
-
-    async fn check_no_keys(&self) -> Result<(), Failure> {
-        match NodeStats::query(&*self.state.engine().await?).await?.keys {
-            0 => Ok(()),
-            keys => Err(has_keys_failure(self.state.data_dir(), keys as usize)),
-        }
-    }
-
     /// Waits for the inviter's keys and list of members, and builds the reply. A slow sync doesn't fail the join.
     async fn finish(&self, inviter: NodeId, address: Address) -> Result<JoinReply, Failure> {
-        let deadline = Instant::now() + SYNC_TIMEOUT;
-        while Instant::now() < deadline && !self.is_in_sync_with(inviter).await? {
-            sleep(SYNC_POLL_INTERVAL).await;
-        }
+        wait_for_sync(self.state, Some(inviter)).await?;
+        let unsent = review_unsent(self.state).await?;
         let engine = self.state.engine().await?;
         let stats = NodeStats::query(&engine).await?;
         let name = engine.query(move |_, reporter, _| reporter.name(&inviter)).await?;
         Ok(JoinReply {
-            overlay: overlay::describe(overlay::require_overlay(&engine)?),
+            overlay: overlay::describe(engine.require_overlay()?),
             inviter: Inviter { name, address: Some(address) },
             after_ms: self.started.elapsed().as_millis() as u64,
             members: stats.in_sync.of,
             keys: stats.keys,
-            unsent: None,
+            unsent,
         })
     }
+}
 
-    async fn is_in_sync_with(&self, peer: NodeId) -> Result<bool, Failure> {
-        let engine = self.state.member_engine().await?;
-        let is_in_sync = engine.query(move |node, _, _| {
-            node.membership().knows_all_members()
-                && node.gossip().peers().any(|p| p.peer == peer && p.in_sync)
-        });
-        Ok(is_in_sync.await?)
+/// Waits until this node has the keys and the members that `peer` has, or any peer if it is `None`, for [`SYNC_TIMEOUT`] at most.
+pub(crate) async fn wait_for_sync(state: &State, peer: Option<NodeId>) -> Result<(), Failure> {
+    let is_in_sync = move |node: &Node, _: &Reporter, _| {
+        node.membership().knows_all_members()
+            && node.gossip().peers().any(|p| peer.is_none_or(|peer| p.peer == peer) && p.in_sync)
+    };
+    let deadline = Instant::now() + SYNC_TIMEOUT;
+    while Instant::now() < deadline && !state.overlay_engine().await?.query(is_in_sync).await? {
+        sleep(SYNC_POLL_INTERVAL).await;
     }
+    Ok(())
+}
+
+/// Removes the keys that the overlay has from the file of unsent keys, and logs and returns the files that remain.
+pub(crate) async fn review_unsent(state: &Arc<State>) -> Result<Vec<Unsent>, Failure> {
+    if unsent::list(state.data_dir().path()).is_empty() {
+        return Ok(Vec::new());
+    }
+    let overlay_clock = |node: &Node, _: &Reporter, _| {
+        let replica = node.gossip().replica();
+        let mut clock = replica.clock().clone();
+        // A state transfer may still be running, but it sends its clock first.
+        replica.session().into_iter().for_each(|session| clock.merge(&session.clock));
+        clock
+    };
+    let clock = state.engine().await?.query(overlay_clock).await?;
+    // A file that can't be reduced keeps all keys, which is no reason to fail the join.
+    for failure in state.with_data_dir(move |data_dir| Ok(data_dir.reduce_unsent(&clock))).await? {
+        state.events().emit(LogEvent::new(Level::Error, "storage.failed").with("why", failure.to_string()));
+    }
+    let files = unsent::list(state.data_dir().path());
+    for Unsent { keys, file } in &files {
+        state
+            .events()
+            .emit(LogEvent::new(Level::Warn, "keys.unsent").with("keys", *keys).with("file", file.as_str()));
+    }
+    Ok(files)
 }
 
 /// The result of `--join` at the daemon's start.
@@ -168,50 +172,42 @@ impl StartupJoin {
 
 /// Handles `--join` before the engine starts.
 ///
+/// An evicted node joins again only with an invite that was given directly. The invite in a file is renewed unattended, so each
+/// restart would undo the eviction.
+///
 /// # Errors
-/// If the invite is for another overlay or is refused, or if the node's store has keys but no overlay. A member's invite
-/// file isn't checked here, because it may still change.
+/// If the invite is for another overlay or is refused. A member's invite file isn't checked here, because it may still change.
 pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
     join: &InviteSource,
     events: &EventSink,
 ) -> Result<StartupJoin, Failure> {
-    if let Some(credentials) = data_dir.credentials()? {
-        return match join {
-            InviteSource::Invite(invite) if !invite.is_to(credentials.overlay()) => {
-                Err(wrong_overlay_failure(data_dir, &credentials, invite))
-            }
-            _ => Ok(StartupJoin::WasMember),
-        };
-    }
-    let invite = match join {
-        InviteSource::Invite(invite) => invite.clone(),
-        InviteSource::File(path) => wait_for_invite(path, events).await?,
+    let credentials = data_dir.credentials()?;
+    let invite = match (join, &credentials) {
+        (InviteSource::File(path), None) => wait_for_invite(path, events).await?,
+        (InviteSource::File(_), Some(_)) => return Ok(StartupJoin::WasMember),
+        (InviteSource::Invite(invite), Some(credentials)) if stored_exclusion(data_dir).is_none() => {
+            return match invite.is_to(credentials.overlay()) {
+                true => Ok(StartupJoin::WasMember),
+                false => Err(wrong_overlay_failure(data_dir, credentials, invite)),
+            };
+        }
+        (InviteSource::Invite(invite), _) => invite.clone(),
     };
-    let keys = crate::store::state::live_keys(&data_dir.store_path())?;
-    if keys > 0 {
-        return Err(has_keys_failure(data_dir, keys));
+    match redeem(data_dir, &invite, REDEEM_TIMEOUT).await {
+        Ok(RedeemedInvite { key, credentials, inviter, address }) => {
+            data_dir.begin_membership(&key, &credentials)?;
+            Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
+        }
+        // Probably the invite of its first join. The evicted daemon starts, so that its keys can be exported.
+        Err(failure) if credentials.is_some() => {
+            let event = LogEvent::new(Level::Warn, "invite.ignored").with("invite", "--join");
+            events.emit(event.with("why", failure.to_string()));
+            Ok(StartupJoin::WasMember)
+        }
+        Err(failure) if failure.kind == Kind::InviterUnreachable => Ok(StartupJoin::Pending(failure)),
+        Err(failure) => Err(failure),
     }
-    let Redeemed { grant, inviter, address } =
-        match redeem(&data_dir.keypair(clock::entropy)?, &invite, REDEEM_TIMEOUT).await {
-            Err(failure) if failure.kind == Kind::InviterUnreachable => {
-                return Ok(StartupJoin::Pending(failure));
-            }
-            redeemed => redeemed?,
-        };
-    data_dir.save_credentials(&Credentials { name: invite.overlay_name.clone(), grant })?;
-    Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
-}
-
-/// Refuses a request while `--join` is pending. A daemon with keys of its own could no longer join unattended, and its empty catalog
-/// is not the overlay's.
-pub(crate) async fn check_not_pending(state: &State) -> Result<(), Failure> {
-    if state.config().join.is_none() || state.engine().await?.credentials().is_some() {
-        return Ok(());
-    }
-    Err(Failure::new(Kind::NotMember, "this daemon has not joined its overlay yet")
-        .because("it was started with --join, and is still trying to reach the inviter")
-        .hint("chinwag status"))
 }
 
 async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {
@@ -233,12 +229,6 @@ async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Fail
     }
 }
 
-/// The error for creating an overlay on a daemon that already belongs to an overlay.
-pub(crate) fn has_overlay_failure(credentials: &Credentials) -> Failure {
-    Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
-        .hint("start a second daemon with its own data directory: --data DIR")
-}
-
 /// The error for an invite to another overlay than the daemon's.
 pub(crate) fn wrong_overlay_failure(
     data_dir: &DataDir,
@@ -258,14 +248,4 @@ pub(crate) fn wrong_overlay_failure(
     )
     .hint("join with a second daemon and its own data directory: --data DIR")
     .hint(format!("abandon {own} on this machine, then join again: chinwag down && mv {dir} {old}"))
-}
-
-/// The error for a joining daemon whose store has keys: they could overwrite the overlay's values on all members.
-fn has_keys_failure(data_dir: &DataDir, keys: usize) -> Failure {
-    Failure::new(
-        Kind::HasKeys,
-        format!("this daemon holds {keys} {} of its own", if keys == 1 { "key" } else { "keys" }),
-    )
-    .because("the overlay may have other values for them, which only `chinwag join` compares")
-    .hint(format!("chinwag join TOKEN --merge --data {}", quote(data_dir.path())))
 }

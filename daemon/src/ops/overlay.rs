@@ -1,23 +1,52 @@
 //! Creates an overlay, and stops the daemon.
 
-use crate::engine::{Engine, ExistingStore, State, StopMode, StopReason};
-use crate::store::data_dir::Credentials;
+use crate::engine::authorizer::stored_exclusion;
+use crate::engine::{State, StopMode, StopReason};
+use crate::store::data_dir::{Credentials, DataDir};
+use crate::store::unsent;
 use chinwag_api::{Failure, InitReply, InitRequest, Kind, Overlay, StopReply, StopRequest};
+use chinwag_base::Name;
 use chinwag_os::clock;
+use std::path::Path;
 use std::sync::Arc;
 
-/// Creates an overlay with this node as its first admin. The keys and values in the node's store are kept.
+/// Creates an overlay with this node as its first admin, and without keys.
 pub(crate) async fn init(state: &Arc<State>, request: InitRequest) -> Result<InitReply, Failure> {
     let _guard = state.locks().join.lock().await;
-    let (credentials, root) =
-        state.data_dir().init_overlay(request.name, request.keep_root, clock::entropy)?;
-    state.restart(&credentials, None, ExistingStore::Keep).await?;
+    if let Some(credentials) = state.engine().await?.valid_credentials() {
+        return Err(has_overlay_failure(credentials));
+    }
+    let name = state.name().clone();
+    state.restart(None, move |data_dir| create(data_dir, &name, request)).await
+}
+
+/// Like `POST /v1/init`, for the data directory `data` of the member `name`, while no daemon uses it.
+///
+/// # Errors
+/// If the node is a member of an overlay, the directory is in use, or a file can't be read or written.
+pub fn init_overlay(data: &Path, name: &Name, request: InitRequest) -> Result<InitReply, Failure> {
+    let data_dir = DataDir::open(data)?;
+    match data_dir.credentials()? {
+        Some(credentials) if stored_exclusion(&data_dir).is_none() => Err(has_overlay_failure(&credentials)),
+        _ => create(&data_dir, name, request),
+    }
+}
+
+fn create(data_dir: &DataDir, name: &Name, request: InitRequest) -> Result<InitReply, Failure> {
+    let (credentials, root) = data_dir.init_overlay(request.name, request.keep_root, clock::entropy)?;
     Ok(InitReply {
         overlay: describe(&credentials),
-        name: state.name().to_string(),
-        id: state.engine().await?.id(),
+        name: name.to_string(),
+        id: credentials.grant.node(),
         root: root.to_string(),
+        unsent: unsent::list(data_dir.path()),
     })
+}
+
+/// The error for creating an overlay on a daemon that already belongs to an overlay.
+pub(crate) fn has_overlay_failure(credentials: &Credentials) -> Failure {
+    Failure::new(Kind::HasOverlay, format!("this daemon already belongs to overlay {}", credentials.name))
+        .hint("start a second daemon with its own data directory: --data DIR")
 }
 
 /// Requests a stop or restart, and returns at once, so that the reply is sent before the process exits.
@@ -34,9 +63,4 @@ pub(crate) fn stop(state: &State, request: StopRequest) -> Result<StopReply, Fai
 
 pub(super) fn describe(credentials: &Credentials) -> Overlay {
     Overlay { name: credentials.name.clone(), id: credentials.overlay() }
-}
-
-/// Returns the node's credentials, or `no_overlay` if it has none.
-pub(super) fn require_overlay(engine: &Engine) -> Result<&Credentials, Failure> {
-    engine.credentials().ok_or_else(|| Failure::new(Kind::NoOverlay, "this daemon belongs to no overlay yet"))
 }

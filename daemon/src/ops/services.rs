@@ -63,8 +63,7 @@ pub(crate) async fn probe_and_register(
 
 /// Checks that this member may register the service, and returns the registration with its defaults.
 async fn admit(state: &State, id: &str, registration: Registration) -> Result<Registration, Failure> {
-    let engine = state.member_engine().await?;
-    super::join::check_not_pending(state).await?;
+    let engine = state.overlay_engine().await?;
     let registration = complete_registration(id, registration)?;
     let refused = |kind, why: String| Failure::new(kind, format!("cannot register {id}")).because(why);
     let me = engine.id();

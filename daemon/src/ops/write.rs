@@ -29,7 +29,6 @@ pub(crate) async fn write(state: &State, batch: Batch) -> Result<WriteReply, Fai
         failure.op = failure.op.and_then(|op| requested.index_of(op));
         failure
     };
-    super::join::check_not_pending(state).await?;
     check_not_reserved(&ops).map_err(with_requested_index)?;
     let written = match has_undo {
         true => undo::commit(state, ops, wait, timeout, undo_file).await,
@@ -55,7 +54,7 @@ pub(crate) async fn commit(
     wait: Wait,
     timeout: Option<Duration>,
 ) -> Result<Written, Failure> {
-    let engine = state.member_engine().await?;
+    let engine = state.overlay_engine().await?;
     check_limits(&ops)?;
     if let Wait::Count(members) = wait {
         check_enough_members(&engine, members).await?;

@@ -4,7 +4,7 @@ use super::launch::Launch;
 use super::os_failure;
 use crate::config::{Config, DaemonArgs, InviteSource};
 use crate::engine::authorizer::stored_exclusion;
-use crate::ops::join::has_overlay_failure;
+use crate::ops::overlay::has_overlay_failure;
 use crate::store::data_dir::DataDir;
 use chinwag_api::runtime::{Entry, Runtime};
 use chinwag_api::{Failure, Kind};

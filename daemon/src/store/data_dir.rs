@@ -20,7 +20,7 @@
 //! | `snapshots` | all keys as they were, a file a day | 0600 |
 //! | `replaced-*.jsonl` | values that a state transfer replaced; undo files | 0600 |
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
-//! | `unsent-ID.jsonl` | writes that this machine never sent before its eviction | 0600 |
+//! | `unsent-*` | keys from before `init` or `join` that the overlay lacks | 0600 |
 //! | `config.toml` | settings, optional | |
 //! | `port` | the last listening port | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |

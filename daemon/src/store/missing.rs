@@ -37,7 +37,7 @@ pub(crate) fn lost_files_at_start(data_dir: &DataDir, is_member: bool) -> Vec<(P
     }
     if !is_member && data_dir.members_path().exists() {
         let why =
-            "this daemon was a member of an overlay, and now runs alone; restore the file, or join again";
+            "this daemon was a member of an overlay, and now refuses writes; restore the file, or join again";
         lost.push((data_dir.path().join("overlay.toml"), why));
     }
     lost

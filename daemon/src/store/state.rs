@@ -121,10 +121,10 @@ pub(crate) fn raise_generation(path: &Path, floor: Generation) -> Result<(), Fai
     open(path, floor.opened(), 0).map(drop)
 }
 
-/// The number of live keys in the store at `path`; 0 if it is missing. The store must not be open.
-pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
+/// The replica in the store at `path`, which is empty if the store is missing. The store must not be open.
+pub(crate) fn read_replica(path: &Path) -> Result<Replica, Failure> {
     if !path.exists() {
-        return Ok(0);
+        return Ok(Replica::new(ReplicaId::ZERO));
     }
     let (db, _) = open_database(path, CACHE_BYTES, FORMAT)?;
     read_guarded(path, || {
@@ -138,7 +138,7 @@ pub(crate) fn live_keys(path: &Path) -> Result<usize, Failure> {
         for (position, row) in state.rows {
             replica.replay(position, row);
         }
-        Ok(replica.unreserved_len())
+        Ok(replica)
     })
 }
 

@@ -53,7 +53,7 @@ pub(super) async fn retry(state: &Arc<State>, source: &InviteSource, first: Fail
         }
         let result = match current_token(source) {
             Some(token) if !has_overlay(state).await => {
-                let request = JoinRequest { token, merge: false, leave_keys: false, timeout_ms: None };
+                let request = JoinRequest { token, timeout_ms: None };
                 join(state, request).await.map(|_| ())
             }
             _ => Ok(()),

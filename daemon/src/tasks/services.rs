@@ -63,7 +63,7 @@ impl Repairs {
                 state.events().emit(LogEvent::new(Level::Info, "service.republished").with("keys", keys));
             }
             // A new grant wakes the task.
-            Err(failure) if matches!(failure.kind, Kind::NotMember | Kind::ReadOnly) => {}
+            Err(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember | Kind::ReadOnly) => {}
             Err(failure) => {
                 self.not_before = Instant::now() + RETRY_DELAY;
                 self.due = Some(self.not_before);

@@ -19,7 +19,9 @@ async fn store_passes_check_after_each_of_many_kills() {
     let mut rng = Rng::from_clock();
     let env = TestEnv::new();
     // Frequent checkpoints, so that some kills interrupt them.
-    let mut daemon = env.start_with("alpha", &["--checkpoint-every", "64"], &[]).await;
+    let mut daemon = env
+        .start_with("alpha", &["--listen", "127.0.0.1:0", "--checkpoint-every", "64"], &["--init", "home"])
+        .await;
     let done = Arc::default();
     let writer = |n| Writer::new(format!("w{n}"), daemon.client.clone(), Arc::clone(&done));
     let mut writers: Vec<Writer> = (0..WRITERS).map(writer).collect();

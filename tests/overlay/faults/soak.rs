@@ -132,9 +132,9 @@ async fn assert_empty_and_healthy(daemon: &Daemon) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn key_churn_does_not_grow_a_standalone_daemon() {
+async fn key_churn_does_not_grow_a_single_member() {
     let env = TestEnv::new();
-    let alpha = env.start_with("alpha", &FLAGS, &[]).await;
+    let alpha = env.start_with("alpha", &FLAGS, &["--init", "home"]).await;
     let mut soak = Soak::new([&alpha], 0);
     soak.take_samples(SAMPLES).await;
     soak.check_flat().await;

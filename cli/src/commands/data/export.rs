@@ -41,7 +41,7 @@ impl ExportArgs {
 }
 
 /// Reads a daemon's cells, and passes each page to a callback.
-pub(crate) async fn pages(
+async fn pages(
     client: &Client,
     mut query: CellsQuery,
     mut take: impl FnMut(Vec<Cell>) -> std::io::Result<()>,

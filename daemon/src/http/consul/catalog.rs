@@ -60,11 +60,6 @@ impl CatalogFilter {
     }
 }
 
-/// The overlay's name, or Consul's default for a daemon without an overlay.
-pub(super) fn datacenter(catalog: &Catalog) -> &str {
-    catalog.overlay.as_deref().unwrap_or("dc1")
-}
-
 pub(super) async fn read(
     state: &State,
     catalog: &Catalog,
@@ -98,7 +93,7 @@ impl CatalogView<'_> {
         Ok(match read {
             CatalogRead::AgentSelf => json!({
                 "Config": {
-                    "Datacenter": datacenter(self.catalog),
+                    "Datacenter": self.catalog.overlay,
                     "NodeName": self.me.name,
                     "NodeID": node_id(self.me),
                     "Server": false,
@@ -124,7 +119,7 @@ impl CatalogView<'_> {
             CatalogRead::AgentChecks => object(self.local.iter().flat_map(|service| {
                 service.checks.iter().map(move |one| (&one.id, check(self.me, Some(service), one)))
             })),
-            CatalogRead::Datacenters => json!([datacenter(self.catalog)]),
+            CatalogRead::Datacenters => json!([self.catalog.overlay]),
             CatalogRead::Nodes => self.members().map(|member| self.node(member)).collect(),
             CatalogRead::Node(name) => self.member(name).map_or(Value::Null, |member| {
                 let services =
@@ -201,7 +196,7 @@ impl CatalogView<'_> {
             "Name": member.name,
             "Addr": member.address,
             "Port": member.port,
-            "Tags": { "dc": datacenter(self.catalog), "role": "node" },
+            "Tags": { "dc": self.catalog.overlay, "role": "node" },
             "Status": if member.health.status == HealthStatus::Critical { FAILED } else { ALIVE },
         })
     }
@@ -211,7 +206,7 @@ impl CatalogView<'_> {
             "ID": node_id(member),
             "Node": member.name,
             "Address": member.address,
-            "Datacenter": datacenter(self.catalog),
+            "Datacenter": self.catalog.overlay,
             "TaggedAddresses": { "lan": member.address, "wan": member.address },
             "Meta": member.tags,
         })
@@ -227,7 +222,7 @@ impl CatalogView<'_> {
             "Port": service.port,
             "Weights": { "Passing": service.weights.passing, "Warning": service.weights.warning },
             "EnableTagOverride": false,
-            "Datacenter": datacenter(self.catalog),
+            "Datacenter": self.catalog.overlay,
         })
     }
 

@@ -73,7 +73,7 @@ impl IntoResponse for ConsulError {
         let status = match &self {
             ConsulError::Refused { .. } => 501,
             // 403 would tell the client that its token is wrong.
-            ConsulError::Failed(failure) if failure.kind == Kind::NotMember => 503,
+            ConsulError::Failed(failure) if matches!(failure.kind, Kind::NoOverlay | Kind::NotMember) => 503,
             ConsulError::Failed(failure) => failure.kind.http_status(),
         };
         (StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), self.to_string())

@@ -22,7 +22,7 @@ enum Location {
 }
 
 impl MemberAddress {
-    /// The address of this daemon, which announces `own`. Without an overlay it announces none, and has the loopback address.
+    /// The address of this daemon, which announces `own`. Until it listens, that is the loopback address.
     pub(super) fn of_self(own: &[Address]) -> Self {
         let socket = best(own, own).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         MemberAddress { socket, location: Location::ThisMachine }

@@ -5,7 +5,6 @@ use super::pipeline::Pipeline;
 use super::{NAME_TIMEOUT, parse_name, room};
 use crate::engine::State;
 use crate::ops::dht::owners::Owners;
-use crate::ops::overlay::require_overlay;
 use crate::ops::write::commit;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::file::manifest::{Child, ManifestError};
@@ -46,9 +45,7 @@ impl Put {
     /// # Errors
     /// If the name or the query is invalid, or this node may not write.
     pub(crate) async fn begin(state: &Arc<State>, name: &str, query: FilePutQuery) -> Result<Self, Failure> {
-        // A later join would either publish the file without asking, or set it aside.
-        let engine = state.member_engine().await?;
-        require_overlay(&engine).map_err(|failure| failure.hint("chinwag init NAME"))?;
+        state.overlay_engine().await?;
         if name.parse::<BlobHash>().is_ok() {
             return Err(Failure::new(Kind::BadRequest, format!("invalid file name: {name}"))
                 .because("64 hexadecimal digits stand for the hash of a file's content")

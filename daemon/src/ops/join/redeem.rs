@@ -2,20 +2,48 @@
 
 use crate::net::transport::admission::RefusalReason;
 use crate::net::transport::{self, DialFailure, RedeemError, Redeemed};
+use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::{Failure, Kind};
 use chinwag_base::{Address, HostAddress, Invite, Keypair, NodeId};
+use chinwag_os::clock;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Presents the invite to the inviter, and receives a grant.
+/// The result of redeeming an invite. None of it is stored yet.
+pub(super) struct RedeemedInvite {
+    /// The key for which the grant is valid.
+    pub(super) key: Keypair,
+    pub(super) credentials: Credentials,
+    pub(super) inviter: NodeId,
+    /// The address at which the inviter has answered.
+    pub(super) address: Address,
+}
+
+/// Presents the invite to the inviter, and receives a grant for a node that has no valid credentials.
+///
+/// An evicted node uses a new key. Any other keeps its key, so a member that has lost its credentials stays the same member.
 pub(super) async fn redeem(
-    keypair: &Keypair,
+    data_dir: &DataDir,
     invite: &Invite,
     timeout: Duration,
-) -> Result<Redeemed, Failure> {
-    transport::redeem(keypair, invite, timeout)
-        .await
-        .map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))
+) -> Result<RedeemedInvite, Failure> {
+    let new_key = || Keypair::from_secret(clock::entropy());
+    let mut key =
+        if data_dir.credentials()?.is_some() { new_key() } else { data_dir.keypair(clock::entropy)? };
+    let mut redeemed = transport::redeem(&key, invite, timeout).await;
+    // Without its credentials, a node learns of its eviction only here.
+    if let Err(RedeemError::Failed(DialFailure::Denied(RefusalReason::Revoked))) = redeemed {
+        key = new_key();
+        redeemed = transport::redeem(&key, invite, timeout).await;
+    }
+    let Redeemed { grant, inviter, address } =
+        redeemed.map_err(|e| redeem_failure(&e, &invite.addresses, invite.host.as_ref()))?;
+    Ok(RedeemedInvite {
+        key,
+        credentials: Credentials { name: invite.overlay_name.clone(), grant },
+        inviter,
+        address,
+    })
 }
 
 /// Returns the id and the address of the node at the invite's addresses, without using up the invite.

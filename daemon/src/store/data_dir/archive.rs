@@ -2,24 +2,29 @@
 
 use super::{Credentials, DataDir};
 use crate::store::dht::BlobFiles;
-use crate::store::state::journal_path;
+use crate::store::state::{journal_path, read_replica};
+use crate::store::{members, unsent};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::NodeId;
+use chinwag_base::{Keypair, NodeId};
+use chinwag_crdt::Clock;
 use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The prefix of the directory with the data of a member that has left.
 const ARCHIVE_PREFIX: &str = "left-";
+/// The prefixes of the databases of an earlier membership.
+const OLD_STORE: &str = "store-before-join";
+const OLD_RECORDS: &str = "records-before-join";
 
 /// The files that move to an archive when a member leaves, by the beginning of their names. The root key is among them: it may be the
 /// only copy, so it is not erased.
 const ARCHIVED: [&str; 13] = [
     "blobs",
     "store.",
-    "store-before-join.",
+    OLD_STORE,
     "records.",
-    "records-before-join.",
+    OLD_RECORDS,
     "history",
     "ages",
     "services.json",
@@ -31,44 +36,57 @@ const ARCHIVED: [&str; 13] = [
 ];
 
 impl DataDir {
-    /// Writes this node's credentials and renames the store's files, so that the node restarts with an empty store. Handles to
-    /// the open store stay valid. The previous renamed file is replaced.
+    /// Makes this node a member with `key` and `credentials`. If it was a member before, its keys are saved as [`unsent`] and its
+    /// store is set aside. So are its DHT records, unless it stays the same member of the same overlay. The store must be closed.
     ///
     /// # Errors
-    /// If a file can't be written or renamed. The store keeps its name then, and there are no credentials.
-    pub(crate) fn save_credentials_without_store(&self, credentials: &Credentials) -> Result<(), Failure> {
-        self.save_credentials(credentials)?;
-        self.rename_store(&self.store_path(), &self.store_aside_path()).or_else(|failure| {
-            self.remove_credentials()?;
-            Err(failure)
-        })
+    /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call completes the work.
+    pub(crate) fn begin_membership(&self, key: &Keypair, credentials: &Credentials) -> Result<(), Failure> {
+        let old = read_replica(&self.store_path())?;
+        let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
+        // The credentials are written last. Otherwise a crash would leave a member that replicates the old store.
+        if *old.clock() != Clock::default() || self.members_path().exists() {
+            unsent::save(self.path(), &old)?;
+            // A start that finds a saved port reports missing databases as lost.
+            if self.last_port().is_some() {
+                self.remove("port")?;
+            }
+            if !(is_same_key
+                && matches!(members::read(&self.members_path(), credentials.overlay()), Ok(Some(_))))
+            {
+                self.set_records_aside()?;
+            }
+            if self.store_path().exists() {
+                self.rename_store(&self.store_path(), &self.unused_path(OLD_STORE))?;
+            }
+        }
+        if !is_same_key {
+            self.change_key(key)?;
+        }
+        self.save_credentials(credentials)
     }
 
-    /// Reverses [`DataDir::save_credentials_without_store`]. The credentials are removed first: if they remained, the next
-    /// start would send the old store's values to all members.
-    ///
-    /// # Errors
-    /// If a file can't be removed or renamed.
-    pub(crate) fn restore_store(&self) -> Result<(), Failure> {
-        self.remove_credentials()?;
-        self.rename_store(&self.store_aside_path(), &self.store_path())
+    /// Calls [`unsent::reduce`] for each store that [`DataDir::begin_membership`] has set aside, and returns the errors.
+    pub(crate) fn reduce_unsent(&self, overlay: &Clock) -> Vec<Failure> {
+        let is_old_store = |entry: &fs::DirEntry| {
+            entry
+                .file_name()
+                .to_str()
+                .is_some_and(|name| name.starts_with(OLD_STORE) && name.ends_with(".redb"))
+        };
+        let reduce =
+            |store: fs::DirEntry| unsent::reduce(self.path(), &read_replica(&store.path())?, overlay);
+        let stores = fs::read_dir(self.path()).into_iter().flatten().flatten().filter(is_old_store);
+        stores.map(reduce).filter_map(Result::err).collect()
     }
 
-    /// Renames the store and the DHT's records, so that the node restarts without them. Handles to the open files stay valid.
-    /// Previously renamed databases are replaced, but blobs never are.
-    ///
-    /// # Errors
-    /// If a file can't be renamed. Another call renames the remaining files.
-    pub(crate) fn set_databases_aside(&self) -> Result<(), Failure> {
+    fn set_records_aside(&self) -> Result<(), Failure> {
         // The blobs move first, because a start removes files that the index lacks.
         BlobFiles::beside(&self.records_path()).set_aside("blobs-before-join").map_err(|e| {
             Failure::new(Kind::Storage, "cannot rename blobs to blobs-before-join").because(e.to_string())
         })?;
         if self.records_path().exists() {
-            self.rename(&self.records_path(), &self.path().join("records-before-join.redb"))?;
-        }
-        if self.store_path().exists() {
-            self.rename_store(&self.store_path(), &self.store_aside_path())?;
+            self.rename(&self.records_path(), &self.unused_path(OLD_RECORDS))?;
         }
         Ok(())
     }
@@ -133,8 +151,11 @@ impl DataDir {
         })
     }
 
-    fn store_aside_path(&self) -> PathBuf {
-        self.path().join("store-before-join.redb")
+    /// `NAME.redb`, with a number if that exists. A repeated join must not replace the old databases with empty ones.
+    fn unused_path(&self, name: &str) -> PathBuf {
+        let numbers = std::iter::once(String::new()).chain((2..).map(|number: u32| format!("-{number}")));
+        let mut paths = numbers.map(|number| self.path().join(format!("{name}{number}.redb")));
+        paths.find(|path| !path.exists()).expect("a path, because the numbers don't end")
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Failure> {

@@ -109,27 +109,16 @@ impl DataDir {
         self.write("overlay.toml", credentials.to_text().as_bytes())
     }
 
-    pub(super) fn remove_credentials(&self) -> Result<(), Failure> {
-        self.remove("overlay.toml")
-    }
-
-    /// Creates an overlay: generates its root key, and signs an admin grant for this node.
+    /// Creates an overlay: generates its root key, and signs an admin grant for this node, which must not be a member of another.
     ///
     /// # Errors
-    /// If this node already belongs to an overlay, or a file can't be written.
+    /// As [`DataDir::begin_membership`].
     pub(crate) fn init_overlay(
         &self,
         name: OverlayName,
         keeps_root: bool,
         mut entropy: impl FnMut() -> [u8; 32],
     ) -> Result<(Credentials, RootCode), Failure> {
-        if let Some(credentials) = self.credentials()? {
-            return Err(Failure::new(
-                Kind::HasOverlay,
-                format!("this daemon already belongs to overlay {}", credentials.name),
-            )
-            .hint("create the new overlay in another directory: --data DIR"));
-        }
         let key = self.keypair(&mut entropy)?;
         if let Some(old) = self.read_key("root.key")? {
             // The credentials for this key's overlay were removed, or a crash came between writing the two files. The new
@@ -143,7 +132,7 @@ impl DataDir {
         }
         let grant = Grant::by_root(&root, key.id(), Role::Admin);
         let credentials = Credentials { name, grant };
-        self.save_credentials(&credentials)?;
+        self.begin_membership(&key, &credentials)?;
         Ok((credentials, RootCode(root)))
     }
 }

@@ -71,7 +71,7 @@ impl DataDir {
     ///
     /// # Errors
     /// If a file can't be read or written.
-    pub(crate) fn change_key(&self, key: &Keypair) -> Result<(), Failure> {
+    pub(super) fn change_key(&self, key: &Keypair) -> Result<(), Failure> {
         if let Some(old) = self.identity()? {
             self.write_key(&format!("identity-{}.key", old.id()), &old)?;
         }

@@ -1,5 +1,4 @@
 use super::*;
-use crate::store::state::journal_path;
 use chinwag_base::{Keypair, Role};
 use chinwag_os::fs::Access;
 
@@ -23,41 +22,10 @@ fn key_and_credentials_survive_reopening_and_are_private() {
     let data_dir = DataDir::open(dir.path()).unwrap();
     assert_eq!(data_dir.credentials(), Ok(Some(credentials.clone())));
     assert_eq!(credentials.grant.verify(credentials.overlay(), id), Ok(Role::Admin));
-    let again = data_dir.init_overlay("other".parse().unwrap(), true, entropy()).unwrap_err();
-    assert!(again.to_string().contains("already belongs to overlay home"), "{again}");
     for file in ["identity.key", "root.key", "overlay.toml", "lock"] {
         let path = dir.path().join(file);
         assert!(Access::of(&path, &path.metadata().unwrap()).unwrap().is_private(), "{file}");
     }
-}
-
-#[test]
-fn renaming_the_store_for_a_join_is_atomic_and_reversible() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (credentials, _) =
-        DataDir::open(other.path()).unwrap().init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
-    let data_dir = DataDir::open(dir.path()).unwrap();
-    data_dir.save_credentials_without_store(&credentials).unwrap_err();
-    assert_eq!(data_dir.credentials(), Ok(None), "there is no store to rename");
-
-    fs::write(data_dir.store_path(), "keys").unwrap();
-    let journal = journal_path(&data_dir.store_path());
-    fs::write(&journal, "latest keys").unwrap();
-    // A directory in the way of the temporary file simulates a full disk.
-    let obstacle = dir.path().join("overlay.toml.new");
-    fs::create_dir(&obstacle).unwrap();
-    data_dir.save_credentials_without_store(&credentials).unwrap_err();
-    assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
-    fs::remove_dir(&obstacle).unwrap();
-
-    data_dir.save_credentials_without_store(&credentials).unwrap();
-    assert!(!data_dir.store_path().exists() && data_dir.credentials() == Ok(Some(credentials)));
-    fs::write(data_dir.store_path(), "the overlay's").unwrap();
-    fs::write(&journal, "the overlay's").unwrap();
-    data_dir.restore_store().unwrap();
-    assert_eq!(fs::read_to_string(&journal).unwrap(), "latest keys");
-    assert_eq!(data_dir.credentials(), Ok(None));
-    assert_eq!(fs::read_to_string(data_dir.store_path()).unwrap(), "keys");
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn a_store_of_another_format_version_is_refused_and_left_unchanged() {
         let files = || [&path, &journal_path(&path)].map(|file| std::fs::read(file).unwrap());
         let before = files();
         for error in
-            [open(&path, NOW, 2).unwrap_err(), live_keys(&path).unwrap_err(), examine(&path).unwrap_err()]
+            [open(&path, NOW, 2).unwrap_err(), read_replica(&path).unwrap_err(), examine(&path).unwrap_err()]
         {
             assert!(error.message.contains(expected), "{error}");
             assert_eq!(error.exit().code(), 4);

@@ -5,7 +5,7 @@ use crate::store::state::faulty::{Faults, alter};
 use crate::store::state::tests::{
     NOW, complex_replica, entries, faulty_store, logged, open, rows, start, temp_store,
 };
-use crate::store::state::{StorageEvent, examine, live_keys};
+use crate::store::state::{StorageEvent, examine, read_replica};
 use chinwag_gossip::BatchId;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ fn rows_survive_repeated_crashes_and_a_torn_block_is_overwritten() {
     // The power fails before the third block's fsync returns.
     damage(&path, 2);
     std::fs::write(end_mark_path(&path), end_mark).unwrap();
-    assert_eq!(live_keys(&path).unwrap(), 2);
+    assert_eq!(read_replica(&path).unwrap().len(), 2);
     append_and_crash(&path, 3, &rows(&all[2..]));
     let found = examine(&path).unwrap().unwrap();
     assert_eq!((found.counts.log_rows, found.bad, found.gaps), (6, vec![], vec![]));
