@@ -40,8 +40,7 @@ impl TryFrom<UncheckedBundle> for Bundle {
     }
 }
 
-/// Wraps an entry in an unsigned bundle, for a replica that is used without a [`Signer`]. Such a bundle is never sent to other
-/// members.
+/// Wraps an entry in an unsigned bundle, for a replica that is used without a [`Signer`], as in a test or a model.
 impl From<Arc<Entry>> for Bundle {
     fn from(entry: Arc<Entry>) -> Self {
         Bundle { entries: vec![entry], signature: UNSIGNED }
@@ -96,12 +95,6 @@ impl Bundle {
         self.entries.get(usize::try_from(at).ok()?).filter(|entry| entry.dot == dot)
     }
 
-    /// Whether the bundle has a signature, and so may be sent to other members. Entries of a node without an overlay have
-    /// none.
-    pub fn is_signed(&self) -> bool {
-        self.signature != UNSIGNED
-    }
-
     pub(crate) fn signature(&self) -> &Signature {
         &self.signature
     }
@@ -148,12 +141,8 @@ impl Signer {
         self.keypair.id()
     }
 
-    /// Signs `content`. A node that hasn't joined an overlay gets [`UNSIGNED`] instead, and signs its earlier writes once it
-    /// joins.
+    /// Signs `content` under the domain-separation string `domain`.
     pub fn sign_content(&self, domain: &str, content: &impl Serialize) -> Signature {
-        if OverlayId::of_root(&self.id()) == self.overlay {
-            return UNSIGNED;
-        }
         self.keypair.sign(&signed_bytes(domain, content, self.overlay))
     }
 

@@ -166,9 +166,9 @@ impl Replica {
         self.log().get(dot)
     }
 
-    /// The bundle of an applied entry, if it is still in the log and may be sent to other members.
+    /// The bundle of an applied entry, if it is still in the log.
     pub fn bundle(&self, dot: Dot) -> Option<&Arc<Bundle>> {
-        self.log().bundle(dot).filter(|bundle| bundle.is_signed())
+        self.log().bundle(dot)
     }
 
     /// The applied entries of one replica within a range of counters, ascending, as far as they are still in the log.

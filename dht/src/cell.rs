@@ -276,9 +276,6 @@ impl<'de> Deserialize<'de> for Cell {
         }
         let mut cell = Cell { items, removals };
         cell.drop_removed();
-        for (dot, item) in &mut cell.items {
-            item.set_signer(dot, item.signer(dot));
-        }
         Ok(cell)
     }
 }

@@ -28,7 +28,7 @@ pub struct Dht {
 }
 
 impl Dht {
-    /// A DHT with the records recovered from disk. Unsigned cells are signed now, and written with the next commits.
+    /// A DHT with the records recovered from disk.
     pub fn new(
         config: Config,
         me: ReplicaId,

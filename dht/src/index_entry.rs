@@ -6,7 +6,7 @@ use crate::pins::Pins;
 use crate::record::{Content, KEPT_BY_PINS_ONLY, Record, RecordKey, ValidRecord};
 use chinwag_base::limits::{RECORD_OVERHEAD_BYTES, TOMBSTONE_TTL_MS_MAX};
 use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime, codec};
-use chinwag_crdt::{Dot, Signer};
+use chinwag_crdt::Dot;
 use serde::{Deserialize, Serialize};
 
 /// The content of an index entry.
@@ -103,17 +103,6 @@ impl IndexEntry {
         self.cell().is_some_and(Cell::is_deleted)
     }
 
-    /// Signs the cell's unsigned items and removals, which were stored before this node joined its overlay. Returns
-    /// whether any signature was added.
-    pub(crate) fn sign(&mut self, signer: &Signer) -> bool {
-        let (RecordKey::Cell(key), IndexedContent::Cell(cell)) = (&self.key, &mut self.body) else {
-            return false;
-        };
-        let is_new = cell.sign(key, signer);
-        self.publisher = cell.publisher();
-        is_new
-    }
-
     /// Joins a newly received entry of the same key into this entry. The resulting retention covers every remaining value.
     ///
     /// # Errors
@@ -197,55 +186,5 @@ impl IndexEntry {
             retention,
             pins: Pins::default(),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cell::Edit;
-    use crate::testing::{NOW, OVERLAY, replica, signer};
-    use crate::{Change, Config, Dht, Input, Output};
-    use chinwag_base::{Core, Moment, Value};
-    use chinwag_crdt::{Dot, Hlc, Verifier};
-
-    /// Returns the entries that node `n` writes to disk again after it has recovered `rows`.
-    fn entries_rewritten_after_recovery(n: u8, rows: Vec<IndexEntry>) -> Vec<IndexEntry> {
-        let mut dht = Dht::new(Config::default(), replica(n), signer(n).clone(), rows, 1, Moment::ZERO);
-        dht.handle(Moment::ZERO, Input::Wall(NOW));
-        let outputs = std::iter::from_fn(|| dht.poll_output());
-        let changes = outputs.filter_map(|output| match output {
-            Output::Persist { changes, .. } => Some(changes),
-            _ => None,
-        });
-        let entry = changes.flatten().map(|(_, change)| match change {
-            Change::Write { entry, blob: None } => (*entry).clone(),
-            other => panic!("{other:?}"),
-        });
-        entry.collect()
-    }
-
-    #[test]
-    fn an_unsigned_recovered_entry_is_signed_once() {
-        let edit = Edit::Set(Value::new(b"v".as_slice()).unwrap());
-        let cell = Cell::new().plan(&edit, Dot::new(replica(3), 1), Hlc::new(1, 0), None).unwrap();
-        let key = RecordKey::Cell("motto".parse().unwrap());
-        let retention = Retention { since: Uptime::ZERO, ttl_ms: 0 };
-        let row = IndexEntry {
-            key,
-            publisher: cell.publisher(),
-            body: IndexedContent::Cell(cell),
-            expires: None,
-            retention,
-            pins: Pins::default(),
-        };
-        let is_signed =
-            |entry: &IndexEntry| entry.to_record(None).unwrap().verify(&Verifier::default(), OVERLAY);
-        assert!(!is_signed(&row));
-
-        let signed = entries_rewritten_after_recovery(3, vec![row.clone()]);
-        assert!(is_signed(&signed[0]));
-        assert_eq!(signed[0].cell().unwrap().read(), row.cell().unwrap().read());
-        assert_eq!(entries_rewritten_after_recovery(3, signed), [], "it is signed already");
     }
 }

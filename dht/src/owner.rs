@@ -45,15 +45,15 @@ pub(crate) struct Owner {
 
 impl Owner {
     pub(crate) fn new(cx: &Context, recovered: Vec<IndexEntry>, scrub_at: Moment) -> Self {
-        let (mut store, mut commits) = (Store::new(cx.config().limits), Commits::default());
-        for mut entry in recovered {
-            let was_unsigned = entry.sign(cx.signer());
-            let id = store.recover(entry, was_unsigned);
-            if was_unsigned {
-                commits.enqueue(id);
-            }
+        let mut store = Store::new(cx.config().limits);
+        recovered.into_iter().for_each(|entry| store.recover(entry));
+        Owner {
+            store,
+            commits: Commits::default(),
+            expiry: Expiry::new(cx.now()),
+            scrub_at,
+            scrub_cursor: None,
         }
-        Owner { store, commits, expiry: Expiry::new(cx.now()), scrub_at, scrub_cursor: None }
     }
 
     pub(crate) fn store(&self) -> &Store {

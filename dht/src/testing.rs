@@ -50,10 +50,10 @@ pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
         if counter.is_multiple_of(2) { Edit::Set(value) } else { Edit::Add(value) }
     };
     let end = |counter: u64| (!counter.is_multiple_of(3)).then(|| NOW.plus_ms(counter));
-    proptest::collection::vec(((1_u8..4, 1_u64..6), any::<bool>(), any::<bool>(), 0_u8..4), 0..8).prop_map(
+    proptest::collection::vec(((1_u8..4, 1_u64..6), any::<bool>(), any::<bool>()), 0..8).prop_map(
         move |puts| {
             let mut cell = Cell::new();
-            for ((writer, counter), sees, delete, other) in puts {
+            for ((writer, counter), sees, delete) in puts {
                 let dot = Dot::new(replica(writer), counter);
                 let seen = if sees { cell.clone() } else { Cell::new() };
                 let change = if delete {
@@ -62,8 +62,7 @@ pub(crate) fn any_cell() -> impl Strategy<Value = Cell> {
                     seen.plan(&edit((writer, counter)), dot, Hlc::new(counter, 0), end(counter))
                 };
                 if let Ok(mut change) = change {
-                    // A node that has changed its key before it joined signs dots of the old key.
-                    change.sign(&"k".parse().unwrap(), signer(if other == 0 { writer } else { other }));
+                    change.sign(&"k".parse().unwrap(), signer(writer));
                     cell.join(&change).unwrap();
                 }
             }

@@ -22,7 +22,7 @@ use crate::{
     WriteError, diff, expiry,
 };
 use chinwag_base::{Core, Digest, Lane, Moment, NodeId, ReplicaId, WallTime};
-use chinwag_crdt::{Bundle, Change, Clock, Dot, LeaseAges, Replica, Row, Signer};
+use chinwag_crdt::{Bundle, Change, Clock, Dot, LeaseAges, Replica, Signer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Gossip {
         let mut replica = Replica::new(me);
         replica.recover_checkpoint(recovered.checkpoint);
         for (position, row) in recovered.rows {
-            replica.replay(position, sign_own(row, me.node, &signer));
+            replica.replay(position, row);
         }
         replica.cut_log_to(config.log_bytes_max);
         let mut cx = Context::new(config, me, signer, seed, now);
@@ -92,16 +92,6 @@ impl Gossip {
         self.cx.resume_uptime(ages.uptime());
         self.state.replica_mut().recover_lease_ages(ages);
         self
-    }
-}
-
-/// Signs a recovered bundle of this node again: it may have been written before the node joined its overlay.
-fn sign_own(row: Row, me: NodeId, signer: &Signer) -> Row {
-    match &row {
-        Row::Bundle(bundle) if bundle.author() == me => {
-            signer.sign(bundle.entries()).pop().map_or(row, Row::Bundle)
-        }
-        _ => row,
     }
 }
 

@@ -45,7 +45,7 @@ const QUARANTINE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("quaranti
 const LOST: TableDefinition<&[u8], &[u8]> = TableDefinition::new("lost");
 
 /// The format version of the tables in `records.redb`.
-pub(super) const FORMAT: u64 = 4;
+pub(super) const FORMAT: u64 = 5;
 /// The cache limit of redb, whose default is a gigabyte. The cache only needs the B-tree's inner pages: the index is in memory.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
 

@@ -1,15 +1,12 @@
 //! Items: the live values of a cell, each signed by the member that has written it.
 
-use chinwag_base::{NodeId, Signature, Value, WallTime};
-use chinwag_crdt::{Dot, Hlc, Kind, UNSIGNED};
+use chinwag_base::{Signature, Value, WallTime};
+use chinwag_crdt::{Hlc, Kind, UNSIGNED};
 use serde::{Deserialize, Serialize};
 
-/// The content of one live dot. If two items have the same dot, the lesser item wins, and an item signed by the dot's
-/// own node sorts first.
+/// The content of one live dot, signed by the node that the dot names. If two items have the same dot, the lesser item wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Item {
-    /// The member that signed the item; `None` if that is the node named in the item's dot.
-    signer: Option<Box<NodeId>>,
     /// The value or element.
     pub(super) payload: Payload,
     /// The expiry that the item's writer chose; `None` for never. A record is kept as long as any live item requires,
@@ -30,17 +27,7 @@ pub(super) enum Payload {
 impl Item {
     /// An item that isn't signed yet.
     pub(super) const fn new(payload: Payload, expires: Option<WallTime>) -> Self {
-        Item { signer: None, payload, expires, signature: UNSIGNED }
-    }
-
-    /// Returns the member that signed this item, which is stored under `dot`.
-    pub(super) fn signer(&self, dot: &Dot) -> NodeId {
-        self.signer.as_deref().copied().unwrap_or(dot.replica.node)
-    }
-
-    /// Sets the item's signer. The dot's own node is stored as `None`, so that each item has only one encoding.
-    pub(super) fn set_signer(&mut self, dot: &Dot, signer: NodeId) {
-        self.signer = (signer != dot.replica.node).then(|| Box::new(signer));
+        Item { payload, expires, signature: UNSIGNED }
     }
 
     pub(super) fn kind(&self) -> Kind {

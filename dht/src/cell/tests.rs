@@ -127,7 +127,6 @@ fn a_forged_value_or_removal_fails_verification() {
         .values_mut()
         .for_each(|item| item.payload = Payload::Element(value("x")))));
     assert!(invented(&|cell| cell.items.values_mut().for_each(|item| item.expires = Some(NOW))));
-    assert!(invented(&|cell| cell.items.iter_mut().for_each(|(dot, item)| item.set_signer(dot, node(2)))));
     let (_, &proof) = two.removals.iter().next().unwrap();
     let mut all = two.context();
     all.insert_up_to(dot(3, u64::MAX));
@@ -141,14 +140,10 @@ fn a_forged_value_or_removal_fails_verification() {
 }
 
 #[test]
-fn the_signer_of_a_value_is_its_author_even_under_another_members_dot() {
+fn a_value_under_another_members_dot_fails_verification() {
     let mut taken = Cell::new().plan(&Edit::Set(value("x")), dot(1, 1), hlc_at(1), None).unwrap();
     taken.sign(&key(), signer(2));
-    assert!(verify(&taken, "k"));
-    assert_eq!((taken.author(&dot(1, 1)), taken.publisher()), (Some(node(2)), node(2)));
-    // The writer's own signature is preferred, in any order of arrival.
-    let own = put(1, 1, "own");
-    assert_eq!([joined_with(&taken, &[&own]), joined_with(&own, &[&taken])], [own.clone(), own]);
+    assert!(!verify(&taken, "k"));
 }
 
 #[test]

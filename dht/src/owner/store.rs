@@ -337,17 +337,11 @@ impl Store {
         }
     }
 
-    /// Adds a row recovered from disk, regardless of the limits. With `is_new`, the row differs from the disk's copy
-    /// and is staged too.
-    pub fn recover(&mut self, entry: IndexEntry, is_new: bool) -> Id {
-        let (id, entry) = (entry.key.id(), Arc::new(entry));
+    /// Adds a row recovered from disk, regardless of the limits.
+    pub fn recover(&mut self, entry: IndexEntry) {
+        let id = entry.key.id();
         self.remove(&id);
-        self.insert(id, entry.clone(), false);
-        if is_new {
-            self.all_staged.add(&entry);
-            self.staged.insert(id, Change::Write { entry, blob: None });
-        }
-        id
+        self.insert(id, Arc::new(entry), false);
     }
 
     /// Removes a damaged row from the index, so that the record can be received again.

@@ -70,17 +70,14 @@ fn write_many(world: &mut World, nodes: &[usize], count: usize) {
     world.run(100 * MS);
 }
 
-/// Entries written before a join have no signature. The node signs them at its next start, so that peers can fetch them from
-/// its log.
 #[test]
-fn entries_from_before_the_join_reach_other_members() {
+fn entries_that_were_never_sent_before_a_crash_come_from_the_log() {
     let mut world = World::new(2, 24);
     world.cut(0, 1);
     world.write(0, vec![set("own", "v")]);
     world.run(500 * MS);
     world.crash(0);
     assert_eq!((world.nodes[0].disk.cells_len(), world.nodes[0].disk.log_len()), (0, 1));
-    world.nodes[0].disk = without_signatures(&world.nodes[0].disk);
     world.start(0);
     world.connect(0, 1);
     world.run_until(5_000 * MS, "the entry has arrived", |w| w.read(1, "own").is_some());

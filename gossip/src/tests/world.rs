@@ -624,19 +624,6 @@ impl Node {
     }
 }
 
-/// Returns a copy of `disk` with all signatures removed, as a node without an overlay would have written it.
-pub(super) fn without_signatures(disk: &MemoryStore) -> MemoryStore {
-    let entries = disk.rows().flat_map(|row| match row {
-        Row::Bundle(bundle) => {
-            bundle.entries().iter().map(|entry| Row::Bundle(Arc::new(entry.clone().into()))).collect()
-        }
-        row => vec![row.clone()],
-    });
-    let mut old = MemoryStore::default();
-    old.commit(1, &entries.collect::<Vec<Row>>());
-    old
-}
-
 /// The one signer that all test nodes share. `Gossip` itself doesn't verify signatures.
 pub(super) fn signer() -> Signer {
     Signer::new(Keypair::from_secret([1; 32]), OverlayId::from_bytes([1; 16]))

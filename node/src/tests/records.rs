@@ -52,6 +52,7 @@ fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     };
     let forged = [
         plan(&write("in the name of a"), a),
+        signed(plan(&write("in the name of a"), a), "k", overlay),
         plan(&Edit::Delete, b),
         signed(plan(&Edit::Delete, b), "other", overlay),
         signed(plan(&Edit::Delete, b), "k", OverlayId::from_bytes([7; 16])),
@@ -74,29 +75,10 @@ fn dht_changes_without_a_valid_signature_are_refused_even_from_an_owner() {
     }
     world.run(Duration::from_secs(5));
     assert_eq!([world.read_cell(a), world.read_cell(b)], [Some(stored.clone()), Some(stored.clone())]);
-    // A correctly signed write is accepted, and the signer counts as its author, whichever node the dot names.
-    let cell = signed(plan(&write("by b"), a), "k", overlay);
+    // A correctly signed write is accepted.
+    let cell = signed(plan(&write("by b"), b), "k", overlay);
     let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
     world.send_record(a, b, Message::Put { rpc, record, forwarded: true });
     world.run(Duration::from_secs(5));
-    assert_eq!(world.read_cell(a).unwrap().author(&dot(a)), Some(b));
-}
-
-/// A node without an overlay stores its records unsigned, so it must sign them before peers accept them.
-#[test]
-fn a_node_signs_its_records_once_it_has_an_overlay() {
-    let alone = Keypair::from_secret([1; 32]);
-    let replica = ReplicaId { node: alone.id(), generation: Generation::new(1) };
-    let mut cell = Cell::new().plan(&write("x"), Dot::new(replica, 1), Hlc::ZERO, None).unwrap();
-    assert!(!cell.sign(&key(), &Signer::new(alone.clone(), OverlayId::of_root(&alone.id()))));
-    let record = Record::cell(key(), cell, WallTime::from_unix_ms(1_800_000_000_000));
-    let stored = chinwag_dht::IndexEntry::of(record.validate(WallTime::from_unix_ms(0)).unwrap()).0;
-    let mut world = World::new();
-    let recovered = Recovered { records: vec![stored], ..Recovered::default() };
-    let (a, b) = (world.join_as(1, Role::Member, recovered), world.join(2));
-    world.connect(a, b);
-    world.run(Duration::from_secs(90));
-    assert_eq!(world.refused_signatures(), 0);
-    assert_eq!(world.node(b).dht().store().usage().records, 1);
-    assert_eq!(world.read_cell(b).unwrap().author(&Dot::new(replica, 1)), Some(a));
+    assert_eq!(world.read_cell(a).unwrap().publisher(), b);
 }

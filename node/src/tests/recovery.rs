@@ -24,7 +24,8 @@ fn a_node_joins_membership_at_once_and_replicates_once_its_state_is_loaded() {
         if has_writes {
             let mut earlier = Replica::new(ReplicaId { node: b, generation: Generation::new(1) });
             earlier.stage_local(&[set("stored", "v")], wall).unwrap();
-            state.rows.push((1, Row::Bundle(std::sync::Arc::new(earlier.staged()[0].clone().into()))));
+            let signer = Signer::new(Keypair::from_secret([2; 32]), OverlayId::of_root(&world.root.id()));
+            state.rows.push((1, Row::Bundle(signer.sign(earlier.staged()).remove(0))));
             world.write(a, 1, set("meanwhile", "v"), Wait::All);
         }
         world.run(Duration::from_secs(3));
