@@ -15,7 +15,6 @@ pub enum ReservedPrefix {
 }
 
 impl ReservedPrefix {
-    /// All reserved prefixes.
     pub const ALL: &[ReservedPrefix] = &[ReservedPrefix::Services, ReservedPrefix::Files];
 
     /// The prefix, with its final slash.

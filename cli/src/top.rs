@@ -37,7 +37,6 @@ const DEFAULT_FRAME_SIZE: (u16, u16) = (120, 40);
 /// The lines that `--once` reserves for the lists of incidents and writes.
 const LIST_LINES: u16 = 12;
 
-/// An input of the event loop.
 enum LoopEvent {
     Key(Event),
     Replies(Box<Result<Replies, Failure>>),

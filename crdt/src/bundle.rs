@@ -136,7 +136,6 @@ impl Signer {
         Signer { keypair, overlay }
     }
 
-    /// The node that signs.
     pub fn id(&self) -> NodeId {
         self.keypair.id()
     }

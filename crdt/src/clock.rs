@@ -135,7 +135,6 @@ fn generations_minus(
 }
 
 impl Clock {
-    /// An empty clock.
     pub fn new() -> Self {
         Clock::default()
     }
@@ -349,7 +348,6 @@ impl Clock {
         self.track(replica).map_or(0, Track::gaps)
     }
 
-    /// Total number of gaps.
     pub fn gaps(&self) -> usize {
         self.tracks().map(|(_, track)| track.gaps()).sum()
     }

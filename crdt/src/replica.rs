@@ -662,7 +662,6 @@ impl Replica {
         &self.clock
     }
 
-    /// The clock's digest.
     pub fn clock_digest(&self) -> Digest {
         *self.clock_digest.get_or_init(|| self.clock.digest())
     }

@@ -31,7 +31,6 @@ pub(crate) struct Staging {
     has_capacity_until: BTreeMap<Key, usize>,
 }
 
-/// The staged entries of one key.
 #[derive(Debug, Default)]
 struct KeyEntries {
     entries: Vec<Arc<Entry>>,
@@ -128,7 +127,6 @@ impl Staging {
         self.bundles.push(bundle);
     }
 
-    /// Stages an entry.
     pub(crate) fn push(&mut self, entry: Arc<Entry>) {
         self.bytes += entry.weight();
         self.removed += entry.removed.len();

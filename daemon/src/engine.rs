@@ -508,7 +508,6 @@ impl Engine {
         reason
     }
 
-    /// Whether the node has stopped.
     pub(crate) fn has_stopped(&self) -> bool {
         // The sender is dropped without a reason if the driver panics.
         self.stopped.has_changed().is_err() || self.stopped.borrow().is_some()

@@ -102,7 +102,6 @@ impl Handle {
         self.state.name()
     }
 
-    /// The sink for the events of the process.
     pub(crate) fn event_sink(&self) -> &EventSink {
         self.state.events()
     }

@@ -50,7 +50,6 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// An empty cell.
     pub const fn new() -> Self {
         Cell { items: BTreeMap::new(), removals: Removals::new() }
     }
@@ -152,7 +151,6 @@ impl Cell {
         has_replaced.then(|| Cell { items: BTreeMap::new(), removals: self.removals.clone() })
     }
 
-    /// Whether the cell adds elements to a set.
     pub fn adds_elements(&self) -> bool {
         self.items.values().any(|item| matches!(item.payload, Payload::Element(_)))
     }

@@ -9,7 +9,6 @@ use chinwag_base::{Blob, Digest, NodeId, Uptime, WallTime, codec};
 use chinwag_crdt::Dot;
 use serde::{Deserialize, Serialize};
 
-/// The content of an index entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IndexedContent {
     /// A cell, which is kept in the index in full.
@@ -24,9 +23,7 @@ pub enum IndexedContent {
 /// An entry of an owner's index: a record without a blob's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexEntry {
-    /// The key.
     pub key: RecordKey,
-    /// The content.
     pub body: IndexedContent,
     /// See [`Record::publisher`].
     pub publisher: NodeId,
@@ -48,7 +45,6 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// The uptime at which the retention ends.
     pub(crate) fn end(self) -> Uptime {
         self.since.plus_ms(self.ttl_ms)
     }
@@ -98,7 +94,6 @@ impl IndexEntry {
         }
     }
 
-    /// Whether the entry is a tombstone.
     pub fn is_tombstone(&self) -> bool {
         self.cell().is_some_and(Cell::is_deleted)
     }
@@ -145,7 +140,6 @@ impl IndexEntry {
         Digest::of("chinwag dht record", &codec::encode(&(&self.key, &self.body, self.expires, &self.pins)))
     }
 
-    /// The entry's size in memory.
     pub fn memory_bytes(&self) -> usize {
         RECORD_OVERHEAD_BYTES
             + self.cell().map_or(0, Cell::weight)

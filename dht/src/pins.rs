@@ -20,12 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Pins(Box<[Dot]>);
 
 impl Pins {
-    /// The pins, in order.
     pub fn iter(&self) -> impl Iterator<Item = Dot> + '_ {
         self.0.iter().copied()
     }
 
-    /// Number of pins.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -81,7 +79,6 @@ impl PinStates {
         PinStates { clock, present }
     }
 
-    /// The state of `pin`.
     pub fn of(&self, pin: Dot) -> PinState {
         match self.present.get(&pin) {
             Some(state) => *state,

@@ -690,7 +690,6 @@ impl Gossip {
 /// Internal state, for tests.
 #[cfg(test)]
 impl Gossip {
-    /// The known clock of a peer.
     pub(crate) fn known_clock(&self, peer: NodeId) -> &Clock {
         self.state.peers()[&peer].known_clock()
     }

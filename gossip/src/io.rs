@@ -18,23 +18,18 @@ pub struct BatchId(pub u64);
 pub enum Input {
     /// The time returned by `next_deadline` has come.
     Tick,
-    /// A message from a peer.
     Message {
-        /// The sender.
         from: NodeId,
-        /// The message.
         message: Message,
     },
     /// A peer is connected and admitted. Its messages are accepted from now on.
     PeerUp {
-        /// The peer.
         peer: NodeId,
         /// The peer's role, which applies until membership reports the peer as a member.
         role: Role,
     },
     /// The role of a connected peer has changed.
     PeerRole {
-        /// The peer.
         peer: NodeId,
         /// The peer's new role.
         role: Role,
@@ -45,15 +40,12 @@ pub enum Input {
     /// The last connection to a peer closed. The peer's clock no longer counts for waits, because the peer may return with
     /// another disk.
     PeerDown {
-        /// The peer.
         peer: NodeId,
     },
     /// The membership changed: all members, online or not, including this node.
     Members {
-        /// The members.
         members: Vec<Member>,
     },
-    /// Changes of the membership.
     MembersChanged {
         /// New or changed members.
         members: Vec<Member>,
@@ -83,7 +75,6 @@ pub enum Input {
     Trace {
         /// Request id, repeated in the reply.
         request: RequestId,
-        /// The key.
         key: Key,
     },
     /// Starts an exchange with each peer that has had no exchange after `since`, for
@@ -97,18 +88,14 @@ pub enum Input {
     PartialMesh(bool),
     /// The client disconnected: no reply is needed. A write that hasn't been staged is dropped.
     Cancel {
-        /// The request.
         request: RequestId,
     },
-    /// A batch is durable.
     Persisted {
-        /// The batch.
         batch: BatchId,
     },
     /// A batch is certainly *not* durable. If the driver can't tell whether the batch is durable, it must end the process
     /// instead.
     PersistFailed {
-        /// The batch.
         batch: BatchId,
         /// The reason, as human-readable text.
         why: String,
@@ -117,7 +104,6 @@ pub enum Input {
     ///
     /// [`Gossip::is_checkpoint_done`]: crate::Gossip::is_checkpoint_done
     RequestCheckpoint,
-    /// A checkpoint is durable.
     Checkpointed,
     /// A checkpoint is certainly *not* durable.
     CheckpointFailed {
@@ -126,17 +112,14 @@ pub enum Input {
     },
     /// A message couldn't be queued for a peer. Needed for bulk frames only: gossip frames may be dropped silently.
     SendRefused {
-        /// The peer.
         to: NodeId,
         /// The lane that was full.
         lane: Lane,
     },
 }
 
-/// A member in the membership view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The member.
     pub node: NodeId,
     /// Whether the member is considered alive, which includes suspects.
     pub alive: bool,
@@ -169,17 +152,14 @@ pub enum Wait {
 pub enum Output {
     /// Send a message to some peers.
     Send {
-        /// The peers.
         to: Vec<NodeId>,
         /// The lane, which is [`Message::lane`].
         lane: Lane,
-        /// The message.
         message: Message,
     },
     /// Write these rows durably, in this order, atomically; then answer `Persisted` or `PersistFailed`. The next batch
     /// follows only after that answer.
     Persist {
-        /// The batch.
         batch: BatchId,
         /// The log position of the batch's first row.
         first: u64,
@@ -198,17 +178,9 @@ pub enum Output {
         cut: u64,
     },
     /// A client needs this member's own answer. Repeated while the connection is missing.
-    Connect {
-        /// The member.
-        peer: NodeId,
-    },
+    Connect { peer: NodeId },
     /// The answer to a client's request. Each request that wasn't cancelled gets exactly one answer.
-    Reply {
-        /// The request.
-        request: RequestId,
-        /// The answer.
-        reply: Reply,
-    },
+    Reply { request: RequestId, reply: Reply },
     /// An event, for logs and metrics.
     Event(Event),
 }
@@ -216,7 +188,6 @@ pub enum Output {
 /// The answer to a client's request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
-    /// The result of a write.
     Written(Result<Written, WriteError>),
     /// How and when the last write to a key reached each member.
     Traced(Result<Trace, TraceError>),
@@ -266,12 +237,7 @@ pub enum WriteError {
     Leaving,
     /// Too many operations in one request.
     #[error("{ops} operations in one request; at most {max} are taken")]
-    TooManyOps {
-        /// Number of operations.
-        ops: usize,
-        /// The limit.
-        max: usize,
-    },
+    TooManyOps { ops: usize, max: usize },
     /// The request has no operations.
     #[error("a write needs at least one operation")]
     NoOps,

@@ -7,49 +7,24 @@ use chinwag_base::{Digest, Generation, Incarnation, Name, NodeId, Role, Tags};
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// A member is alive: new, restarted, reconnected, or it refuted a suspicion.
-    Alive {
-        /// The member.
-        id: NodeId,
-        /// The member's name.
-        name: Name,
-        /// The member's generation.
-        generation: Generation,
-        /// The member's incarnation.
-        incarnation: Incarnation,
-    },
+    Alive { id: NodeId, name: Name, generation: Generation, incarnation: Incarnation },
     /// The tags of an online member changed.
-    Tagged {
-        /// The member.
-        id: NodeId,
-        /// The member's name.
-        name: Name,
-        /// The member's tags.
-        tags: Tags,
-    },
+    Tagged { id: NodeId, name: Name, tags: Tags },
     /// A member doesn't answer us, and at least one indirect prober couldn't reach it either.
     Suspect {
-        /// The member.
         id: NodeId,
-        /// The member's name.
         name: Name,
-        /// The member's generation.
         generation: Generation,
-        /// The member's incarnation.
         incarnation: Incarnation,
         /// The member that raised the suspicion; may be this node.
         by: NodeId,
         /// Phi of the suspicion.
         phi: f64,
     },
-    /// A member is down.
     Down {
-        /// The member.
         id: NodeId,
-        /// The member's name.
         name: Name,
-        /// The member's generation.
         generation: Generation,
-        /// The member's incarnation.
         incarnation: Incarnation,
         /// The member that reached the verdict; may be this node.
         by: NodeId,
@@ -59,33 +34,19 @@ pub enum Event {
         unverified: bool,
     },
     /// A member has announced its shutdown. It stays a member.
-    Stopped {
-        /// The member.
-        id: NodeId,
-        /// The member's name.
-        name: Name,
-    },
+    Stopped { id: NodeId, name: Name },
     /// A member, or this node, has left the overlay permanently.
-    Left {
-        /// The member.
-        id: NodeId,
-        /// The member's name.
-        name: Name,
-    },
+    Left { id: NodeId, name: Name },
     /// The role of this node, or of a known member, has changed.
     Granted {
-        /// The member.
         id: NodeId,
-        /// The member's name.
         name: Name,
         /// The member's new role.
         role: Role,
     },
     /// A member, or this node, is evicted from the overlay.
     Evicted {
-        /// The member.
         id: NodeId,
-        /// The member's name.
         name: Name,
         /// The signer of the eviction: an admin, or the overlay's root.
         by: NodeId,
@@ -96,13 +57,9 @@ pub enum Event {
         incarnation: Incarnation,
     },
     /// This process didn't run, or received no frame, for a while. Evidence against other members is discarded.
-    SelfStalled {
-        /// Duration in milliseconds.
-        ms: u64,
-    },
+    SelfStalled { ms: u64 },
     /// Two live members have the same name. Names are for display; ids stay unique.
     NameConflict {
-        /// The name.
         name: Name,
         /// One of the two members with this name.
         first: NodeId,
@@ -121,37 +78,25 @@ pub enum Event {
         /// The remembered generation.
         generation: Generation,
     },
-    /// A member's record was refused.
     RecordRefused {
         /// The peer that sent the record; this node if the record came from disk.
         from: NodeId,
         /// The member that the record describes.
         about: NodeId,
-        /// The reason.
         why: RecordError,
     },
     /// A frame exceeded a limit, or was meant for another node.
-    FrameRefused {
-        /// The sender.
-        from: NodeId,
-        /// The reason.
-        why: &'static str,
-    },
+    FrameRefused { from: NodeId, why: &'static str },
     /// This node has asked a member without a direct connection to dial it.
-    HolePunchRequested {
-        /// The member.
-        peer: NodeId,
-    },
+    HolePunchRequested { peer: NodeId },
     /// A peer refused to admit this node.
     Denied {
-        /// The peer.
         peer: NodeId,
         /// The reason that the peer sent.
         why: String,
     },
     /// Our view differs from a peer's although no update is in flight: reconciliation starts.
     Diverged {
-        /// The peer.
         peer: NodeId,
         /// Digest of our view.
         digest: Digest,

@@ -16,52 +16,23 @@ pub enum Input {
     /// the queued frames first.
     Tick,
     /// A frame from a member that the transport has authenticated and admitted.
-    Message {
-        /// The sender.
-        from: NodeId,
-        /// The frame.
-        message: Message,
-    },
+    Message { from: NodeId, message: Message },
     /// A frame of another protocol (replicated state, DHT) arrived: a sign of life.
-    FrameReceived {
-        /// The sender.
-        peer: NodeId,
-    },
+    FrameReceived { peer: NodeId },
     /// The first connection to this member opened.
-    Connected {
-        /// The member.
-        peer: NodeId,
-    },
+    Connected { peer: NodeId },
     /// The route of a peer's connection, reported after `Connected` and when a new connection to the peer replaces the old one.
     /// The default is [`Route::Local`].
-    Route {
-        /// The member.
-        peer: NodeId,
-        /// The route.
-        route: Route,
-    },
+    Route { peer: NodeId, route: Route },
     /// A network interface of this machine has gained or lost an address.
     NetworkChanged,
     /// The last connection to this member closed.
-    Disconnected {
-        /// The member.
-        peer: NodeId,
-        /// The cause.
-        reason: DisconnectCause,
-    },
+    Disconnected { peer: NodeId, reason: DisconnectCause },
     /// A dial requested by [`Output::Dial`] failed.
-    DialFailed {
-        /// The member.
-        peer: NodeId,
-        /// The cause.
-        why: DialFailure,
-    },
+    DialFailed { peer: NodeId, why: DialFailure },
     /// Another protocol has a frame for this member. The member is dialled at once, even if the mesh would include it only later
     /// or never, and the connection is kept for a while.
-    ConnectionNeeded {
-        /// The member.
-        peer: NodeId,
-    },
+    ConnectionNeeded { peer: NodeId },
     /// A Kademlia lookup wants to ask this node: dial it once, unless it is known to be offline or removed, or too many dials
     /// are running. [`Membership::is_dialling`](crate::Membership::is_dialling) shows the decision.
     LookupDial {
@@ -75,19 +46,9 @@ pub enum Input {
     /// Our tags changed.
     Tags(Tags),
     /// A peer to dial, from an invite or from discovery.
-    Seed {
-        /// The peer.
-        peer: NodeId,
-        /// The peer's addresses.
-        addresses: Vec<Address>,
-    },
+    Seed { peer: NodeId, addresses: Vec<Address> },
     /// A member is dialling this node now, from addresses that its record lacks: dial it at once.
-    Rendezvous {
-        /// The member.
-        peer: NodeId,
-        /// The member's addresses.
-        addresses: Vec<Address>,
-    },
+    Rendezvous { peer: NodeId, addresses: Vec<Address> },
     /// The driver measured that this process didn't run.
     Stalled {
         /// Duration of the stall.
@@ -113,26 +74,22 @@ pub enum Input {
     Stop,
 }
 
-/// The cause of the end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DisconnectCause {
     /// The peer reset the connection; the peer's process may be dead.
     Reset,
     /// The peer closed the connection. Its process may be dead, because the kernel closes the connections of a killed process.
     Closed,
-    /// The connection timed out.
     TimedOut,
     /// This node closed the connection: on [`Output::Close`], over a limit, or in favour of another connection to the
     /// same peer. Also used for a relayed connection, whose end proves nothing about the peer.
     Local,
 }
 
-/// The cause of a failed dial.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum DialFailure {
     /// The host refused: connection refused, port unreachable, or reset at once. No address timed out.
     Refused,
-    /// No answer.
     TimedOut,
     /// The peer answered and doesn't admit us.
     Denied(String),
@@ -140,7 +97,6 @@ pub enum DialFailure {
     Other,
 }
 
-/// The result of a reach query.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ReachResult {
     /// Members that were alive or suspect at the time of the query, without this node.
@@ -163,17 +119,14 @@ pub enum Reply {
 pub enum Output {
     /// Send a frame. It is dropped if no connection is open.
     Send {
-        /// The receiver.
         to: NodeId,
         /// The lane: the class of traffic (probe, gossip or bulk).
         lane: Lane,
-        /// The frame.
         message: Message,
     },
     /// Open a direct connection, in place of a running dial to other addresses. The driver answers with `Connected` or
     /// `DialFailed`; if the member is connected through a relay, with `Route` or not at all.
     Dial {
-        /// The member.
         peer: NodeId,
         /// The member's addresses, best first.
         addresses: Vec<Address>,
@@ -181,16 +134,12 @@ pub enum Output {
     /// Open a connection through the first of these relays that reaches the member, replacing any relayed connection.
     /// Answered by `Connected`, or not at all.
     DialThrough {
-        /// The member.
         peer: NodeId,
         /// Directly connected members, best first.
         relays: Vec<NodeId>,
     },
     /// Close all connections to a member that is down, is removed, or isn't needed.
-    Close {
-        /// The member.
-        peer: NodeId,
-    },
+    Close { peer: NodeId },
     /// Store this snapshot atomically in place of the previous one, then answer with `Stored`. A snapshot that still waits for the
     /// disk may be skipped.
     Store {
@@ -202,12 +151,7 @@ pub enum Output {
     /// These access changes were added to the access list, so the set of peers that may connect may have changed.
     AccessChanged(Vec<Arc<AccessChange>>),
     /// The answer to a client's request.
-    Reply {
-        /// The request id.
-        request: RequestId,
-        /// The answer.
-        reply: Reply,
-    },
+    Reply { request: RequestId, reply: Reply },
     /// An event, for logs and metrics.
     Event(Event),
     /// The shutdown is announced: flush the lanes, then the process may exit.

@@ -528,7 +528,6 @@ impl Membership {
 
 /// Queries about members.
 impl Membership {
-    /// Our id.
     pub fn me(&self) -> NodeId {
         self.cx.me()
     }
@@ -550,7 +549,6 @@ impl Membership {
             .map(move |(_, entry)| self.detector.status(&self.cx, &self.view, now).liveness(entry))
     }
 
-    /// The member with this id.
     pub fn member(&self, now: Moment, id: &NodeId) -> Option<Member> {
         self.view.get(id).map(|entry| self.detector.status(&self.cx, &self.view, now).member(entry))
     }
@@ -621,7 +619,6 @@ impl Membership {
         self.cx.connections().peers()
     }
 
-    /// Whether a connection to this peer is open.
     pub fn is_connected(&self, peer: &NodeId) -> bool {
         self.cx.is_connected(peer)
     }
@@ -631,7 +628,6 @@ impl Membership {
         self.view.has_partial_mesh()
     }
 
-    /// Whether a dial of this peer is running.
     pub fn is_dialling(&self, peer: &NodeId) -> bool {
         self.dialer.is_running(peer)
     }

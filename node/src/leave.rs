@@ -54,7 +54,6 @@ pub enum LeaveError {
     InProgress,
 }
 
-/// One request to leave.
 #[derive(Debug)]
 pub(crate) struct Leave {
     request: RequestId,

@@ -31,7 +31,6 @@ const ENVIRONMENT: [(&str, &str); 2] = [(DETACHED_ENV, "1"), ("CHINWAG_LEAVE_ON_
 pub struct Job {
     /// The program `chinwag`.
     pub program: PathBuf,
-    /// The data directory.
     pub data: PathBuf,
     /// The file for the daemon's standard error.
     pub log: PathBuf,

@@ -3,7 +3,6 @@
 use crate::scan::Source;
 use crate::{repo_relative_path, repo_root, tree};
 
-/// Whether a manifest inherits the workspace's lints.
 pub(crate) fn inherits_lints(manifest: &toml::Table) -> bool {
     let inherits = manifest.get("lints").and_then(|lints| lints.get("workspace"));
     inherits.and_then(|value| value.as_bool()) == Some(true)

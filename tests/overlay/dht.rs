@@ -25,7 +25,6 @@ async fn get(daemon: &Daemon, key: &str) -> Result<Content, Kind> {
     cell.map(|cell| cell.content).map_err(|failure| failure.kind)
 }
 
-/// All records that a daemon stores.
 async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
     let mut query = DhtRecordsQuery::default();
     let mut rows = Vec::new();
@@ -39,7 +38,6 @@ async fn local_records(daemon: &Daemon) -> Vec<DhtRow> {
     }
 }
 
-/// Pseudo-random bytes for a seed.
 pub(crate) fn random_bytes(len: usize, seed: u64) -> Vec<u8> {
     let mut x = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut bytes = Vec::with_capacity(len + 8);

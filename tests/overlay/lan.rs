@@ -83,7 +83,6 @@ async fn start_pair(lan: &Lan, envs: [&TestEnv; 2]) -> [Daemon; 2] {
     [alpha, beta]
 }
 
-/// The peers that a daemon has discovered by mDNS.
 fn discovered_peers(daemon: &Daemon) -> Vec<String> {
     let mut peers: Vec<String> =
         daemon.events("lan.found").iter().map(|event| event.field("peer").to_owned()).collect();

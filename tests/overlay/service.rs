@@ -78,7 +78,6 @@ impl Drop for Service {
     }
 }
 
-/// The notification socket of a service manager.
 struct NotifySocket(UnixDatagram);
 
 impl NotifySocket {

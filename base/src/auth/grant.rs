@@ -92,17 +92,14 @@ impl Grant {
         Ok(grant)
     }
 
-    /// The overlay that this grant is for.
     pub fn overlay(&self) -> OverlayId {
         self.signed.terms.overlay
     }
 
-    /// The node that this grant admits.
     pub fn node(&self) -> NodeId {
         self.signed.terms.node
     }
 
-    /// The node's role.
     pub fn role(&self) -> Role {
         self.signed.terms.role
     }
@@ -117,7 +114,6 @@ impl Grant {
         self.admins.first().map_or(self.root, |admin| admin.terms.node)
     }
 
-    /// The overlay's root key.
     pub(super) fn root(&self) -> NodeId {
         self.root
     }

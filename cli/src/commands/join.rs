@@ -12,7 +12,6 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-/// The timeout of a join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval at which a joining daemon's progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

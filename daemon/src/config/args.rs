@@ -164,7 +164,6 @@ pub(super) fn defaults() -> Config {
 /// The value of `--join`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InviteSource {
-    /// The invite itself.
     Invite(Invite),
     /// A file that contains an invite, or for which the daemon waits until it does.
     File(PathBuf),

@@ -78,7 +78,6 @@ impl Change {
         Change { name: name.unwrap_or_else(|| key.into()), action: Action::Unset }
     }
 
-    /// The name of the setting.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -55,7 +55,6 @@ pub fn edit(path: &Path, changes: &[Change]) -> Result<Edit, Failure> {
 }
 
 impl Edit {
-    /// The edited file.
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -43,7 +43,6 @@ impl Authorizer {
         Authorizer { keypair, grant, access_list, storage, events }
     }
 
-    /// Replaces the access list.
     pub(crate) fn update(&self, access_list: AccessList) {
         *lock(&self.access_list) = access_list;
     }
@@ -53,7 +52,6 @@ impl Authorizer {
         check_member(&lock(&self.access_list), credentials)
     }
 
-    /// A copy of the access list.
     pub(crate) fn access_list(&self) -> AccessList {
         lock(&self.access_list).clone()
     }

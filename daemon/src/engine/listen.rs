@@ -39,7 +39,6 @@ pub(super) async fn start_gateway(
     Ok(Some(gateway))
 }
 
-/// A started transport.
 pub(super) struct Started {
     pub(super) network: (Network, transport::Inbox),
     /// Why an address has no QUIC listener, if one has none.

@@ -150,7 +150,6 @@ fn rotate(path: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(0)
 }
 
-/// The format of the log's lines.
 enum Formatter {
     Json,
     Text(Style),

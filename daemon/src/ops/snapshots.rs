@@ -56,12 +56,10 @@ const NAME_FORMAT: &str = "%Y-%m-%d-%H%M%S";
 /// The file name of a snapshot that is being written, or that a crash has interrupted.
 const TEMP_FILE: &str = "unfinished";
 
-/// A snapshot on the disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Snapshot {
     /// The name: the time in UTC, such as `2026-12-23-023713`.
     pub name: String,
-    /// The file.
     #[serde(rename = "file")]
     pub path: PathBuf,
     /// The time of the snapshot, to the second.

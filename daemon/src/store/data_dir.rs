@@ -167,7 +167,6 @@ impl DataDir {
         lock.as_ref().is_some_and(chinwag_os::fs::is_deleted)
     }
 
-    /// The directory's path.
     pub(crate) fn path(&self) -> &Path {
         &self.dir
     }
@@ -184,7 +183,6 @@ impl DataDir {
         })
     }
 
-    /// The path of the DHT's records.
     pub(crate) fn records_path(&self) -> PathBuf {
         self.dir.join("records.redb")
     }
@@ -199,7 +197,6 @@ impl DataDir {
         self.dir.join("services.json")
     }
 
-    /// The path of the latest events.
     pub(crate) fn events_path(&self) -> PathBuf {
         self.dir.join("events.jsonl")
     }

@@ -20,7 +20,6 @@ pub(super) struct Item {
 pub(super) enum Payload {
     /// A register value, and when it was put, by its writer's clock.
     Value(Hlc, Value),
-    /// An element of a set.
     Element(Value),
 }
 

@@ -48,7 +48,6 @@ impl Removals {
         other.0.iter().for_each(|(dots, proof)| self.insert(dots, *proof));
     }
 
-    /// All removed dots.
     pub(super) fn dots(&self) -> CausalContext {
         let mut all = CausalContext::new();
         self.0.keys().for_each(|dots| all.join(dots));

@@ -90,7 +90,6 @@ pub enum PutError {
 /// The space used by records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Number of records.
     pub records: usize,
     /// Number of the records that are blobs.
     pub blobs: usize,
@@ -121,7 +120,6 @@ impl Usage {
 pub enum Change {
     /// Stores this index entry, and a new blob's bytes.
     Write {
-        /// The index entry.
         entry: Arc<IndexEntry>,
         /// The blob's bytes, unless they are already on disk.
         blob: Option<Blob>,
@@ -174,7 +172,6 @@ pub struct Store {
 }
 
 impl Store {
-    /// An empty store.
     pub fn new(limits: StoreLimits) -> Self {
         Store { limits, ..Store::default() }
     }
@@ -312,7 +309,6 @@ impl Store {
         &self.deadlines
     }
 
-    /// The staged change of a record.
     pub fn staged(&self, id: &Id) -> Option<&Change> {
         self.staged.get(id)
     }

@@ -13,7 +13,6 @@ use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The one-way network latency.
 pub(super) const ONE_WAY_LATENCY: Duration = Duration::from_millis(25);
 /// Duration of a commit or a read.
 pub(super) const DISK_LATENCY: Duration = Duration::from_millis(1);
@@ -22,7 +21,6 @@ pub(super) const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// The content of a disk.
 #[derive(Default, Clone)]
 pub(super) struct Disk {
     pub(super) index: BTreeMap<Id, IndexEntry>,
@@ -85,7 +83,6 @@ impl World {
         self.hosts.rng().random_range(0..below)
     }
 
-    /// Adds a node.
     pub(super) fn join(&mut self) {
         self.disks.push(Disk::default());
         self.hosts.add(node(self.disks.len() as u8));
@@ -249,7 +246,6 @@ impl World {
     }
 }
 
-/// The host of node `n`.
 fn host(n: u8) -> usize {
     usize::from(n) - 1
 }

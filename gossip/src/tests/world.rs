@@ -25,7 +25,6 @@ pub(super) const WALL_START_MS: u64 = 1_800_000_000_000;
 /// Simulated network and disk conditions, which a test may change while the world runs.
 #[derive(Debug, Clone)]
 pub(super) struct Conditions {
-    /// Latency of each frame.
     pub(super) latency_us: RangeInclusive<u64>,
     /// Constant latency of each connection, added to each frame's latency.
     pub(super) link_us: RangeInclusive<u64>,

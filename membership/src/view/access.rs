@@ -30,7 +30,6 @@ impl Access {
         &self.list
     }
 
-    /// The digest of the access list.
     pub(crate) fn digest(&self) -> Digest {
         self.digest
     }

@@ -13,7 +13,6 @@ const PHASE_BYTES_MAX: usize = 256;
 /// One content of a file's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileVersion {
-    /// The file's name.
     pub name: FileName,
     /// The hash of the file's top manifest.
     pub hash: BlobHash,

@@ -10,12 +10,10 @@
 use chinwag_api::Content;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The answer to a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Answer {
     /// The write was acknowledged as durable.
     Acknowledged,
-    /// The write was refused.
     Refused,
     /// There was no answer, or the daemon ended: the write may have been stored.
     None,

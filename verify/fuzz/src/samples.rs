@@ -28,13 +28,11 @@ pub fn keypair(n: u8) -> &'static Keypair {
     &KEYS[usize::from(n % 10)]
 }
 
-/// The id of the `n`-th node.
 pub fn id(n: u8) -> NodeId {
     static IDS: LazyLock<Vec<NodeId>> = LazyLock::new(|| KEYS.iter().map(Keypair::id).collect());
     IDS[usize::from(n % 10)]
 }
 
-/// The id of the samples' overlay.
 pub fn overlay() -> OverlayId {
     OverlayId::of_root(&id(9))
 }
@@ -77,17 +75,14 @@ pub fn record(n: u8, generation: u64, incarnation: u64, state: AnnouncedState) -
     Record::sign_statement(keypair(n), grant(n), statement)
 }
 
-/// The `n`-th node's address.
 pub fn address(n: u8) -> Address {
     format!("/ip4/192.168.1.{n}/udp/7171/quic-v1").parse().expect("an address")
 }
 
-/// The `n`-th node's replica.
 pub fn replica(n: u8) -> ReplicaId {
     ReplicaId { node: id(n), generation: Generation::new(u64::from(n) + 1) }
 }
 
-/// `text` as a stored value.
 pub fn value(text: &str) -> Value {
     Value::new(text.as_bytes()).expect("a short value")
 }
@@ -148,7 +143,6 @@ pub fn digest(n: u8) -> Digest {
     Digest::of("sample", &[n])
 }
 
-/// A sample invite.
 pub fn invite() -> Invite {
     Invite {
         overlay_name: "home".parse().expect("a name"),

@@ -59,13 +59,10 @@ pub fn node(n: u8, now: Moment) -> Node {
 /// An input to the node. Peers are indices into [`PEERS`]; all numbers are taken modulo the number of choices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// A frame arrives.
     Frame(u8, Lane, Vec<u8>),
     /// Time passes, in milliseconds.
     Pass(u16),
-    /// A peer connects.
     Connect(u8),
-    /// A peer's connection ends.
     Disconnect(u8, u8),
     /// A peer sends a member record with a valid signature: generation, incarnation and state.
     Record(u8, u8, u8, u8),
@@ -79,7 +76,6 @@ pub enum Step {
     Echo(u8, u8, u16, u8),
     /// A lane is full.
     Refuse(u8, u8, u8),
-    /// A dial fails.
     DialFailed(u8, u8),
     /// The process was suspended.
     Stall(u8),
@@ -87,7 +83,6 @@ pub enum Step {
     Wall(u8),
     /// A member is discovered, by an invite or on the network.
     Seed(u8),
-    /// The node leaves.
     Leave,
 }
 
@@ -100,7 +95,6 @@ fn lane_number(lane: Lane) -> u8 {
 }
 
 impl Step {
-    /// Encodes the step.
     pub fn write(&self, bytes: &mut Vec<u8>) {
         match self {
             Step::Frame(peer, lane, frame) => {
@@ -179,7 +173,6 @@ fn step(bytes: &mut &[u8]) -> Option<Step> {
     })
 }
 
-/// The state of the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Disk {
     Fast,
@@ -227,7 +220,6 @@ fn peer(n: u8) -> u8 {
 }
 
 impl World {
-    /// Performs a step.
     pub fn step(&mut self, step: Step) {
         match step {
             Step::Frame(from, lane, bytes) => self.frame(samples::id(peer(from)), lane, bytes),
@@ -516,7 +508,6 @@ impl World {
     }
 }
 
-/// Runs a script.
 pub fn run(bytes: &[u8]) {
     let mut world = World::default();
     steps(bytes).into_iter().for_each(|step| world.step(step));

@@ -90,15 +90,12 @@ pub enum Action {
     Refute,
     /// The subject changes its record: a new address.
     Change,
-    /// The subject stops cleanly.
     Stop,
     /// The subject's process ends.
     Crash,
-    /// The subject's process restarts.
     Restart,
 }
 
-/// A version of the subject.
 pub(crate) fn version(generation: u64, incarnation: u64, state: State) -> Version {
     Version { generation: Generation::new(generation), incarnation: Incarnation::new(incarnation), state }
 }

@@ -37,21 +37,17 @@ impl fmt::Display for Host {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request(pub u64);
 
-/// One observation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Observation {
     /// Time on the simulator's clock, which no node sees.
     pub at: Moment,
-    /// The observed fact.
     pub fact: Fact,
 }
 
-/// The kinds of observation.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Fact {
     /// A process started on a host. The membership view of the host's previous process no longer applies.
     Started {
-        /// The host.
         host: Host,
     },
     /// After the faults ended, a host ran `reach`, which asks every member to ping its peers.
@@ -65,21 +61,16 @@ pub enum Fact {
         /// Number of pairs of running hosts whose ping got no answer although it should have.
         unheard: usize,
     },
-    /// A process ended.
     Stopped {
-        /// The host.
         host: Host,
-        /// How the process ended.
         how: Stop,
     },
     /// A process was suspended (SIGSTOP, a sleeping laptop).
     Paused {
-        /// The host.
         host: Host,
     },
     /// A suspended process runs again.
     Resumed {
-        /// The host.
         host: Host,
     },
     /// Time passed in one step, while every machine slept or was off. The times of observations don't include it.
@@ -90,7 +81,6 @@ pub enum Fact {
     /// A disk was damaged while no process ran on its host, or a hostile member with write access has deleted other
     /// members' writes.
     Damaged {
-        /// The host.
         host: Host,
         /// The kind of damage; `None` if it was a hostile member.
         how: Option<Damage>,
@@ -99,14 +89,12 @@ pub enum Fact {
     },
     /// A log entry that another member has written became durable on a host, in a run with hostile members.
     EntryStored {
-        /// The host.
         host: Host,
         /// Whether the entry's author has write access and, unless the author is hostile, really wrote the entry.
         is_authentic: bool,
     },
     /// In a run with hostile members, a commit dropped values although no entry in the commit removes them.
     Erased {
-        /// The host.
         host: Host,
         /// The register values and set elements without a lease (an expiry) that are gone.
         erased: Vec<LostWrite>,
@@ -115,30 +103,24 @@ pub enum Fact {
     },
     /// A node's access list contains the eviction of a member. Reported again at the end of the run.
     Evicted {
-        /// The node's host.
         host: Host,
         /// The evicted member.
         about: Host,
     },
     /// A node handles a frame of a hostile member.
     HostileFrame {
-        /// The node's host.
         host: Host,
         /// The hostile member.
         from: Host,
     },
     /// A link was cut in one direction.
     Cut {
-        /// The sending host.
         from: Host,
-        /// The receiving host.
         to: Host,
     },
     /// A cut link was restored.
     Restored {
-        /// The sending host.
         from: Host,
-        /// The receiving host.
         to: Host,
     },
     /// No further fault happens from here on: all links are restored, all pauses over, all disks have space, and every
@@ -148,7 +130,6 @@ pub enum Fact {
     Meshed,
     /// A client sent a write request, which takes effect completely or not at all.
     WriteRequested {
-        /// The request.
         request: Request,
         /// The host that received the request.
         host: Host,
@@ -158,14 +139,11 @@ pub enum Fact {
     /// The client was answered. A request without an answer, because the process died, may or may not have taken
     /// effect.
     WriteAnswered {
-        /// The request.
         request: Request,
-        /// The answer.
         answer: Answer,
     },
     /// A node told a client that as many members have stored a write as the client waited for.
     WaitMet {
-        /// The request.
         request: Request,
         /// The members that the client waited for.
         wait: WaitFor,
@@ -178,7 +156,6 @@ pub enum Fact {
     },
     /// A node reported that all members have the same state as the node.
     Converged {
-        /// The node's host.
         host: Host,
         /// The members that the node must take into account, running or not, and whose disks have never stored all writes
         /// in the node's state.
@@ -186,37 +163,28 @@ pub enum Fact {
     },
     /// A node's state differs from that of a connected peer. Repeated every second.
     Differs {
-        /// The node's host.
         host: Host,
-        /// The peer.
         peer: Host,
         /// A digest of both states.
         states: Digest,
     },
     /// A node reported that its state differs from a peer's and that sync makes no progress.
     DifferenceReported {
-        /// The node's host.
         host: Host,
-        /// The peer.
         peer: Host,
     },
     /// A node deleted a value because its ttl had passed.
     Expired {
-        /// The node's host.
         host: Host,
-        /// The value's key.
         key: Key,
     },
     /// At the end of the run, a node still stores a value with a ttl, even if reads no longer return the value.
     TtlValueLeft {
-        /// The node's host.
         host: Host,
-        /// The value's key.
         key: Key,
     },
     /// A client presented the token of a write to a node, and waited for that node to apply the write.
     TokenAwaited {
-        /// The node's host.
         host: Host,
         /// The request that produced the token.
         request: Request,
@@ -227,27 +195,20 @@ pub enum Fact {
     },
     /// A node applied an entry, so that reads now show the change.
     Applied {
-        /// The node's host.
         host: Host,
-        /// The key.
         key: Key,
-        /// The change.
         what: ChangeKind,
         /// Whether a client of this node wrote the entry.
         local: bool,
     },
     /// A read of one key on a running node.
     KeyRead {
-        /// The node's host.
         host: Host,
-        /// The key.
         key: Key,
         /// The value read; `None` if the key is absent.
         read: Option<KeyContent>,
     },
-    /// The digests of a node.
     Digests {
-        /// The node's host.
         host: Host,
         /// Digest of the node's replicated state.
         state: Digest,
@@ -256,34 +217,27 @@ pub enum Fact {
     },
     /// A client sent a put request for a DHT record: an element to add to a set.
     RecordPutRequested {
-        /// The request.
         request: Request,
         /// The host that received the request.
         host: Host,
-        /// The record's key.
         key: Key,
         /// The element, used once per run.
         element: Value,
     },
     /// A client sent a request to delete a DHT record.
     RecordDeleteRequested {
-        /// The request.
         request: Request,
-        /// The record's key.
         key: Key,
     },
     /// A node answered a client's put or delete of a DHT record.
     RecordAnswered {
-        /// The request.
         request: Request,
         /// Whether the change is durable on the requested number of owners.
         stored: bool,
     },
     /// A read of a record through a node, after all faults have ended.
     RecordRead {
-        /// The node's host.
         host: Host,
-        /// The record's key.
         key: Key,
         /// The elements; `None` if the read failed.
         elements: Option<Vec<Value>>,
@@ -299,16 +253,13 @@ pub enum Fact {
     },
     /// A client sent a request that gives up a version of a file: a removal, a replacement, a purge or a ttl.
     FileEnds {
-        /// The version's key.
         version: Key,
         /// The time for which the owners must still keep the chunks.
         after: Duration,
     },
     /// A node acknowledged the put of a file, or lists the file at the end of the run.
     FileNamed {
-        /// The node's host.
         host: Host,
-        /// The version's key.
         version: Key,
         /// The file's chunks that are on no disk.
         missing: Vec<Id>,
@@ -317,7 +268,6 @@ pub enum Fact {
     ChunkDropped {
         /// The holder.
         host: Host,
-        /// The chunk.
         chunk: Id,
         /// The versions with this chunk whose naming write is on the disk of a member.
         named: Vec<Key>,
@@ -326,7 +276,6 @@ pub enum Fact {
     },
     /// After all faults have ended and the nodes had time to collect, a host's disk was searched for chunks.
     ChunksListed {
-        /// The host.
         host: Host,
         /// The chunks on the disk that no file needs.
         unneeded: Vec<Id>,
@@ -335,7 +284,6 @@ pub enum Fact {
     MemberChanged {
         /// The host whose view changed.
         host: Host,
-        /// The member.
         about: Host,
         /// The new state.
         state: State,
@@ -351,21 +299,18 @@ pub enum Fact {
     MemberRemoved {
         /// The host that dropped the member.
         host: Host,
-        /// The member.
         about: Host,
     },
     /// A snapshot of a node's view of a member.
     MemberSnapshot {
         /// The host whose view this is.
         host: Host,
-        /// The member.
         about: Host,
         /// The state; `None` if the member is unknown.
         state: Option<State>,
     },
     /// A measurement of a size that has a limit, such as the length of a queue.
     Measured {
-        /// The host.
         host: Host,
         /// The name of the limit in `base::limits`.
         bound: &'static str,
@@ -374,7 +319,6 @@ pub enum Fact {
         /// The value of the limit.
         max: u64,
     },
-    /// The run is over.
     Ended,
 }
 
@@ -404,7 +348,6 @@ pub enum Damage {
 /// A write that may be lost permanently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LostWrite {
-    /// The key that was written.
     pub key: Key,
     /// The register value or set element that was written, if any.
     pub value: Option<Value>,
@@ -412,7 +355,6 @@ pub struct LostWrite {
     pub request: Option<Request>,
 }
 
-/// A node's answer to a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     /// The write is durable.

@@ -12,7 +12,6 @@ use chinwag_membership::Profile;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// One run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
@@ -28,10 +27,8 @@ pub struct Plan {
     /// Minimum time in virtual milliseconds that the run continues after `heal_ms`.
     #[serde(default)]
     pub settle_ms: u64,
-    /// The network.
     #[serde(default)]
     pub network: NetworkPlan,
-    /// The disks.
     #[serde(default)]
     pub disk: DiskPlan,
     /// Sizes of each replica's log and state transfers.
@@ -76,7 +73,6 @@ pub struct LaptopPlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Newcomer {
-    /// The host.
     pub host: Host,
     /// The former member whose name the newcomer takes, as when a machine rejoins with a new key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -108,7 +104,6 @@ pub struct Hostile {
     pub attacks: Vec<Attack>,
 }
 
-/// The role of a hostile member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HostileRole {
@@ -118,7 +113,6 @@ pub enum HostileRole {
     Member,
 }
 
-/// An attack by a hostile member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Attack {
@@ -142,7 +136,6 @@ pub enum Attack {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NetworkPlan {
-    /// The transport.
     pub transport: Transport,
     /// One-way latency of a frame in microseconds, uniform within this range.
     pub latency_us: (u64, u64),
@@ -239,7 +232,6 @@ pub struct Step {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub enum Action {
-    /// A client writes.
     Write {
         /// The host that receives the request.
         host: Host,
@@ -269,7 +261,6 @@ pub enum Action {
         host: Host,
         /// The number of the file's name.
         name: u32,
-        /// The operation.
         op: FileOp,
     },
     /// A client imports a backup that replaces the existing keys.
@@ -284,32 +275,25 @@ pub enum Action {
     },
     /// The founder (host 0) grants a host the member role.
     Grant {
-        /// The host.
         host: Host,
     },
     /// The founder evicts a host.
     Evict {
-        /// The host.
         host: Host,
     },
     /// The host's process is killed with kill -9.
     Kill {
-        /// The host.
         host: Host,
     },
-    /// The host loses power.
     PowerCut {
-        /// The host.
         host: Host,
     },
     /// The process shuts down cleanly. Its host stays a member.
     Stop {
-        /// The host.
         host: Host,
     },
     /// The host hands off the data that only it has, leaves the overlay permanently, and its process ends.
     Leave {
-        /// The host.
         host: Host,
         /// Whether the host leaves even if it can't hand off its data.
         #[serde(default)]
@@ -317,7 +301,6 @@ pub enum Action {
     },
     /// A process starts, if none runs on the host.
     Start {
-        /// The host.
         host: Host,
         /// Damage done to the host's disk before the process starts.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -325,31 +308,22 @@ pub enum Action {
     },
     /// Takes a snapshot of the disk, for a later roll-back.
     Snapshot {
-        /// The host.
         host: Host,
     },
-    /// The process is suspended.
     Pause {
-        /// The host.
         host: Host,
     },
-    /// The process resumes.
     Resume {
-        /// The host.
         host: Host,
     },
     /// Cuts a link in one direction.
     Cut {
-        /// The sending host.
         from: Host,
-        /// The receiving host.
         to: Host,
     },
     /// Restores a link in one direction.
     Restore {
-        /// The sending host.
         from: Host,
-        /// The receiving host.
         to: Host,
     },
     /// Cuts all links between the hosts in `side` and all other hosts.
@@ -361,38 +335,29 @@ pub enum Action {
     RestoreAll,
     /// Resets the connection between two hosts.
     Reset {
-        /// The first host.
         one: Host,
-        /// The second host.
         other: Host,
     },
-    /// Changes the packet loss.
     Loss {
         /// Fraction of packets lost.
         share: f64,
     },
     /// Moves a host's wall clock.
     Clock {
-        /// The host.
         host: Host,
         /// The change in milliseconds.
         by_ms: i64,
     },
-    /// Slows a disk down.
     SlowDisk {
-        /// The host.
         host: Host,
         /// Duration of a commit in milliseconds.
         fsync_ms: u64,
     },
-    /// Fills a disk.
     FullDisk {
-        /// The host.
         host: Host,
     },
     /// Makes a disk fast again, with free space.
     GoodDisk {
-        /// The host.
         host: Host,
     },
 }
@@ -428,9 +393,7 @@ pub enum WaitFor {
     Local,
     /// More than half of all members.
     Majority,
-    /// All members that are online.
     Online,
-    /// All members.
     All,
 }
 

@@ -35,7 +35,6 @@ use std::rc::Rc;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// An invalid script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct ScriptError {
@@ -97,7 +96,6 @@ struct DelayedFrames {
     frames: Vec<(Host, Input)>,
 }
 
-/// Delays frames for a script.
 struct FrameDelayer(Rc<RefCell<DelayedFrames>>);
 
 impl Interceptor for FrameDelayer {

@@ -21,19 +21,16 @@ use std::collections::BTreeSet;
 /// Properties of a plan that the caller sets instead of letting the seed draw them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Overrides {
-    /// Number of hosts.
     pub hosts: Option<u32>,
     /// Fraction of packets lost.
     pub loss: Option<f64>,
     /// One partition of this length in milliseconds, with half of the hosts on each side.
     pub partition_ms: Option<u64>,
-    /// Number of writes.
     pub writes: Option<u32>,
     /// Duration of faults and client operations in milliseconds.
     pub duration_ms: Option<u64>,
     /// The failure detector's timing profile.
     pub profile: Option<Profile>,
-    /// The transport protocol.
     pub transport: Option<Transport>,
     /// Whether to draw no faults, other than those set in these overrides.
     pub quiet: bool,
@@ -75,7 +72,6 @@ const FAULT_KINDS: [FaultKind; 12] = [
     FaultKind::Losses,
 ];
 
-/// Draws the plan of a seed.
 pub fn draw(seed: u64, overrides: &Overrides) -> Plan {
     if overrides.files {
         return files::draw(seed, overrides);
@@ -330,7 +326,6 @@ impl PlanBuilder<'_> {
         }
     }
 
-    /// Stops one host permanently.
     fn crash_permanently(&mut self) {
         let (at, host) = (self.any_time(), self.any_host());
         let how = if self.rng.random_bool(0.5) { Action::Kill { host } } else { Action::PowerCut { host } };
@@ -355,7 +350,6 @@ impl PlanBuilder<'_> {
         self.push(at + lasts_ms, Action::RestoreAll);
     }
 
-    /// Draws the client operations.
     fn draw_client_ops(&mut self, overrides: &Overrides) {
         let writes =
             overrides.writes.unwrap_or_else(|| *[20, 100, 300, 600].choose(self.rng).expect(NOT_EMPTY));

@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 /// The dialler's credential.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Proof {
-    /// A member's grant.
     Grant(Grant),
     /// A joiner's proof that it knows an invite's secret, to be exchanged for a grant.
     Invite(InviteProof),
@@ -64,7 +63,6 @@ pub(crate) enum RefusalReason {
     /// Other keys have redeemed the invite.
     #[error("the invite has been used")]
     InviteUsed,
-    /// The invite has expired.
     #[error("the invite has expired")]
     InviteExpired,
     /// This node has no such invite.
@@ -109,7 +107,6 @@ pub(crate) trait Admission: Send + Sync + 'static {
     fn overlay(&self) -> OverlayId;
     /// This node's grant.
     fn grant(&self) -> Grant;
-    /// The wall clock.
     fn now(&self) -> WallTime;
     /// The signed eviction that invalidates the grant `shown`, which is sent to the refused peer as proof.
     fn eviction(&self, shown: &Grant) -> Option<Box<Removal>>;

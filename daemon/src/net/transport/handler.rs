@@ -26,7 +26,6 @@ use tokio::time::{Sleep, sleep};
 /// Frames read per lane in one poll, so that other lanes and connections get their turn.
 const FRAMES_PER_POLL_MAX: usize = 64;
 
-/// The protocol of a substream.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Substream {
     Lane(Lane),
@@ -76,7 +75,6 @@ impl InboundUpgrade<Stream> for AcceptUpgrade {
     }
 }
 
-/// A substream that this end is opening.
 pub(super) enum OpeningSubstream {
     Lane(Lane),
     RelayStream(oneshot::Sender<RelayStream>, OwnedSemaphorePermit),
@@ -94,7 +92,6 @@ pub(super) enum HandlerEvent {
     Done,
 }
 
-/// An open lane.
 struct OpenLane {
     stream: Stream,
     reader: Reader,
@@ -125,7 +122,6 @@ fn timer(ms: u64) -> Pin<Box<Sleep>> {
     Box::pin(sleep(Duration::from_millis(ms)))
 }
 
-/// The handler of one connection.
 pub(super) struct Handler {
     connection: Arc<Connection>,
     inbox: FrameSender,

@@ -12,19 +12,16 @@ const CREDENTIALS_FORMAT: u64 = 3;
 /// A node's proof of membership: the overlay's name and the node's grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// The overlay's name on this node.
     pub name: OverlayName,
     /// This node's grant. It contains the overlay's id.
     pub grant: Grant,
 }
 
 impl Credentials {
-    /// The overlay's id.
     pub fn overlay(&self) -> OverlayId {
         self.grant.overlay()
     }
 
-    /// The text of `overlay.toml`.
     pub(crate) fn to_text(&self) -> String {
         let file = CredentialsFile {
             format: CREDENTIALS_FORMAT,

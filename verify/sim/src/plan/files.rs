@@ -17,7 +17,6 @@ pub struct FilePlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FileOp {
-    /// Puts a file.
     Put {
         /// The content's number. Contents whose numbers differ by less than three share chunks.
         content: u32,

@@ -102,7 +102,6 @@ fn busy_plans() -> Vec<Plan> {
     (1..=4).map(busy_plan).collect()
 }
 
-/// Changes the message in a gossip frame.
 fn edit_gossip_frame(lane: Lane, bytes: &mut Vec<u8>, change: impl FnOnce(&mut Gossip)) {
     if let Ok(Frame::Gossip(mut message)) = wire::decode(lane, bytes) {
         change(&mut message);

@@ -16,7 +16,6 @@ use chinwag_membership::{DialFailure, DisconnectCause};
 use chinwag_node::{Input, Node};
 use std::time::Duration;
 
-/// Time-out of a dial.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Waits before an unanswered dial is retried.
 const DIAL_RETRY_DELAYS: [Duration; 3] =
@@ -181,7 +180,6 @@ impl World {
         })
     }
 
-    /// Closes a node's connections to a peer.
     pub(crate) fn close(&mut self, host: Host, peer: NodeId) {
         let Some(peer) = self.host_of(&peer) else { return };
         self.machines[host.index()].dials.remove(&peer);

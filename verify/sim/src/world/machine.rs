@@ -14,12 +14,10 @@ use chinwag_node::Node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The state of a host's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProcessState {
     /// No process has started on the host yet.
     NotStarted,
-    /// The process is running.
     Running,
     /// The process has been suspended since this reading of the host's monotonic clock; arriving frames are queued.
     Paused(Moment),
@@ -109,7 +107,6 @@ pub(crate) fn keypair(host: Host) -> Keypair {
     Keypair::from_secret(secret)
 }
 
-/// The id of the simulated overlay.
 pub(crate) fn overlay() -> OverlayId {
     OverlayId::of_root(&root().id())
 }

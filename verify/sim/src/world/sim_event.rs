@@ -9,10 +9,8 @@ use chinwag_membership::{DialFailure, DisconnectCause};
 
 /// The number of a process, unique over all hosts of a run.
 pub(crate) type ProcessId = u32;
-/// The number of a connection.
 pub(crate) type ConnectionId = u32;
 
-/// A scheduled event.
 #[derive(Debug)]
 pub(crate) enum SimEvent {
     /// Executes the step of the plan with this number.
@@ -34,31 +32,86 @@ pub(crate) enum SimEvent {
     /// The client with this request number takes the next step of its put or undo of a file.
     FileStep(Host, ProcessId, u64),
     /// A frame arrives at the end `to` of a connection.
-    Frame { connection: ConnectionId, to: u8, lane: Lane, bytes: Vec<u8> },
+    Frame {
+        connection: ConnectionId,
+        to: u8,
+        lane: Lane,
+        bytes: Vec<u8>,
+    },
     /// Retransmits a lost packet of a stream.
-    Retry { connection: ConnectionId, from: u8, stream: u8 },
+    Retry {
+        connection: ConnectionId,
+        from: u8,
+        stream: u8,
+    },
     /// A link has finished transmitting and can take more frames.
-    LinkFree { connection: ConnectionId, from: u8 },
+    LinkFree {
+        connection: ConnectionId,
+        from: u8,
+    },
     /// A dial reaches the other host.
-    Dialled { from: Host, to: Host, dial: u64, attempt: u8 },
+    Dialled {
+        from: Host,
+        to: Host,
+        dial: u64,
+        attempt: u8,
+    },
     /// Both ends have accepted each other's grants.
-    Admitted { from: Host, to: Host, dial: u64, processes: (ProcessId, ProcessId) },
-    /// A dial failed.
-    DialFailed { host: Host, process: ProcessId, peer: Host, dial: u64, why: DialFailure },
+    Admitted {
+        from: Host,
+        to: Host,
+        dial: u64,
+        processes: (ProcessId, ProcessId),
+    },
+    DialFailed {
+        host: Host,
+        process: ProcessId,
+        peer: Host,
+        dial: u64,
+        why: DialFailure,
+    },
     /// A connection ended; informs the end `to`.
-    Lost { connection: ConnectionId, to: u8, reason: DisconnectCause },
+    Lost {
+        connection: ConnectionId,
+        to: u8,
+        reason: DisconnectCause,
+    },
     /// Checks a connection that may have been idle for too long.
-    Idle { connection: ConnectionId },
-    /// A log batch was written.
-    LogWritten { host: Host, process: ProcessId, batch: BatchId, first: u64, rows: Vec<Row> },
+    Idle {
+        connection: ConnectionId,
+    },
+    LogWritten {
+        host: Host,
+        process: ProcessId,
+        batch: BatchId,
+        first: u64,
+        rows: Vec<Row>,
+    },
     /// A checkpoint was written or refused.
-    CheckpointWritten { host: Host, process: ProcessId, checkpoint: Box<Checkpoint>, cut: u64 },
-    /// A batch of DHT records was written.
-    RecordsWritten { host: Host, process: ProcessId, batch: chinwag_dht::BatchId, changes: Vec<(Id, Change)> },
-    /// A blob was read.
-    Loaded { host: Host, process: ProcessId, load: LoadId, id: Id },
+    CheckpointWritten {
+        host: Host,
+        process: ProcessId,
+        checkpoint: Box<Checkpoint>,
+        cut: u64,
+    },
+    RecordsWritten {
+        host: Host,
+        process: ProcessId,
+        batch: chinwag_dht::BatchId,
+        changes: Vec<(Id, Change)>,
+    },
+    Loaded {
+        host: Host,
+        process: ProcessId,
+        load: LoadId,
+        id: Id,
+    },
     /// A snapshot of the members was written.
-    MembersStored { host: Host, process: ProcessId, serial: u64 },
+    MembersStored {
+        host: Host,
+        process: ProcessId,
+        serial: u64,
+    },
     /// A process that is leaving ends.
     Exit(Host, ProcessId),
     /// A process ends because of a fatal error.
