@@ -81,8 +81,8 @@ pub fn cpu_of_all() -> Option<Duration> {
     Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// The sum of the first line of `/proc/stat`, except idle time and waiting for disks (fields 4 and 5) and guests, which
-/// are included in user time.
+/// The sum of the first line of `/proc/stat`, except idle time and waiting for disks (fields 4 and 5) and virtual machines,
+/// which are included in user time.
 fn busy_ticks(stat: &str) -> Option<u64> {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let fields: Vec<u64> = line.split_whitespace().map(str::parse).collect::<Result<_, _>>().ok()?;
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_ticks_exclude_idle_iowait_and_guest_time() {
+    fn busy_ticks_exclude_idle_iowait_and_virtual_machines() {
         assert_eq!(busy_ticks("cpu  1 2 4 1000 1000 8 16 32 64 128\ncpu0 9"), Some(63));
         assert_eq!(busy_ticks("cpu x"), None);
         assert!(cpu_of_all().unwrap() > cpu());
