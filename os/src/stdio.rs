@@ -12,6 +12,11 @@ pub fn stdin_file() -> io::Result<File> {
     imp::stdin_file()
 }
 
+/// Makes `file` the standard output and error of this process. Does nothing on Windows, or if the system refuses.
+pub fn redirect_output(file: &File) {
+    imp::redirect_output(file);
+}
+
 /// Blocks until the reader of standard output closes its pipe, socket or terminal. Blocks forever if the output is a file.
 ///
 /// # Errors

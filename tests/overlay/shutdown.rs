@@ -172,6 +172,32 @@ async fn detached_daemon_serves_requests_until_stopped() {
 }
 
 #[tokio::test]
+async fn a_background_daemon_follows_its_log_file_through_removal_and_rotation() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    env.run("up --data solo --name solo --init home --listen 127.0.0.1:0").await.exits(0);
+    let log = env.data_dir("solo").join("chinwag.log");
+    let assert_logs = async |key: &str| {
+        env.run(&format!("set {key} v")).await.exits(0);
+        eventually("the write is in the log", async || {
+            let text = std::fs::read_to_string(&log).map_err(|e| e.to_string())?;
+            ensure(text.contains(key), || text.clone())
+        })
+        .await;
+    };
+    std::fs::remove_file(&log).unwrap();
+    assert_logs("after-removal").await;
+    // logrotate renames the file, and creates an empty one.
+    std::fs::rename(&log, log.with_extension("old")).unwrap();
+    std::fs::write(&log, "").unwrap();
+    assert_logs("after-rotation").await;
+
+    // `restart` finds the error of a failed start in the log, so standard error has followed too.
+    std::fs::write(env.data_dir("solo").join("identity.key"), "damaged").unwrap();
+    env.run("restart").await.exits(4).assert_stderr("is not a key");
+}
+
+#[tokio::test]
 async fn up_returns_with_the_writes_that_the_member_has_missed() {
     let env = TestEnv::new();
     let [alpha, _beta] = env.overlay(["alpha", "beta"]).await;

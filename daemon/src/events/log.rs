@@ -1,7 +1,8 @@
 //! The log: lines such as `2026-12-18T14:03:22.118Z INFO  member.suspect name=gamma phi=1.2 by=alpha`, or JSON objects.
 //!
 //! The log is written to standard error. For a background daemon that is a file, which is rotated by copying it to
-//! `chinwag.log.1` and truncating it. After a rename, a panic's message would end up in the old file.
+//! `chinwag.log.1` and truncating it. The file is opened by its path for each line, because a person or logrotate may have
+//! moved or removed it.
 
 mod line;
 
@@ -15,7 +16,7 @@ use chinwag_api::{Failure, Kind, NodeEvent};
 use chinwag_os::clock;
 use serde_json::{Map, Value, json};
 use std::fmt;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -80,7 +81,7 @@ pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) ->
         .buffered_lines_limit(BUFFERED_LINES_MAX)
         .lossy(true)
         .thread_name("log")
-        .finish(Stderr(file.map(LogFile::new)));
+        .finish(Stderr(file));
     let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(writer)
@@ -94,14 +95,18 @@ pub(crate) fn install(filter: &str, format: LogFormat, file: Option<PathBuf>) ->
 }
 
 /// Standard error, with rotation if it is a file. Write errors are ignored, so that the daemon survives a closed pipe.
-struct Stderr(Option<LogFile>);
+struct Stderr(Option<PathBuf>);
 
 impl Write for Stderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if let Some(file) = &mut self.0 {
-            file.reserve(bytes.len() as u64, FILE_BYTES_MAX);
-        }
-        let _ = io::stderr().write_all(bytes);
+        let _ = match self.0.as_ref().map(|path| open_for(path, bytes.len() as u64, FILE_BYTES_MAX)) {
+            Some(Ok(mut file)) => {
+                // A panic's message and the error at an exit belong in the same file.
+                chinwag_os::stdio::redirect_output(&file);
+                file.write_all(bytes)
+            }
+            _ => io::stderr().write_all(bytes),
+        };
         Ok(bytes.len())
     }
 
@@ -110,27 +115,14 @@ impl Write for Stderr {
     }
 }
 
-/// The path and size of the log file, to which the process appends through standard error.
-struct LogFile {
-    path: PathBuf,
-    bytes: u64,
-}
-
-impl LogFile {
-    fn new(path: PathBuf) -> Self {
-        let bytes = fs::metadata(&path).map_or(0, |meta| meta.len());
-        LogFile { path, bytes }
+/// Opens the log file to append `more` bytes. Rotates it first if it would reach `max` bytes.
+fn open_for(path: &Path, more: u64, max: u64) -> io::Result<File> {
+    let file = chinwag_os::fs::private_options().read(true).append(true).create(true).open(path)?;
+    // A failed rotation is retried after another `max` bytes, not for each line.
+    if file.metadata()?.len() % max + more >= max {
+        let _ = rotate(path);
     }
-
-    /// Rotates the file if `more` bytes would make it exceed `max`.
-    fn reserve(&mut self, more: u64, max: u64) {
-        self.bytes += more;
-        if self.bytes > max {
-            // A failed rotation is retried after another `max` bytes, not for each line.
-            let _ = rotate(&self.path);
-            self.bytes = more;
-        }
-    }
+    Ok(file)
 }
 
 /// Moves the file's content to `PATH.1`, the content of that to `PATH.2`, and so on.
@@ -240,12 +232,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("chinwag.log");
         fs::write(&path, "before\n").unwrap();
-        let mut log = LogFile::new(path.clone());
-        let mut handle = OpenOptions::new().append(true).open(&path).unwrap();
         for number in 0..100 {
             let line = format!("line {number:02}\n");
-            log.reserve(line.len() as u64, 80);
-            handle.write_all(line.as_bytes()).unwrap();
+            open_for(&path, line.len() as u64, 80).unwrap().write_all(line.as_bytes()).unwrap();
         }
         let lines = |file: &str| fs::read_to_string(dir.path().join(file)).unwrap();
         let kept = lines("chinwag.log.3")

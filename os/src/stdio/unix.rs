@@ -7,6 +7,10 @@ pub(super) fn stdin_file() -> io::Result<File> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
+pub(super) fn redirect_output(file: &File) {
+    let _ = rustix::stdio::dup2_stdout(file).and_then(|()| rustix::stdio::dup2_stderr(file));
+}
+
 pub(super) fn wait_for_stdout_close() -> io::Result<()> {
     let stdout = io::stdout();
     // `poll` reports errors and hang-ups even if no event is requested.

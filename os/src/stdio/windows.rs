@@ -11,6 +11,8 @@ pub(super) fn stdin_file() -> io::Result<File> {
     io::stdin().as_handle().try_clone_to_owned().map(File::from)
 }
 
+pub(super) fn redirect_output(_: &File) {}
+
 /// Only a write shows that the reader of a pipe has closed it.
 pub(super) fn wait_for_stdout_close() -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
