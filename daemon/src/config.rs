@@ -43,7 +43,7 @@ const TUNING: &str = "Tuning";
 #[serde(default = "args::defaults", deny_unknown_fields)]
 #[group(skip)]
 pub struct Config {
-    /// The member's name [default: the host name]
+    /// The member's name [default: the name under which it joined, at first the host name]
     #[arg(long, value_name = "NAME", required = false)]
     pub name: Name,
     /// Listen at PORT, IP, IP:PORT (port 0: any free one) or a multiaddr; may be repeated [default: every interface, port
@@ -215,7 +215,7 @@ impl Config {
         let origin = Origin::new(args, &path, &text);
         let mut config = Config { data, ..file::parse(&text, &path)? };
         if origin.source("name") == SettingSource::Default {
-            config.name = data_dir::default_name();
+            config.name = data_dir::default_name(&config.data);
         }
         // A relative path is resolved against the file's directory, because a daemon in the background has another working
         // directory.

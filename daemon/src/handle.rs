@@ -11,7 +11,7 @@ use crate::ops::join::StartupJoin;
 use crate::store::data_dir::{Credentials, DataDir};
 use crate::tasks::{self, unattended};
 use chinwag_api::event::Level;
-use chinwag_api::runtime::Runtime;
+use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
 use std::sync::Arc;
@@ -60,11 +60,12 @@ impl Handle {
         if let Some(path) = &config.invite_to {
             unattended::clear_invite_file(path)?;
         }
+        let name = claim.as_ref().map_or(&config.name, Claim::name);
         if let Some(overlay) = &config.init {
-            unattended::init_overlay(&data_dir, overlay)?;
+            unattended::init_overlay(&data_dir, name, overlay)?;
         }
         let joined = match &config.join {
-            Some(join) => ops::join::join_at_startup(&data_dir, join, &events).await?,
+            Some(join) => ops::join::join_at_startup(&data_dir, name, join, &events).await?,
             None => StartupJoin::WasMember,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());

@@ -139,6 +139,29 @@ async fn init_join_and_up_save_their_flags() {
     assert_eq!(shown(&env, "ada", "listen").await, pair("127.0.0.1:0", "file"));
 }
 
+/// A flag of `chinwag daemon` lasts for one run, so it stands for a host name that changes.
+#[tokio::test]
+async fn a_member_keeps_the_name_under_which_it_joined() {
+    let env = TestEnv::new();
+    let flags = ["--listen", "127.0.0.1:0"];
+    let ada = env.start_with("ada", &flags, &["--init", "home"]).await;
+    let bob = env.start_with("bob", &flags, &["--join", &ada.invite().await]).await;
+    let (cy, dee) = (env.start("cy").await, env.start("dee").await);
+    env.run(&format!("-n cy join {}", ada.invite().await)).await.exits(0);
+    env.run("-n dee init work").await.exits(0);
+    env.run("-n eve init work --data eve --no-start").await.exits(0);
+    fs::remove_file(env.data_dir("eve").join("config.toml")).unwrap();
+
+    env.run("-n bob leave").await.exits(0);
+    for mut daemon in [ada, cy, dee] {
+        daemon.kill_9();
+    }
+    for name in ["ada", "cy", "dee", "eve"] {
+        assert_eq!(shown(&env, name, "name").await, pair(name, "default"));
+    }
+    assert!(!bob.data.join("name").exists(), "a node that has left starts anew");
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_full_disk_leaves_the_file_as_it_was() {

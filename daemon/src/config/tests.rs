@@ -107,7 +107,7 @@ fn a_boolean_flag_takes_on_or_off_and_is_on_without_a_value() {
 fn the_name_precedence_is_flag_then_config_file_then_host_name() {
     let dir = tempfile::tempdir().unwrap();
     let name = |file, flags| load_in(dir.path(), file, flags).unwrap().name;
-    assert_eq!(name("", ""), data_dir::default_name());
+    assert_eq!(name("", ""), data_dir::default_name(dir.path()));
     assert_eq!(name("name = 'ada'", "").as_str(), "ada");
     assert_eq!(name("name = 'ada'", "--name bob").as_str(), "bob");
 }

@@ -268,7 +268,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path().join("home");
         let data_dir = DataDir::open(&at).unwrap();
-        data_dir.init_overlay("home".parse().unwrap(), true, clock::entropy).unwrap();
+        data_dir
+            .init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, clock::entropy)
+            .unwrap();
         (dir, at)
     }
 

@@ -29,7 +29,7 @@ impl Builder {
         Builder { data, name, overlay, invite, listen, tags, serves_api }
     }
 
-    /// The member's name. The default is the host name.
+    /// The member's name. The default is the name under which it joined, and at first the host name.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self

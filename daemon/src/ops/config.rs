@@ -74,7 +74,8 @@ fn compare(state: &State, active: &Config, next: &Config) -> Settings {
     own_ports.extend(active.ports());
     listing.invalid = next.check_addresses(&own_ports).err().map(|failure| failure.to_string());
     for (setting, next) in listing.settings.iter_mut().zip(next.settings().settings) {
-        if setting.value == next.value {
+        // A member that has joined under a name with a suffix keeps the suffix.
+        if setting.value == next.value || next.name == "name" && next.value == state.name().as_str() {
             setting.source = next.source;
         } else {
             setting.after_restart = Some(next.value);

@@ -17,7 +17,7 @@ use crate::store::data_dir::{Credentials, DataDir};
 use crate::store::unsent;
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Inviter, JoinReply, JoinRequest, Kind, Unsent, text_file};
-use chinwag_base::{Address, Invite, NodeId};
+use chinwag_base::{Address, Invite, Name, NodeId};
 use chinwag_node::Node;
 use chinwag_os::hints::quote;
 use redeem::{RedeemedInvite, identify_inviter, redeem};
@@ -75,7 +75,9 @@ impl Join<'_> {
         let RedeemedInvite { key, credentials, inviter, address } =
             redeem(self.state.data_dir(), &self.invite, self.timeout).await?;
         let seed = (inviter, self.invite.addresses_with(address));
-        self.state.restart(Some(seed), move |data_dir| data_dir.begin_membership(&key, &credentials)).await?;
+        let name = self.state.name().clone();
+        let begin = move |data_dir: &DataDir| data_dir.begin_membership(&name, &key, &credentials);
+        self.state.restart(Some(seed), begin).await?;
         self.finish(inviter, address).await
     }
 
@@ -179,6 +181,7 @@ impl StartupJoin {
 /// If the invite is for another overlay or is refused. A member's invite file isn't checked here, because it may still change.
 pub(crate) async fn join_at_startup(
     data_dir: &DataDir,
+    name: &Name,
     join: &InviteSource,
     events: &EventSink,
 ) -> Result<StartupJoin, Failure> {
@@ -196,7 +199,7 @@ pub(crate) async fn join_at_startup(
     };
     match redeem(data_dir, &invite, REDEEM_TIMEOUT).await {
         Ok(RedeemedInvite { key, credentials, inviter, address }) => {
-            data_dir.begin_membership(&key, &credentials)?;
+            data_dir.begin_membership(name, &key, &credentials)?;
             Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
         }
         // Probably the invite of its first join. The evicted daemon starts, so that its keys can be exported.

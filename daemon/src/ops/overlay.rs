@@ -33,7 +33,7 @@ pub fn init_overlay(data: &Path, name: &Name, request: InitRequest) -> Result<In
 }
 
 fn create(data_dir: &DataDir, name: &Name, request: InitRequest) -> Result<InitReply, Failure> {
-    let (credentials, root) = data_dir.init_overlay(request.name, request.keep_root, clock::entropy)?;
+    let (credentials, root) = data_dir.init_overlay(name, request.name, request.keep_root, clock::entropy)?;
     Ok(InitReply {
         overlay: describe(&credentials),
         name: name.to_string(),

@@ -22,6 +22,7 @@
 //! | `left-*` | the data of a member that has left its overlay | 0700 |
 //! | `unsent-*` | keys from before `init` or `join` that the overlay lacks | 0600 |
 //! | `config.toml` | settings, optional | |
+//! | `name` | the name under which the member joined | 0600 |
 //! | `port` | the last listening port | 0600 |
 //! | `other-directories` | the CLI's list of the user's other data directories | 0600 |
 //! | `superseded` | the node's id, if a copy of this directory has taken its place | 0600 |

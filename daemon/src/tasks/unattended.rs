@@ -18,7 +18,7 @@ use crate::store::data_dir::{Credentials, DataDir};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, Kind, text_file};
 use chinwag_base::limits::INVITE_USES_MAX;
-use chinwag_base::{Address, Invite, NodeId, OverlayName, Role};
+use chinwag_base::{Address, Invite, Name, NodeId, OverlayName, Role};
 use chinwag_os::clock;
 use chinwag_os::fs::replace;
 use std::fs;
@@ -64,9 +64,9 @@ pub(crate) fn check_not_left(data_dir: &DataDir, config: &Config) -> Result<(), 
 ///
 /// # Errors
 /// If the node belongs to another overlay, or a write fails.
-pub(crate) fn init_overlay(data_dir: &DataDir, name: &OverlayName) -> Result<(), Failure> {
+pub(crate) fn init_overlay(data_dir: &DataDir, member: &Name, name: &OverlayName) -> Result<(), Failure> {
     match data_dir.credentials()? {
-        None => data_dir.init_overlay(name.clone(), true, clock::entropy).map(|_| ()),
+        None => data_dir.init_overlay(member, name.clone(), true, clock::entropy).map(|_| ()),
         Some(credentials) if credentials.name == *name => Ok(()),
         Some(credentials) => Err(has_overlay_failure(&credentials)),
     }
@@ -256,11 +256,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(dir.path()).unwrap();
         let (name, other) = ("home".parse().unwrap(), "other".parse().unwrap());
-        init_overlay(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         let credentials = data_dir.credentials().unwrap().unwrap();
-        init_overlay(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         assert_eq!(data_dir.credentials().unwrap(), Some(credentials), "the second start changes nothing");
-        let refused = init_overlay(&data_dir, &other).unwrap_err();
+        let refused = init_overlay(&data_dir, &"ada".parse().unwrap(), &other).unwrap_err();
         assert_eq!(refused.kind, Kind::HasOverlay);
     }
 
@@ -277,10 +277,10 @@ mod tests {
             || [&plain, &founds, &joins, &transient].map(|config| check_not_left(&data_dir, config).is_ok());
         assert_eq!(starts(), [true; 4]);
 
-        init_overlay(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         data_dir.archive(data_dir.identity().unwrap().unwrap().id()).unwrap();
         assert_eq!(starts(), [true, false, false, true]);
-        init_overlay(&data_dir, &name).unwrap();
+        init_overlay(&data_dir, &"ada".parse().unwrap(), &name).unwrap();
         assert_eq!(starts(), [true; 4], "it is a member again");
     }
 

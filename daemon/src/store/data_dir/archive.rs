@@ -5,7 +5,7 @@ use crate::store::dht::BlobFiles;
 use crate::store::state::{journal_path, read_replica};
 use crate::store::{members, unsent};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Keypair, NodeId};
+use chinwag_base::{Keypair, Name, NodeId};
 use chinwag_crdt::Clock;
 use chinwag_os::fs::{create_private_dir, sync_dir};
 use std::fs;
@@ -36,12 +36,18 @@ const ARCHIVED: [&str; 13] = [
 ];
 
 impl DataDir {
-    /// Makes this node a member with `key` and `credentials`. If it was a member before, its keys are saved as [`unsent`] and its
-    /// store is set aside. So are its DHT records, unless it stays the same member of the same overlay. The store must be closed.
+    /// Makes this node the member `name` with `key` and `credentials`. If it was a member before, its keys are saved as
+    /// [`unsent`] and its store is set aside. So are its DHT records, unless it stays the same member of the same overlay. The
+    /// store must be closed.
     ///
     /// # Errors
     /// If a file can't be read, written or renamed. The credentials are unchanged then, and another call completes the work.
-    pub(crate) fn begin_membership(&self, key: &Keypair, credentials: &Credentials) -> Result<(), Failure> {
+    pub(crate) fn begin_membership(
+        &self,
+        name: &Name,
+        key: &Keypair,
+        credentials: &Credentials,
+    ) -> Result<(), Failure> {
         let old = read_replica(&self.store_path())?;
         let is_same_key = self.identity()?.is_some_and(|old| old.id() == key.id());
         // The credentials are written last. Otherwise a crash would leave a member that replicates the old store.
@@ -63,6 +69,7 @@ impl DataDir {
         if !is_same_key {
             self.change_key(key)?;
         }
+        self.write("name", name.as_str().as_bytes())?;
         self.save_credentials(credentials)
     }
 
@@ -121,7 +128,7 @@ impl DataDir {
         let exists = |file: &&str| self.path().join(file).exists();
         // The grant is removed before the key: a key without a grant starts as a node without an overlay, but a grant
         // without its key can't start.
-        ["port", "overlay.toml", "identity.key", "members"]
+        ["port", "overlay.toml", "identity.key", "members", "name"]
             .into_iter()
             .filter(exists)
             .try_for_each(|file| self.remove(file))

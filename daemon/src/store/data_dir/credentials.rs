@@ -2,7 +2,7 @@
 
 use super::{DataDir, SMALL_FILE_BYTES_MAX, format_mismatch_failure, read_small};
 use chinwag_api::{Failure, Kind};
-use chinwag_base::{Grant, Keypair, OverlayId, OverlayName, Role, RootCode, codec, hex};
+use chinwag_base::{Grant, Keypair, Name, OverlayId, OverlayName, Role, RootCode, codec, hex};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -112,6 +112,7 @@ impl DataDir {
     /// As [`DataDir::begin_membership`].
     pub(crate) fn init_overlay(
         &self,
+        member: &Name,
         name: OverlayName,
         keeps_root: bool,
         mut entropy: impl FnMut() -> [u8; 32],
@@ -129,7 +130,7 @@ impl DataDir {
         }
         let grant = Grant::by_root(&root, key.id(), Role::Admin);
         let credentials = Credentials { name, grant };
-        self.begin_membership(&key, &credentials)?;
+        self.begin_membership(member, &key, &credentials)?;
         Ok((credentials, RootCode(root)))
     }
 }

@@ -2,7 +2,7 @@
 
 use chinwag_api::{Failure, Kind};
 use chinwag_base::Name;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The default data directory: `$CHINWAG_DATA`, else `$XDG_DATA_HOME/chinwag`, else `~/.local/share/chinwag`.
 ///
@@ -23,8 +23,12 @@ pub fn default_dir() -> Result<PathBuf, Failure> {
     })
 }
 
-/// The default node name: the first label of the host name.
-pub(crate) fn default_name() -> Name {
+/// The default name of the node in the directory `data`: the name under which it joined, else the first label of the host name.
+pub(crate) fn default_name(data: &Path) -> Name {
+    let saved = super::read_small(&data.join("name")).ok().flatten();
+    if let Some(name) = saved.and_then(|text| text.trim().parse().ok()) {
+        return name;
+    }
     let host = chinwag_os::host_name();
     let word: String = host
         .split('.')

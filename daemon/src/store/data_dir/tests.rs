@@ -15,7 +15,8 @@ fn key_and_credentials_survive_reopening_and_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
     assert_eq!(data_dir.credentials(), Ok(None));
-    let (credentials, _) = data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    let (credentials, _) =
+        data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
     let id = data_dir.keypair(|| panic!("the key is there")).unwrap().id();
     drop(data_dir);
 
@@ -32,7 +33,7 @@ fn key_and_credentials_survive_reopening_and_are_private() {
 fn a_members_missing_identity_key_is_an_error_and_is_not_regenerated() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
-    data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
     fs::remove_file(dir.path().join("identity.key")).unwrap();
     let error = data_dir.keypair(|| [9; 32]).unwrap_err();
     assert!(error.message.ends_with("identity.key is missing"), "{error}");
@@ -76,7 +77,7 @@ fn a_directory_superseded_by_its_copy_is_refused_until_it_has_a_new_key() {
 fn damaged_files_are_reported_and_not_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = DataDir::open(dir.path()).unwrap();
-    data_dir.init_overlay("home".parse().unwrap(), true, entropy()).unwrap();
+    data_dir.init_overlay(&"ada".parse().unwrap(), "home".parse().unwrap(), true, entropy()).unwrap();
     let credentials = dir.path().join("overlay.toml");
     for text in [
         "",
