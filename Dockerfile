@@ -22,6 +22,7 @@ USER chinwag
 ENV CHINWAG_DATA=/var/lib/chinwag CHINWAG_RUNTIME_DIR=/run/chinwag
 VOLUME /var/lib/chinwag
 EXPOSE 7171/tcp 7171/udp
+# Fails if this daemon doesn't work, not if other members are offline.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=10s CMD ["chinwag", "status"]
 # As the first process it also reaps orphans: no init is needed.
 ENTRYPOINT ["chinwag", "daemon"]

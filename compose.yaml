@@ -20,6 +20,7 @@ x-daemon: &daemon
   tmpfs: ["/run/chinwag:uid=10001,mode=0700"]
   # The daemon says goodbye and ends within two seconds.
   stop_grace_period: 5s
+  # Fails if this daemon doesn't work, not if other members are offline.
   healthcheck:
     test: [CMD, chinwag, status]
     interval: 10s

@@ -11,6 +11,8 @@ pub enum CheckStatus {
     Good,
     /// Not checked; the message says why.
     Unknown,
+    /// Worth knowing, but no fault of this daemon, such as other members that are offline.
+    Info,
     /// A problem that needs attention soon.
     Warning,
     /// A failure that needs attention now.
@@ -54,6 +56,11 @@ impl Finding {
         Finding::new(check, CheckStatus::Unknown, message)
     }
 
+    /// Creates a finding that needs no action, with a hint.
+    pub fn info(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Finding::new(check, CheckStatus::Info, message).hint(hint)
+    }
+
     /// Creates a warning with a hint.
     pub fn warning(check: &str, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Finding::new(check, CheckStatus::Warning, message).hint(hint)
@@ -91,7 +98,8 @@ pub(crate) fn sort(findings: &mut [Finding]) {
         _ if finding.check == "offline" => 0,
         CheckStatus::Bad => 1,
         CheckStatus::Warning => 2,
-        CheckStatus::Good | CheckStatus::Unknown => 3,
+        CheckStatus::Info => 3,
+        CheckStatus::Good | CheckStatus::Unknown => 4,
     });
 }
 
@@ -117,7 +125,7 @@ mod tests {
             Finding::good("data", "a"),
             Finding::warning("udp", "b", "c"),
             Finding::bad("key", "d", "e"),
-            Finding::bad("offline", "f", "g"),
+            Finding::info("offline", "f", "g"),
             Finding::good("disk", "h"),
         ]);
         let order: Vec<&str> = order.findings.iter().map(|finding| finding.check.as_str()).collect();

@@ -45,9 +45,9 @@ pub struct Status {
     pub protocol: u16,
     /// The time since the process started.
     pub uptime_ms: u64,
-    /// Whether there are no `problems`.
+    /// Whether this daemon works, as in `GET /healthz`.
     pub healthy: bool,
-    /// Current problems, such as a full disk.
+    /// Current problems, such as a full disk. Problems of the network leave the daemon `healthy`.
     #[serde(default)]
     pub problems: Vec<Problem>,
     /// Number of members in each state, including this daemon.

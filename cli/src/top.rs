@@ -49,10 +49,12 @@ async fn fetch_initial_model(context: &Context) -> Result<(Client, Model), Failu
     Ok((client, Model::new(first, now_unix_ms() / 1_000, TimeZone::system())))
 }
 
-/// Prints a single frame. The exit code is 0 if all members agree, and 1 otherwise.
+/// Prints a single frame. The exit code is 0 if all members agree or a healthy member is alone, and 1 otherwise.
 pub(crate) async fn once(context: &mut Context) -> Result<Exit, Abort> {
     let (_, model) = fetch_initial_model(context).await?;
-    let exit = if model.summary().is_agreed { Exit::Yes } else { Exit::No };
+    let status = &model.status;
+    let is_alone = status.healthy && status.overlay.is_some() && status.members.online() == 1;
+    let exit = if is_alone || model.summary().is_agreed { Exit::Yes } else { Exit::No };
     let (width, height) = match context.out.is_terminal() {
         true => ratatui::crossterm::terminal::size().unwrap_or(DEFAULT_FRAME_SIZE),
         false => DEFAULT_FRAME_SIZE,

@@ -2,8 +2,6 @@
 //!
 //! A check that can't measure reports [`CheckStatus::Unknown`] instead of guessing. Each problem has a hint, and no hint deletes
 //! data. The public functions need no running daemon.
-//!
-//! [`CheckStatus::Unknown`]: chinwag_api::CheckStatus::Unknown
 
 mod check;
 pub(crate) mod clocks;
@@ -21,7 +19,7 @@ pub use limits::examine_limits;
 
 use crate::engine::State;
 use crate::engine::health::check_disk_hint;
-use chinwag_api::{Doctor, Failure, Finding, Kind};
+use chinwag_api::{CheckStatus, Doctor, Failure, Finding, Kind};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -38,6 +36,11 @@ pub(crate) async fn examine(state: &State) -> Result<Doctor, Failure> {
         findings.retain(|finding| !live::is_removal(finding));
     }
     Ok(Doctor::new(Some(state.name().to_string()), state.data_dir().path().to_owned(), findings))
+}
+
+/// Lowers a problem to information if the absence of all other members explains it.
+fn as_info_if(is_alone: bool, finding: Finding) -> Finding {
+    if is_alone { Finding { status: finding.status.min(CheckStatus::Info), ..finding } } else { finding }
 }
 
 /// Examines the data directory, and reports a timeout as a hung disk. A hung examination keeps the lock, so

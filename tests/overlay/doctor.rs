@@ -26,7 +26,7 @@ fn finding_for<'a>(report: &'a Doctor, check: &str) -> &'a Finding {
 }
 
 /// The findings that need attention, except those that depend on this machine's load and disk.
-fn problems(report: &Doctor) -> Vec<&Finding> {
+pub(crate) fn problems(report: &Doctor) -> Vec<&Finding> {
     let ours = |finding: &&Finding| !["disk", "space", "files"].contains(&finding.check.as_str());
     report.findings.iter().filter(|finding| finding.status.needs_action()).filter(ours).collect()
 }
@@ -66,7 +66,7 @@ async fn healthy_daemon_has_no_problems() {
     assert!(rows.len() >= 15, "{output:#?}");
     for row in &rows {
         let mut chars = row.chars();
-        assert!("✓–!✗".contains(chars.next().unwrap()) && chars.next() == Some(' '), "{row}");
+        assert!("✓–i!✗".contains(chars.next().unwrap()) && chars.next() == Some(' '), "{row}");
         let gap: String = row.chars().skip(11).take(2).collect();
         assert_eq!(gap, "  ", "{row}");
     }
@@ -82,6 +82,28 @@ async fn healthy_daemon_has_no_problems() {
         "{suspended:?}"
     );
     assert_eq!(finding_for(&found, "key").status, CheckStatus::Good);
+}
+
+#[tokio::test]
+async fn the_last_member_that_runs_is_healthy() {
+    let env = TestEnv::new();
+    let [alpha, mut beta, mut gamma] = env.overlay(["alpha", "beta", "gamma"]).await;
+    std::fs::write(env.path().join("plan"), "text").unwrap();
+    env.run("-n alpha file put plan").await.exits(0);
+    beta.kill_9();
+    alpha.wait_for_state("beta", chinwag_api::MemberState::Down).await;
+    gamma.terminate();
+    gamma.wait_exit().await;
+    alpha.wait_for_state("gamma", chinwag_api::MemberState::Stopped).await;
+    env.run("-n alpha set k v").await.exits(0);
+
+    assert!(env.run("-n alpha status").await.exits(0).out.contains("1 of 3 online"));
+    assert!(env.run("-n alpha top --once").await.exits(0).out.contains("beta is down"));
+    let found = parse_report(env.run("-n alpha doctor --json").await);
+    assert_eq!(problems(&found), Vec::<&Finding>::new());
+    for check in ["online", "down", "copies"] {
+        assert_eq!(finding_for(&found, check).status, CheckStatus::Info, "{found:#?}");
+    }
 }
 
 #[tokio::test]

@@ -43,7 +43,8 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
     .await;
     let words = "this machine seems to be offline: no member has answered for ";
     envs[2].run("members").await.exits(0).assert_stderr(words);
-    let status = envs[2].run("status").await.out;
+    let status = envs[2].run("status").await.exits(0).out;
+    assert!(status.starts_with("gamma    healthy"), "{status}");
     assert!(status.contains(words) && status.contains("members  3 · state unknown"), "{status}");
     let output = envs[2].run("explain alpha").await.exits(0);
     assert!(output.out.starts_with("This machine seems to be offline"), "{output:#?}");
@@ -53,9 +54,10 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
     assert!(envs[2].run("members --first").await.err.contains(words));
     let found = gamma.client.doctor().await.unwrap();
     assert!(
-        found.findings[0].status == CheckStatus::Bad && found.findings[0].message.contains(words),
+        found.findings[0].status == CheckStatus::Info && found.findings[0].message.contains(words),
         "{found:#?}"
     );
+    assert_eq!(crate::doctor::problems(&found), Vec::<&chinwag_api::Finding>::new());
     assert!(found.findings.iter().all(|f| !f.message.contains("UDP")), "no wrong advice: {found:#?}");
     assert!(!offline(&alpha.status().await) && !offline(&beta.status().await));
 

@@ -78,7 +78,7 @@ async fn check_counts(env: &TestEnv, ada: &Daemon) {
     assert_shows("-n ada status", 0, &["1 of 3 online · 2 writes may be only on this machine"]).await;
     assert_shows(
         "-n ada top --once",
-        1,
+        0,
         &["bob and cleo are stopped.", "1 of 3 online", "2 writes may be only on this machine"],
     )
     .await;

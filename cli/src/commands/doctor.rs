@@ -19,7 +19,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 ///
 /// Checks the data directory, the disk and this member's credentials. If the daemon is running, also checks its ports, its
 /// connections, UDP, multicast and the clocks. Problems come first: ✗ is broken, ! needs attention soon, ✓ is fine, and – was
-/// not checked. Exits with 1 if there is a problem.
+/// not checked. i is information, such as members that are offline. Exits with 1 if there is a problem.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag doctor
@@ -151,6 +151,7 @@ fn print_finding(context: &mut Context, finding: &Finding, width: usize) -> std:
     let (tone, sign) = match finding.status {
         CheckStatus::Good => (Tone::Good, "✓"),
         CheckStatus::Unknown => (Tone::Faint, UNKNOWN),
+        CheckStatus::Info => (Tone::Faint, "i"),
         CheckStatus::Warning => (Tone::Warning, "!"),
         CheckStatus::Bad => (Tone::Bad, "✗"),
     };

@@ -12,7 +12,7 @@ pub(super) const REMOVAL_PROBLEM: &str = "evicted";
 
 /// Show the daemon's health, version, members, keys and traffic
 ///
-/// Exits with 1 if the daemon is not healthy.
+/// Exits with 1 if the daemon is not healthy. A daemon that reaches no other member reports that, but is healthy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag status
@@ -26,15 +26,15 @@ impl StatusArgs {
         if context.out.json(&status)? {
             return Ok(exit);
         }
-        let health = match status.healthy {
-            true => context.out.paint(Tone::Good, "healthy"),
-            false => context.out.paint(Tone::Bad, "not healthy"),
+        let (health, problem_tone) = match status.healthy {
+            true => (context.out.paint(Tone::Good, "healthy"), Tone::Warning),
+            false => (context.out.paint(Tone::Bad, "not healthy"), Tone::Bad),
         };
         for line in lines(&status, &health) {
             context.out.line(&line)?;
         }
         for problem in status.problems.iter().filter(|problem| problem.kind != REMOVAL_PROBLEM) {
-            let kind = context.out.paint(Tone::Bad, &format!("{:<8}", printable(&problem.kind)));
+            let kind = context.out.paint(problem_tone, &format!("{:<8}", printable(&problem.kind)));
             context.out.line(&format!("{kind} {}", printable(&problem.message)))?;
         }
         let hint = status.problems.iter().find_map(|problem| problem.hint.as_deref());
@@ -72,7 +72,7 @@ fn lines(status: &Status, health: &str) -> Vec<String> {
         members +=
             &format!("     highest φ {:.1} ({}, down at {})", phi.phi, printable(&phi.name), phi.down_at);
     }
-    // An offline daemon withholds its verdicts, so its counts and φ say nothing about the others.
+    // An offline daemon hears no member, so its counts and φ say nothing about the others.
     if status.problems.iter().any(|problem| problem.kind == "offline") {
         members = format!("members  {} · state unknown while this machine is offline", status.in_sync.of);
     }

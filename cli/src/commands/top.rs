@@ -9,7 +9,7 @@ use chinwag_api::{Exit, Failure, Kind};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag top\n  chinwag top --once  # one frame, for a script")]
 pub(crate) struct TopArgs {
-    /// Print one frame, and exit with 0 if all members are in sync, else with 1
+    /// Print one frame, and exit with 0 if all members are in sync or no other one is online, else with 1
     #[arg(long)]
     once: bool,
 }

@@ -2,6 +2,7 @@
 
 use crate::engine::{Engine, State};
 use crate::ops::files;
+use crate::ops::status::NodeStats;
 use chinwag_api::{FileInfo, Files, FilesQuery, Finding, human};
 
 const CHECK: &str = "copies";
@@ -16,8 +17,10 @@ pub(super) async fn examine(state: &State) -> Vec<Finding> {
     let Ok(listed) = files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await else {
         return Vec::new();
     };
-    let is_alone = engine.query(|node, _, _| node.membership().records().count() == 1).await;
-    let mut findings = findings(&listed, is_alone.unwrap_or(false));
+    let Ok(NodeStats { members, in_sync, .. }) = NodeStats::query(&engine).await else { return Vec::new() };
+    let is_alone = members.online() == 1 && in_sync.of > 1;
+    let findings = findings(&listed, in_sync.of == 1).into_iter();
+    let mut findings: Vec<Finding> = findings.map(|finding| super::as_info_if(is_alone, finding)).collect();
     if state.config().storage_max != Some(0) && !listed.files.is_empty() {
         findings.extend(full_finding(&engine).await);
     }
@@ -38,7 +41,7 @@ async fn full_finding(engine: &Engine) -> Option<Finding> {
 }
 
 /// The only member of an overlay can have no second copy, so a single one is no problem then.
-fn findings(Files { files, offline }: &Files, is_alone: bool) -> Vec<Finding> {
+fn findings(Files { files, offline }: &Files, is_only_member: bool) -> Vec<Finding> {
     let (single_hint, missing_hint) = match offline.join(", ") {
         none if none.is_empty() => (
             "add a member, or raise storage_max on a full one".to_owned(),
@@ -50,14 +53,14 @@ fn findings(Files { files, offline }: &Files, is_alone: bool) -> Vec<Finding> {
     if let Some(names) = names(files, Some(0)) {
         findings.push(Finding::bad(CHECK, format!("no complete copy online: {names}"), missing_hint));
     }
-    if let Some(names) = names(files, Some(1)).filter(|_| !is_alone) {
+    if let Some(names) = names(files, Some(1)).filter(|_| !is_only_member) {
         findings.push(Finding::warning(CHECK, format!("a single copy online: {names}"), single_hint));
     }
     if let Some(names) = names(files, None) {
         findings.push(Finding::unknown(CHECK, format!("the copies were not counted in time: {names}")));
     }
     if findings.is_empty() && !files.is_empty() {
-        let message = if is_alone {
+        let message = if is_only_member {
             "each file has one copy, on the only member"
         } else {
             "each file has at least two copies online"

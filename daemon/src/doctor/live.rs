@@ -127,6 +127,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
     if gauges.connections.is_empty() {
         findings.extend(ports::local_network_finding());
     }
+    let is_alone = isolation.is_some() || stats.members.online() == 1;
     if let Some(isolation) = isolation {
         let is_offline = isolation.kind == OFFLINE_PROBLEM;
         findings.push(members::isolation_finding(isolation));
@@ -149,7 +150,7 @@ async fn examine_node(state: &State) -> Result<Vec<Finding>, Failure> {
         findings.extend(members::stuck_exchanges(&gauges, &names));
         findings.extend(udp);
     }
-    findings.extend(nat.finding());
+    findings.extend(nat.finding().map(|finding| super::as_info_if(is_alone, finding)));
     let mut lan = lock(state.mdns_status()).clone();
     let now = clock::now();
     lan.retain_unreachable(|(peer, heard)| {

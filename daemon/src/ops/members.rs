@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 /// Problem kind: this machine seems to have no network.
 pub(crate) const OFFLINE_PROBLEM: &str = "offline";
 /// Problem kind: a member doesn't respond, and the fault may be on either side.
-pub(super) const SILENT_PROBLEM: &str = "silent";
+const SILENT_PROBLEM: &str = "silent";
 
 /// Lists the members: this node first, then the others by name.
 pub(crate) async fn list(state: &State, query: MembersQuery) -> Result<Members, Failure> {

@@ -1,6 +1,6 @@
 //! The daemon's version, status and health.
 
-use super::members::{OFFLINE_PROBLEM, SILENT_PROBLEM, isolation_problem};
+use super::members::isolation_problem;
 use super::overlay;
 use crate::engine::authorizer::format_eviction;
 use crate::engine::health::ProblemKind;
@@ -8,7 +8,6 @@ use crate::engine::{Engine, State};
 use crate::events::Reporter;
 use crate::net::nat::Report;
 use crate::net::transport::admission::Admission;
-use chinwag_api::human;
 use chinwag_api::status::CONFLICTS_COUNTED_MAX;
 use chinwag_api::{
     Counts, DhtStatus, Failure, Gossip, Health, Phi, Problem, StateTransfer, Status, SyncCount, Version,
@@ -46,7 +45,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
     let external_addresses = engine.external_addresses();
     let nat =
         engine.query(|node, reporter, now| Report::new(external_addresses, node, reporter, now)).await?;
-    let mut problems = health(state).await.problems;
+    let Health { ok: healthy, mut problems } = health(state).await;
     match problems.iter_mut().find(|problem| problem.kind == ProblemKind::Evicted.as_str()) {
         // The members refuse a former member, so their silence is no problem of its own.
         Some(removal) => {
@@ -56,7 +55,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
             });
             removal.message += &by.await?.unwrap_or_default();
         }
-        None => problems.extend(stats.unresponsive),
+        None => problems.extend(engine.query(isolation_problem).await?),
     }
     Ok(Status {
         name: state.name().to_string(),
@@ -68,7 +67,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: PROTOCOL_VERSION,
         uptime_ms: state.uptime().as_millis() as u64,
-        healthy: problems.is_empty(),
+        healthy,
         problems,
         members: stats.members,
         phi_highest: stats.phi_highest,
@@ -110,8 +109,6 @@ pub(crate) struct NodeStats {
     pub(crate) transfer: Option<StateTransfer>,
     pub(crate) queued_entries: u64,
     pub(crate) dht: DhtStatus,
-    /// Members that don't respond, and that no other member can probe for us.
-    pub(crate) unresponsive: Vec<Problem>,
 }
 
 impl NodeStats {
@@ -125,7 +122,6 @@ impl NodeStats {
         let mut members = Counts::default();
         let mut in_sync = SyncCount { members: 1, of: 0 };
         let mut phi_highest: Option<Phi> = None;
-        let mut unresponsive = Vec::new();
         for member in node.membership().members(now) {
             match member.state {
                 membership::State::Alive => members.alive += 1,
@@ -137,14 +133,6 @@ impl NodeStats {
             if member.id == me || !member.state.is_online() {
                 continue;
             }
-            if member.overdue {
-                let message = format!(
-                    "{} has not answered for {}, and no other member can check whether it is down",
-                    reporter.name(&member.id),
-                    human::duration(member.heard.unwrap_or_default()),
-                );
-                unresponsive.push(Problem { kind: SILENT_PROBLEM.into(), message, hint: None });
-            }
             in_sync.members += u64::from(node.gossip().agrees_with(member.id));
             if member.phi > phi_highest.as_ref().map_or(0.0, |p| p.phi) {
                 phi_highest = Some(Phi {
@@ -153,13 +141,6 @@ impl NodeStats {
                     down_at: node.membership().phi_down(),
                 });
             }
-        }
-        // Isolation explains all unresponsive members at once. Members that are already declared down need no attention.
-        let isolation = isolation_problem(node, reporter, now);
-        if let Some(cause) =
-            isolation.filter(|cause| cause.kind == OFFLINE_PROBLEM || !unresponsive.is_empty())
-        {
-            unresponsive = vec![cause];
         }
         let replica = node.gossip().replica();
         NodeStats {
@@ -177,7 +158,6 @@ impl NodeStats {
             }),
             queued_entries: node.gossip().queued_entries() as u64,
             dht: dht_status(node),
-            unresponsive,
         }
     }
 }

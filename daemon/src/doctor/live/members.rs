@@ -15,14 +15,11 @@ const EXCHANGE_TIMEOUTS_MIN: u32 = 2;
 
 /// Builds the finding, with a hint, for the problem that no member on another machine responds.
 pub(super) fn isolation_finding(isolation: Problem) -> Finding {
-    if isolation.kind == OFFLINE_PROBLEM {
-        return Finding::bad(
-            OFFLINE_PROBLEM,
-            isolation.message,
-            format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES),
-        );
-    }
-    Finding::warning(&isolation.kind, isolation.message, "ping the other machine; on it: chinwag status")
+    let hint = match isolation.kind == OFFLINE_PROBLEM {
+        true => format!("check the cable, the Wi-Fi and the VPN: {}", chinwag_os::hints::SHOW_ADDRESSES),
+        false => "ping the other machine; on it: chinwag status".to_owned(),
+    };
+    Finding::info(&isolation.kind, isolation.message, hint)
 }
 
 /// Reports a peer's `health` tag.
@@ -35,13 +32,13 @@ pub(super) fn health_tag_finding(peer: &Peer) -> Option<Finding> {
     ))
 }
 
-/// Counts the online members, if some are offline. That is a warning only if some writes exist on this machine alone.
+/// Counts the online members if some are offline, and the writes that exist on this machine alone.
 pub(super) fn online_count_finding(online: u64, all: u64, unreplicated: u64) -> Option<Finding> {
     let counted = format!("{online} of {all} members online");
     let writes = if unreplicated == 1 { "write" } else { "writes" };
     (online < all).then(|| match unreplicated {
         0 => Finding::good("online", counted),
-        _ => Finding::warning(
+        _ => Finding::info(
             "online",
             format!("{counted}; {unreplicated} {writes} may be only on this machine"),
             "start another member, which then receives a copy",
@@ -59,7 +56,7 @@ pub(super) fn down_members_finding(peers: &[Peer]) -> Option<Finding> {
         (_, 0) => format!("{} are down", named.join(", ")),
         (_, more) => format!("{} and {more} more are down", named.join(", ")),
     };
-    let finding = Finding::new("down", CheckStatus::Warning, message);
+    let finding = Finding::new("down", CheckStatus::Info, message);
     Some(named.iter().fold(finding, |finding, name| finding.hint(format!("chinwag explain {name}"))))
 }
 
@@ -71,7 +68,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
     let connections = &gauges.connections;
     if connections.is_empty() && peers.iter().all(|peer| peer.is_stopped) {
         let message = "all other members are shut down, so new writes are only on this machine";
-        return Finding::warning("members", message, "start one of them: chinwag up, on its machine");
+        return Finding::info("members", message, "start one of them: chinwag up, on its machine");
     }
     if connections.is_empty() {
         let at = |peer: &Peer| {
@@ -84,7 +81,7 @@ pub(super) fn connections_finding(peers: &[Peer], gauges: &Gauges) -> Finding {
         let more = peers.len() - tried.len();
         let more = if more == 0 { String::new() } else { format!("; and {more} more") };
         let message = format!("no other member is connected; tried {}{more}", tried.join("; "));
-        return Finding::warning("members", message, "check that their daemons run, and this machine's network")
+        return Finding::info("members", message, "check that their daemons run, and this machine's network")
             .hint("if all of their addresses have changed: chinwag invite on one of them, and chinwag join TOKEN here");
     }
     let count_of = |transport| {
@@ -133,16 +130,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offline_members_are_a_warning_only_if_local_writes_are_unreplicated() {
+    fn the_count_of_online_members_names_unreplicated_writes() {
         assert_eq!(online_count_finding(3, 3, 5), None);
         assert_eq!(online_count_finding(1, 3, 0), Some(Finding::good("online", "1 of 3 members online")));
         let alone = online_count_finding(1, 3, 1).unwrap();
-        assert_eq!(alone.status, CheckStatus::Warning);
+        assert_eq!(alone.status, CheckStatus::Info);
         assert_eq!(alone.message, "1 of 3 members online; 1 write may be only on this machine");
     }
 
     #[test]
-    fn down_members_are_reported_as_a_problem() {
+    fn down_members_are_named() {
         let peer = |name: &str, is_down| Peer {
             is_stopped: false,
             id: NodeId::from_bytes([3; 32]),
@@ -152,7 +149,7 @@ mod tests {
             health: None,
         };
         assert_eq!(down_members_finding(&[peer("ada", false)]), None);
-        let one = Finding::warning("down", "cy is down", "chinwag explain cy");
+        let one = Finding::info("down", "cy is down", "chinwag explain cy");
         assert_eq!(down_members_finding(&[peer("ada", false), peer("cy", true)]), Some(one));
         let many = down_members_finding(&["a", "b", "c", "d", "e"].map(|name| peer(name, true))).unwrap();
         assert_eq!(
