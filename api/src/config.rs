@@ -1,6 +1,7 @@
 //! A daemon's settings, and where each value comes from.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// The reply to `GET /v1/config` and to `POST /v1/config/reload`.
@@ -8,9 +9,12 @@ use std::path::PathBuf;
 pub struct Settings {
     /// The configuration file, which need not exist. `None` for a daemon that a program embeds.
     pub file: Option<PathBuf>,
-    /// Why the daemon would not start again: the file is invalid now, or has an address that can't be bound.
+    /// Why the daemon would not start again: the file is invalid now, or a flag or variable has an address that can't be bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invalid: Option<String>,
+    /// The settings with an address that the next start couldn't bind, each with the reason.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unusable: BTreeMap<String, String>,
     /// All settings.
     pub settings: Vec<Setting>,
 }

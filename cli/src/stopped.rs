@@ -54,18 +54,11 @@ pub(crate) fn data_flag(default: Option<&Path>, data: &Path) -> String {
     }
 }
 
-/// The hints of a daemon's error, with `data_flag` in those that change a setting: only its directory selects a stopped daemon.
-pub(crate) fn config_hints(failure: &Failure, data_flag: &str) -> Vec<String> {
-    let config = format!("chinwag config{data_flag} ");
-    failure.tries.iter().map(|hint| hint.replace("chinwag config ", &config)).collect()
-}
-
 /// If the daemon of `data` has last exited with an error: a sentence with its time and reason, and its hints.
-pub(crate) fn last_failure(data: &Path, data_flag: &str) -> Option<(String, Vec<String>)> {
+pub(crate) fn last_failure(data: &Path) -> Option<(String, Vec<String>)> {
     let (mut failure, at) = daemon::last_failure(data)?;
     let at = time::timestamp(at.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64);
-    let hints = config_hints(&failure, data_flag);
-    failure.tries.clear();
+    let hints = std::mem::take(&mut failure.tries);
     Some((format!("it failed at {at}: {failure}"), hints))
 }
 
@@ -140,7 +133,7 @@ pub(crate) fn with_start_hints(mut failure: Failure, members: &[Member], selecto
             failure = failure.because(format!("it cannot start: {}", invalid.message));
             failure.because.extend(invalid.because.iter().cloned());
             failure = failure.hint(format!("correct {}", daemon::config::file_path(data, None).display()));
-        } else if let Some((why, hints)) = last_failure(data, &flag(member)) {
+        } else if let Some((why, hints)) = last_failure(data) {
             failure = failure.because(why);
             failure.tries.extend(hints);
         }

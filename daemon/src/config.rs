@@ -30,6 +30,7 @@ use chinwag_base::tag::{self, TagError};
 use chinwag_base::{HostAddress, Name, OverlayName, Tag, Tags};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
@@ -161,6 +162,10 @@ pub struct Config {
     #[arg(skip)]
     #[serde(skip)]
     pub runtime_dir: Option<PathBuf>,
+    /// The settings whose values come from `config.toml`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub saved: BTreeSet<String>,
     /// The flags and the file from which these settings were read. `None` if a program has set them.
     #[arg(skip)]
     #[serde(skip)]
@@ -220,6 +225,7 @@ impl Config {
         // A relative path is resolved against the file's directory, because a daemon in the background has another working
         // directory.
         config.invite_to = config.invite_to.map(|file| path.parent().unwrap_or(&path).join(file));
+        config.saved.extend(setting_names().into_iter().filter(|s| origin.source(s) == SettingSource::File));
         config.origin = Some(origin);
 
         let mut tags = std::mem::take(&mut config.tags);

@@ -11,10 +11,9 @@ mod zone;
 
 pub(crate) use message::Transport;
 
-use crate::config::ServerAddress;
 use crate::engine::{State, Supervisor};
 use crate::ops;
-use chinwag_api::{Catalog, Failure};
+use chinwag_api::Catalog;
 use chinwag_base::limits::{DNS_CONNECTIONS_MAX, DNS_DATAGRAM_BYTES_MAX, DNS_IDLE_MS_MAX};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -44,13 +43,13 @@ impl DnsServer {
     ///
     /// # Errors
     /// If the port is taken or privileged, or this machine lacks the IP address.
-    pub(crate) async fn bind(setting: ServerAddress) -> Result<Self, Failure> {
-        let mut attempts = if setting.socket().port() == 0 { BIND_ATTEMPTS } else { 1 };
+    pub(crate) async fn bind(address: SocketAddr) -> io::Result<Self> {
+        let mut attempts = if address.port() == 0 { BIND_ATTEMPTS } else { 1 };
         let sockets = loop {
             attempts -= 1;
-            match Sockets::bind(setting.socket()).await {
+            match Sockets::bind(address).await {
                 Err(_) if attempts > 0 => {}
-                result => break Arc::new(result.map_err(|error| setting.bind_failure("dns", &error))?),
+                result => break Arc::new(result?),
             }
         };
         let mut starting = JoinSet::new();

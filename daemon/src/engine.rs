@@ -6,6 +6,7 @@
 pub(crate) mod authorizer;
 pub(crate) mod blob_store;
 mod command;
+mod deferred;
 mod driver;
 pub(crate) mod gauges;
 pub(crate) mod health;
@@ -18,10 +19,11 @@ mod state;
 mod supervisor;
 
 pub(crate) use command::{Command, EngineError, ReplicaSummary, StopMode, StopReason, stopping};
+pub(crate) use deferred::DeferredAddresses;
 pub(crate) use state::State;
 pub(crate) use supervisor::Supervisor;
 
-use crate::config::{Announce, Config};
+use crate::config::{Announce, Config, Listen};
 use crate::events::history::Recorder;
 use crate::events::{LogEvent, Reporter};
 use crate::net::kad::{self, BlobStore};
@@ -145,7 +147,7 @@ impl Engine {
         let (commands, queue) = mpsc::channel(API_QUEUE_MAX);
         let blobs: Arc<dyn BlobStore> = Arc::new(OverlayBlobStore::new(records.reader(), &commands));
         let kad_gateway = match &credentials {
-            Some(_) => listen::start_gateway(data_dir, config, blobs, events.clone(), &tasks).await?,
+            Some(_) => listen::start_gateway(state, blobs, &tasks).await?,
             None => {
                 if !config.open.is_empty() {
                     let why = "this daemon belongs to no overlay yet; the gateway opens when it does";
@@ -164,8 +166,7 @@ impl Engine {
         );
         let (network, udp_fault) = match &credentials {
             Some(_) => {
-                let started =
-                    listen::start_transport(data_dir, config, &keypair, &authorizer, &verifier).await?;
+                let started = listen::start_transport(state, &keypair, &authorizer, &verifier).await?;
                 (Some(started.network), started.udp_fault)
             }
             // Without an overlay there are no members that could connect.
@@ -259,6 +260,17 @@ impl Engine {
             return Err(failure);
         }
         Ok(engine)
+    }
+
+    /// Binds a deferred address of `listen` or `open`.
+    pub(crate) fn listen(&self, setting: &str, listen: Listen) -> std::io::Result<()> {
+        listen.check_free(setting)?;
+        let addresses = listen::addresses_to_bind(listen);
+        let is_queued = match setting {
+            "open" => self.kad_gateway().is_some_and(|gateway| gateway.listen(addresses)),
+            _ => self.network().is_some_and(|network| network.listen(addresses)),
+        };
+        if is_queued { Ok(()) } else { Err(std::io::ErrorKind::ResourceBusy.into()) }
     }
 
     /// Why this node listens by TCP alone on an address, if it does.

@@ -1,11 +1,11 @@
 //! Starts and stops a daemon, for `chinwag daemon` and for the library.
 
-use crate::config::Config;
+use crate::config::{Config, Listen, ServerAddress};
 use crate::dns::DnsServer;
-use crate::engine::{State, StopMode, StopReason, Supervisor};
+use crate::engine::{DeferredAddresses, State, StopMode, StopReason, Supervisor};
 use crate::events::bus::EventBus;
 use crate::events::{EventSink, LogEvent};
-use crate::http;
+use crate::http::{self, TcpServer};
 use crate::ops;
 use crate::ops::join::StartupJoin;
 use crate::store::data_dir::{Credentials, DataDir};
@@ -14,6 +14,8 @@ use chinwag_api::event::Level;
 use chinwag_api::runtime::{Claim, Runtime};
 use chinwag_api::{Counts, Failure, Kind};
 use chinwag_base::Name;
+use chinwag_os::clock;
+use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -21,11 +23,13 @@ use tokio::sync::watch;
 /// The timeout for handing data over before leaving on TERM. Together with the leave's confirmation, it stays within the ten
 /// seconds after which Docker kills a container.
 const TERM_HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between attempts to bind a deferred address.
+const BIND_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A running daemon. Dropping it stops the daemon, but without waiting for it.
 pub(crate) struct Handle {
     state: Arc<State>,
-    tasks: Supervisor,
+    tasks: Arc<Supervisor>,
     /// The error of a `--join` that has failed for good after the start.
     refusal: watch::Receiver<Option<Failure>>,
 }
@@ -46,13 +50,16 @@ impl Handle {
         let claim =
             config.runtime_dir.as_ref().map(|dir| Runtime::at(dir).claim(&config.name)).transpose()?;
         let events = EventSink::open(EventBus::new(rand::random()), data_dir.events_path());
+        let deferred = DeferredAddresses::new(events.clone());
         // Bound before the join, so that a port that is in use doesn't use up the invite.
-        let tcp_server = match config.http {
-            Some(address) => Some(http::TcpServer::bind(address, &events).await?),
+        let tcp_server = match config.http.map(ServerAddress::socket) {
+            Some(at) => {
+                deferred.record(&config, ("http", Listen::Socket(at)), TcpServer::bind(at, &events).await)?
+            }
             None => None,
         };
-        let dns_server = match config.dns {
-            Some(address) => Some(DnsServer::bind(address).await?),
+        let dns_server = match config.dns.map(ServerAddress::socket) {
+            Some(at) => deferred.record(&config, ("dns", Listen::Socket(at)), DnsServer::bind(at).await)?,
             None => None,
         };
         // Subscribed before the engine starts, so that the hook misses no event.
@@ -69,7 +76,7 @@ impl Handle {
             None => StartupJoin::WasMember,
         };
         let socket = claim.as_ref().map(|claim| claim.socket().to_owned());
-        let state = State::start(config, data_dir, claim, events, joined.seed()).await?;
+        let state = State::start(config, data_dir, claim, events, deferred, joined.seed()).await?;
         let mut listener = match socket.as_deref().map(http::bind).transpose() {
             Ok(listener) => listener,
             Err(failure) => {
@@ -78,7 +85,8 @@ impl Handle {
             }
         };
         let (refused, refusal) = watch::channel(None);
-        let tasks = tasks::spawn_all(&state, hook, joined, refused);
+        let tasks = Arc::new(tasks::spawn_all(&state, hook, joined, refused));
+        tasks.spawn("deferred-addresses", bind_deferred(state.clone(), tasks.clone()));
         if let Some(server) = tcp_server {
             server.serve(&state, &tasks).await;
         }
@@ -208,6 +216,23 @@ impl Handle {
         self.state.registration().release();
         self.state.data_dir().release();
         archived
+    }
+}
+
+/// Binds each deferred address as soon as it is usable.
+async fn bind_deferred(state: Arc<State>, tasks: Arc<Supervisor>) {
+    loop {
+        clock::tick(BIND_INTERVAL).await;
+        let Ok(engine) = state.engine().await else { return };
+        for (setting, listen) in state.config().addresses().filter(|at| state.deferred().contains(*at)) {
+            let (socket, events) = (listen.first().socket, state.events());
+            let bound = match setting {
+                "http" => TcpServer::bind(socket, events).and_then(|s| s.serve(&state, &tasks).map(Ok)).await,
+                "dns" => DnsServer::bind(socket).and_then(|s| s.serve(&state, &tasks).map(Ok)).await,
+                _ => engine.listen(setting, listen),
+            };
+            let _ = state.deferred().record(state.config(), (setting, listen), bound);
+        }
     }
 }
 

@@ -10,14 +10,19 @@ async fn port_in_use_error_names_the_process() {
     let port = alpha.status().await.addresses[0].socket.port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
     output
-        .assert_stderr(&format!("error: port {port} is taken by the daemon \"alpha\" (pid {})", alpha.pid()))
-        .assert_stderr("try: omit --listen: the daemon then chooses a free port");
+        .assert_stderr(&format!(
+            "(`listen`): port {port} is taken by the daemon \"alpha\" (pid {})",
+            alpha.pid()
+        ))
+        .assert_stderr("try: another address: --listen IP:PORT");
 
     // If a program other than chinwag uses the port, the error can't name the process.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = other.local_addr().unwrap().port();
     let output = env.run_daemon("beta", &["--listen", &format!("127.0.0.1:{port}")]).await.exits(4);
-    output.assert_stderr(&format!("error: port {port} is taken by another program")).assert_stderr("try: ");
+    output
+        .assert_stderr(&format!("(`listen`): port {port} is taken by another program"))
+        .assert_stderr("try: ");
 }
 
 #[tokio::test]

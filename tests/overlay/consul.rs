@@ -378,7 +378,7 @@ async fn a_port_that_is_in_use_stops_the_start_before_the_invite_is_used() {
         env.run_daemon("beta", &["--listen", "127.0.0.1:0", "--http", &taken, "--join", &invite]).await;
     failed
         .exits(4)
-        .assert_stderr(&format!("cannot listen for HTTP on {taken}"))
-        .assert_stderr("the port is in use");
+        .assert_stderr(&format!("cannot listen on {taken} (`http`)"))
+        .assert_stderr("is taken by another program");
     env.start_with("gamma", &FLAGS, &["--join", &invite]).await;
 }

@@ -93,6 +93,6 @@ async fn an_unusable_gateway_address_fails_the_start() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let at = taken.local_addr().unwrap().to_string();
     let output = env.run_daemon("alpha", &["--listen", "127.0.0.1:0", "--open", &at]).await;
-    output.exits(4).assert_stderr("the Kademlia gateway cannot listen on").assert_stderr("--open IP:PORT");
+    output.exits(4).assert_stderr(&format!("cannot listen on {at} (`open`)")).assert_stderr("--open IP:PORT");
     env.run_daemon("alpha", &["--open", "7172"]).await.exits(2).assert_stderr("expected IP, IP:PORT");
 }

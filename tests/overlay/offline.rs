@@ -1,7 +1,7 @@
-//! Displayed addresses, and a machine that loses its network. Skipped without root.
+//! Displayed addresses, and a machine that loses or changes its network. Skipped without root.
 
 use crate::lan::Lan;
-use crate::support::{TestEnv, ensure, eventually, wait_converged};
+use crate::support::{TestEnv, ensure, eventually, set, wait_converged};
 use chinwag_api::CheckStatus;
 
 #[tokio::test]
@@ -67,4 +67,58 @@ async fn the_members_command_shows_lan_addresses_and_an_unplugged_machine_report
         ensure(!offline(&status) && status.members.alive == 3, || format!("{status:?}"))
     })
     .await;
+}
+
+/// The laptop starts on another network, where Docker's bridge is down and another program has a port.
+#[tokio::test]
+async fn saved_addresses_are_bound_when_they_become_usable_and_the_member_runs_meanwhile() {
+    let Some(lan) = Lan::new(2) else { return };
+    let (desk, away) = (TestEnv::new(), TestEnv::new());
+    lan.address(0, "192.168.50.1/24");
+    lan.address(1, "192.168.50.2/24");
+    let laptop = &lan.machines[1];
+    let flags = ["--mdns=off", "--port-mapping=off"];
+    let mut alpha = desk.start_under(&lan.command_prefix(0), "alpha", &flags, &["--init", "home"]).await;
+    let token = alpha.invite().await;
+    let mut beta = away.start_under(&lan.command_prefix(1), "beta", &flags, &["--join", &token]).await;
+    wait_converged(&[&alpha, &beta]).await;
+    beta.kill_9();
+
+    let saved =
+        "listen = ['192.168.50.2:7171']\nopen = ['192.168.50.2:7172']\ndns = '172.17.0.1:8600'\nhttp = 8500";
+    std::fs::write(beta.data.join("config.toml"), saved).unwrap();
+    lan.address(1, "192.168.50.77/24");
+    let taken = laptop.call_inside(|| std::net::TcpListener::bind("127.0.0.1:8500").unwrap());
+    beta.restart().await;
+    beta.write(vec![set("k", "from away")]).await.unwrap();
+    wait_converged(&[&alpha, &beta]).await;
+
+    let (status, doctor) = (away.run("status").await.exits(0).out, away.run("doctor").await.out);
+    let log = beta.wait_for_events("address.deferred", 4).await;
+    for setting in ["(`listen`)", "(`open`)", "(`dns`)", "(`http`): port 8500 is taken"] {
+        assert!(status.contains(setting) && doctor.contains(setting), "{status}{doctor}");
+        assert!(log.iter().any(|event| event.field("why").contains(setting)), "{setting}");
+    }
+    // The member finds its peer again, although no peer can dial it.
+    alpha.kill_9();
+    alpha.restart().await;
+    alpha.write(vec![set("k", "from the desk")]).await.unwrap();
+    wait_converged(&[&alpha, &beta]).await;
+
+    let generation = beta.status().await.generation;
+    drop(taken);
+    laptop.ip(&["addr", "add", "172.17.0.1/16", "dev", "lo"]).unwrap();
+    laptop.ip(&["addr", "add", "192.168.50.2/24", "dev", "eth0"]).unwrap();
+    beta.wait_for_events("address.bound", 4).await;
+    eventually("each address accepts connections, and alpha knows that of beta", async || {
+        for at in ["192.168.50.2:7171", "192.168.50.2:7172", "172.17.0.1:8600", "127.0.0.1:8500"] {
+            laptop.call_inside(|| std::net::TcpStream::connect(at)).map_err(|e| format!("{at}: {e}"))?;
+        }
+        let known = alpha.member("beta").await.ok_or("no member")?.addresses;
+        ensure(known.len() == 2, || format!("{known:?}"))
+    })
+    .await;
+    let status = beta.status().await;
+    assert!(status.problems.is_empty() && status.generation == generation, "{status:?}");
+    assert_eq!(beta.events("address.deferred").len(), 4, "each is logged once");
 }

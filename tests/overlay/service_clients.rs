@@ -175,7 +175,7 @@ async fn a_daemon_serves_dns_at_the_address_in_its_status() {
     assert!(reply[..length].ends_with(&[10, 1, 2, 3]), "{:?}", &reply[..length]);
 
     let second = env.run_daemon("bob", &["--dns", &address.to_string()]).await;
-    second.exits(4).assert_stderr("cannot listen for DNS").assert_stderr("the port is in use");
+    second.exits(4).assert_stderr("(`dns`)").assert_stderr("is taken by another program");
 }
 
 /// Waits until ada lists the service `web` with this text.

@@ -66,7 +66,7 @@ async fn a_running_daemon_applies_tags_at_once_and_other_settings_after_a_restar
 }
 
 #[tokio::test]
-async fn an_address_that_cannot_be_bound_stops_no_daemon_and_a_failed_start_is_shown_later() {
+async fn an_address_that_cannot_be_bound_is_refused_unless_it_is_saved_already() {
     let env = TestEnv::new();
     let _guard = KillOnDrop(&env);
     env.run("-n ada init home --data ada --listen 127.0.0.1:0").await.exits(0);
@@ -79,18 +79,37 @@ async fn an_address_that_cannot_be_bound_stops_no_daemon_and_a_failed_start_is_s
         assert_eq!(fs::read_to_string(&file).unwrap(), valid);
     }
     fs::write(&file, valid.replace("127.0.0.1:0", bad)).unwrap();
-    env.run("restart").await.exits(2).assert_stderr(why).assert_stderr("it keeps running");
+    env.run("restart").await.exits(0);
+    assert!(env.run("status").await.exits(0).out.contains(why));
+    // Another unusable address doesn't hide that of the command.
+    env.run("config set http 203.0.113.9:8500").await.exits(4).assert_stderr("(`http`)");
     env.run("down").await.exits(0);
 
-    env.run("up --data ada").await.exits(4);
-    env.run("status").await.exits(3).assert_stderr("cannot listen on").assert_stderr("ada unset listen");
+    env.run("up --data ada").await.exits(0).assert_stderr(why);
+    env.run("down").await.exits(0);
+    env.run(&format!("config --data ada set listen {bad}")).await.exits(4).assert_stderr(why);
+    for setting in ["listen", "open", "http"] {
+        env.run(&format!("up --data ada --{setting} {bad}")).await.exits(4).assert_stderr(why);
+    }
+}
+
+#[tokio::test]
+async fn a_failed_start_is_shown_until_a_start_succeeds() {
+    let env = TestEnv::new();
+    let _guard = KillOnDrop(&env);
+    env.run("-n ada init home --data ada --listen 127.0.0.1:0 --no-start").await.exits(0);
+    let mut up = env.chinwag();
+    let output = up.env("CHINWAG_HTTP", "203.0.113.9:8500").args(["up", "--data", "ada"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
     let doctor = env.run("doctor --data ada").await.exits(1);
     assert!(doctor.out.contains("cannot listen on"), "{doctor:?}");
-    env.run(&format!("config --data ada set listen {bad}")).await.exits(4).assert_stderr(why);
-    env.run("config --data ada set listen 127.0.0.1:0").await.exits(0);
     env.run("up --data ada").await.exits(0);
     env.run("down").await.exits(0);
     assert!(!env.run("status").await.exits(3).err.contains("cannot listen on"));
+
+    let output = up.output().unwrap();
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
+    env.run("status").await.exits(3).assert_stderr("cannot listen on").assert_stderr("CHINWAG_HTTP");
 }
 
 #[tokio::test]

@@ -98,11 +98,7 @@ struct Target<'a> {
 impl Target<'_> {
     /// The settings of the running daemon, or those with which this process would start one.
     async fn settings(self) -> Result<Settings, Failure> {
-        let Some(client) = self.daemon else {
-            let config = self.read_file()?;
-            let invalid = config.check_addresses(&[]).err().map(|failure| failure.to_string());
-            return Ok(Settings { invalid, ..config.settings() });
-        };
+        let Some(client) = self.daemon else { return Ok(self.read_file()?.checked_settings(&[])) };
         let settings = client.config().await?;
         match (self.file, &settings.file) {
             (Some(given), Some(file)) if real_path(given).ok() != real_path(file).ok() => {

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 ///
 /// The daemon reads config.toml again, and runs the program that is installed now. It stays a member of its overlay.
 ///
-/// If config.toml is invalid or has an address that can't be used, the daemon keeps running. A stopped member is started.
+/// If config.toml is invalid, the daemon keeps running. A stopped member is started.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  chinwag restart  # after an upgrade")]
 pub(crate) struct RestartArgs {}
@@ -100,9 +100,9 @@ fn not_started_again(context: &Context, before: &Status, why: &Failure) -> Failu
     let what = format!("{} has stopped, and did not start again", printable(&before.name));
     let mut failure = Failure::new(why.kind, what).because(why.message.clone());
     failure.because.extend(why.because.iter().cloned());
+    failure.tries.clone_from(&why.tries);
     // Only its directory selects a stopped daemon.
     let data = stopped::data_flag(context.default_data.as_deref(), &before.data);
-    failure.tries = stopped::config_hints(why, &data);
     let up = format!("chinwag up{data}");
     if failure.tries.is_empty() {
         return failure.hint(up);

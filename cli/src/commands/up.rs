@@ -4,6 +4,7 @@ use crate::daemon::{self, DaemonArgs, SettingFlags};
 use crate::exit::Abort;
 use crate::start;
 use chinwag_api::{Exit, Failure, Kind, Schema, Status};
+use chinwag_base::key::printable;
 use chinwag_base::{Name, OverlayName};
 use serde::Serialize;
 use std::path::PathBuf;
@@ -136,6 +137,10 @@ impl UpArgs {
         }
         if let Some(failure) = &started.exclusion {
             context.out.line(&format!("! It is not a member: {}. See chinwag status", failure.message))?;
+        }
+        let problems = started.client().status().await.map(|status| status.problems).unwrap_or_default();
+        for problem in problems.iter().filter(|problem| problem.kind == "address") {
+            context.out.note(&format!("! {}", printable(&problem.message)))?;
         }
         // Offline members are normal, and a script that starts the daemon at each login should stay quiet about them.
         if synced == Some(false) && context.out.is_terminal() {

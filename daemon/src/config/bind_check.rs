@@ -1,60 +1,88 @@
-//! Checks that the addresses in the settings can be bound, before a change or a restart relies on them.
+//! Checks that the addresses of `listen`, `open`, `http` and `dns` can be bound, and explains why not.
 
 use super::{Config, Listen};
-use chinwag_api::{Failure, Kind};
+use chinwag_api::runtime::Runtime;
+use chinwag_api::{Failure, Kind, Settings};
 use chinwag_base::Address;
 use chinwag_base::address::Transport;
 use chinwag_os::net::{check_tcp_port_free, is_port_taken};
+use chinwag_os::process::is_running;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 
 impl Config {
-    /// Binds each address of `listen`, `open`, `http` and `dns` for a moment. `own_ports` are those that the running daemon would free.
-    ///
-    /// # Errors
-    /// The first address that can't be bound, with its setting and the reason.
-    pub fn check_addresses(&self, own_ports: &[u16]) -> Result<(), Failure> {
-        for (setting, Address { transport, socket }) in self.required_addresses() {
-            let bound = match transport {
-                Transport::Quic => UdpSocket::bind(socket).map(drop),
-                Transport::Tcp => check_tcp_port_free(socket),
-            };
-            let Err(error) = bound else { continue };
-            let (ip, port) = (socket.ip(), socket.port());
-            let why = match error.kind() {
-                io::ErrorKind::AddrNotAvailable => format!("this machine does not have the address {ip}"),
-                _ if is_port_taken(&error) && own_ports.contains(&port) => continue,
-                io::ErrorKind::PermissionDenied => format!("this user may not use port {port}"),
-                _ if is_port_taken(&error) => format!("port {port} is taken by another program"),
-                _ => error.to_string(),
-            };
-            return Err(
-                Failure::new(Kind::Taken, format!("cannot listen on {socket} (`{setting}`)")).because(why)
-            );
-        }
-        Ok(())
-    }
-
-    /// The ports that the settings name.
-    pub(crate) fn ports(&self) -> impl Iterator<Item = u16> {
-        self.required_addresses().map(|(_, address)| address.socket.port())
-    }
-
-    /// The addresses without which the daemon doesn't start, each with its setting. It does without QUIC beside TCP.
-    fn required_addresses(&self) -> impl Iterator<Item = (&'static str, Address)> {
-        let address = |listen: &Listen| match *listen {
-            Listen::Port(port) => {
-                Address::new(Transport::Tcp, SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
+    /// Lists the settings, with the addresses that can't be bound. `own_ports` are those that the running daemon would free.
+    pub fn checked_settings(&self, own_ports: &[u16]) -> Settings {
+        let mut listing = self.settings();
+        for (setting, listen) in self.addresses() {
+            let address = listen.first();
+            let is_own = |error: &_| is_port_taken(error) && own_ports.contains(&address.socket.port());
+            if let Some(error) = listen.check_free(setting).err().filter(|error| !is_own(error)) {
+                let why = self.bind_failure(setting, address, &error).message;
+                if !self.saved.contains(setting) {
+                    listing.invalid = Some(why.clone());
+                }
+                listing.unusable.insert(setting.to_owned(), why);
             }
+        }
+        listing
+    }
+
+    /// The addresses that the settings name, each with its setting.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = (&'static str, Listen)> {
+        let listen = self.listen.iter().map(|listen| ("listen", *listen));
+        let open = self.open.iter().map(|listen| ("open", *listen));
+        let servers = [("http", self.http), ("dns", self.dns)].into_iter();
+        listen.chain(open).chain(servers.filter_map(|(name, at)| Some((name, Listen::Socket(at?.socket())))))
+    }
+
+    /// The error for an address of `setting` that can't be bound. Names the daemon that has the port, if there is one.
+    pub(crate) fn bind_failure(&self, setting: &str, address: Address, error: &io::Error) -> Failure {
+        let (socket, ip, port) = (address.socket, address.socket.ip(), address.socket.port());
+        let is_same_port = |at: &Address| at.socket.port() == port && at.transport == address.transport;
+        let entries = self.runtime_dir.iter().flat_map(|dir| Runtime::at(dir).entries()).flatten();
+        let mut holders = entries.filter(|entry| entry.addresses.iter().any(is_same_port));
+        let holder = holders.find(|entry| is_running(entry.pid));
+        let holder = holder.map(|entry| format!("the daemon \"{}\" (pid {})", entry.name, entry.pid));
+        let holder = holder.as_deref().unwrap_or("another program");
+        let why = match error.kind() {
+            io::ErrorKind::AddrNotAvailable => format!("this machine does not have the address {ip}"),
+            io::ErrorKind::PermissionDenied => format!("this user may not use port {port}"),
+            _ if is_port_taken(error) => format!("port {port} is taken by {holder}"),
+            _ => error.to_string(),
+        };
+        let hint = match self.saved.contains(setting) {
+            true => format!("chinwag config unset {setting}"),
+            false => format!("another address: --{setting} IP:PORT, or CHINWAG_{}", setting.to_uppercase()),
+        };
+        Failure::new(Kind::Taken, format!("cannot listen on {socket} (`{setting}`): {why}")).hint(hint)
+    }
+}
+
+impl Listen {
+    /// The first of the addresses for which this value stands.
+    pub(crate) fn first(self) -> Address {
+        match self {
+            Listen::Port(port) => Address::new(Transport::Tcp, (Ipv4Addr::UNSPECIFIED, port).into()),
             Listen::Socket(socket) => Address::new(Transport::Tcp, socket),
             Listen::Multiaddr(address) => address,
-        };
-        let listen = self.listen.iter().map(move |listen| ("listen", address(listen)));
-        let open = self.open.iter().map(move |listen| ("open", address(listen)));
-        let servers = [("http", self.http), ("dns", self.dns)].into_iter();
-        let servers =
-            servers.filter_map(|(setting, at)| Some((setting, Address::new(Transport::Tcp, at?.socket()))));
-        listen.chain(open).chain(servers)
+        }
+    }
+
+    /// Binds for a moment the sockets that this value of `setting` needs. `listen` does without QUIC beside TCP.
+    pub(crate) fn check_free(self, setting: &str) -> io::Result<()> {
+        let Address { transport, socket } = self.first();
+        if transport == Transport::Quic {
+            return UdpSocket::bind(socket).map(drop);
+        }
+        check_tcp_port_free(socket)?;
+        match (self, setting) {
+            (Listen::Socket(_), "open" | "dns") => UdpSocket::bind(socket).map(drop),
+            // A machine may have no IPv6.
+            (Listen::Port(port), _) => check_tcp_port_free((Ipv6Addr::UNSPECIFIED, port).into())
+                .or_else(|error| if is_port_taken(&error) { Err(error) } else { Ok(()) }),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -68,8 +96,11 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap();
         let config = Config { open: vec![Listen::Socket(taken)], ..defaults() };
-        let error = config.check_addresses(&[]).unwrap_err().to_string();
+        let error = config.checked_settings(&[]).invalid.unwrap();
         assert!(error.contains("`open`") && error.contains("is taken"), "{error}");
-        assert_eq!(config.check_addresses(&[taken.port()]), Ok(()));
+        assert!(config.checked_settings(&[taken.port()]).unusable.is_empty());
+
+        let saved = Config { saved: ["open".to_owned()].into(), ..config }.checked_settings(&[]);
+        assert_eq!((saved.invalid, &saved.unusable["open"]), (None, &error), "the daemon would start");
     }
 }

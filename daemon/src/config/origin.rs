@@ -59,6 +59,7 @@ impl Config {
         Settings {
             file: self.origin.as_ref().map(|origin| origin.file.clone()),
             invalid: None,
+            unusable: Default::default(),
             settings: setting_names().into_iter().map(setting).collect(),
         }
     }

@@ -1,12 +1,9 @@
 //! The addresses of the servers for other programs: `--http` and `--dns`.
 
 use super::amount::number_or_string;
-use chinwag_api::{Failure, Kind};
 use chinwag_base::address::Network;
-use chinwag_os::net::is_port_taken;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
@@ -29,21 +26,6 @@ impl ServerAddress {
             }
             _ => Ok(address),
         }
-    }
-
-    /// The error for a failed bind of this address, which is the value of `setting`.
-    pub(crate) fn bind_failure(self, setting: &str, error: &io::Error) -> Failure {
-        let message = format!("cannot listen for {} on {}", setting.to_uppercase(), self.0);
-        let failure = match error.kind() {
-            io::ErrorKind::AddrNotAvailable => {
-                Failure::new(Kind::Refused, message).because("this machine doesn't have that IP address")
-            }
-            _ if is_port_taken(error) => Failure::new(Kind::Taken, message).because("the port is in use"),
-            _ => Failure::new(Kind::Permission, message).because(error.to_string()),
-        };
-        failure
-            .hint(format!("choose another address: --{setting} [IP:]PORT"))
-            .hint(format!("chinwag config unset {setting}"))
     }
 }
 

@@ -42,7 +42,6 @@ pub(crate) enum ProblemKind {
     Invite,
     Join,
     Leaving,
-    Listen,
     Members,
     Network,
     Node,
@@ -65,7 +64,6 @@ impl ProblemKind {
             Self::Invite => "invite",
             Self::Join => "join",
             Self::Leaving => "leaving",
-            Self::Listen => "listen",
             Self::Members => "members",
             Self::Network => "network",
             Self::Node => "node",
@@ -115,7 +113,7 @@ impl Problem {
 
     /// The value of the tag `health` that other members see; `None` for a transient problem.
     fn health_tag(&self) -> Option<&'static str> {
-        use ProblemKind::{Disk, Leaving, Listen, Network, Node, Records, Restarting, Space, Storage, Sync};
+        use ProblemKind::{Disk, Leaving, Network, Node, Records, Restarting, Space, Storage, Sync};
         Some(match self.kind {
             Space => "disk_full",
             Disk => "disk_stuck",
@@ -123,7 +121,6 @@ impl Problem {
             Storage => "writes_refused",
             Records => "records_refused",
             Node | Network => "stuck",
-            Listen => "not_listening",
             Sync => "sync_stuck",
             Restarting | Leaving => return None,
             kind => kind.as_str(),
@@ -213,12 +210,13 @@ fn unhealthy_event(problems: &[Problem]) -> LogEvent {
     LogEvent::new(Level::Warn, "daemon.unhealthy").with("problems", messages.join("; "))
 }
 
-/// Converts the problems to findings of `chinwag doctor`, except for the kinds that the doctor checks itself.
+/// Converts the problems and the deferred addresses to findings of `chinwag doctor`, except for what the doctor checks itself.
 pub(crate) async fn findings(state: &State) -> Vec<Finding> {
-    let problems = state.problems().await.into_iter();
+    let (problems, deferred) = (state.problems().await.into_iter(), state.deferred().problems().into_iter());
     problems
-        .filter(|problem| !matches!(problem.kind, ProblemKind::Space | ProblemKind::Listen))
+        .filter(|problem| problem.kind != ProblemKind::Space)
         .map(|problem| Finding::bad(problem.kind.as_str(), problem.message, problem.hint))
+        .chain(deferred.map(|at| Finding::warning(&at.kind, at.message, at.hint.unwrap_or_default())))
         .collect()
 }
 
@@ -264,7 +262,7 @@ fn sync_stuck_problem(peers: &[(String, Duration)]) -> Option<Problem> {
 
 #[cfg(test)]
 mod tests {
-    use super::ProblemKind::{Config, Invite, Leaving, Listen, Space, Storage};
+    use super::ProblemKind::{Config, Invite, Leaving, Space, Storage};
     use super::*;
 
     #[test]
@@ -287,7 +285,7 @@ mod tests {
         assert_eq!(health_tag(&[]), None);
         assert_eq!(health_tag(&[of(Leaving)]), None);
         assert_eq!(health_tag(&[of(Storage), of(Space)]), Some("disk_full"));
-        assert_eq!(health_tag(&[Problem { is_stuck: true, ..of(Storage) }, of(Listen)]), Some("disk_stuck"));
+        assert_eq!(health_tag(&[Problem { is_stuck: true, ..of(Storage) }, of(Invite)]), Some("disk_stuck"));
         assert_eq!(health_tag(&[of(Storage)]), Some("writes_refused"));
         assert_eq!(health_tag(&[of(Config)]), Some("config"));
     }

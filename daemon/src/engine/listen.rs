@@ -1,14 +1,11 @@
 //! Chooses the listen addresses, and starts the transport and the Kademlia gateway on them.
 
-use super::Supervisor;
 use super::authorizer::Authorizer;
+use super::{State, Supervisor};
 use crate::config::{Config, Listen, PORT};
-use crate::events::EventSink;
 use crate::net::kad::{self, BlobStore};
 use crate::net::transport::{self, Network, NetworkConfig, NetworkError};
-use crate::store::data_dir::DataDir;
-use chinwag_api::runtime::Runtime;
-use chinwag_api::{Failure, Kind, SettingSource};
+use chinwag_api::{Failure, Kind};
 use chinwag_base::address::Transport;
 use chinwag_base::{Address, Keypair};
 use chinwag_crdt::Verifier;
@@ -23,20 +20,26 @@ const FREE_PORT_CANDIDATES: usize = 3;
 
 /// Opens the Kademlia gateway, if `--open` is set.
 pub(super) async fn start_gateway(
-    data_dir: &DataDir,
-    config: &Config,
+    state: &State,
     blobs: Arc<dyn BlobStore>,
-    events: EventSink,
     tasks: &Supervisor,
 ) -> Result<Option<kad::KadGateway>, Failure> {
-    if config.open.is_empty() {
+    if state.config().open.is_empty() {
         return Ok(None);
     }
-    let keypair = data_dir.gateway_keypair(clock::entropy)?;
-    let listen: Vec<Address> = config.open.iter().flat_map(|listen| addresses_to_bind(*listen)).collect();
-    let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, events).await?;
+    let keypair = state.data_dir().gateway_keypair(clock::entropy)?;
+    let listen: Vec<Address> = usable(state, "open")?.into_iter().flat_map(addresses_to_bind).collect();
+    let (gateway, task) = kad::KadGateway::open(&keypair, &listen, blobs, state.events().clone()).await?;
     tasks.spawn("kad-gateway", task);
     Ok(Some(gateway))
+}
+
+/// The addresses of `setting` that can be bound now. Defers the others.
+fn usable(state: &State, setting: &str) -> Result<Vec<Listen>, Failure> {
+    let check = |(name, at): (_, Listen)| {
+        state.deferred().record(state.config(), (name, at), at.check_free(name).map(|()| at)).transpose()
+    };
+    state.config().addresses().filter(|(name, _)| *name == setting).filter_map(check).collect()
 }
 
 pub(super) struct Started {
@@ -47,27 +50,23 @@ pub(super) struct Started {
 
 /// Starts the transport. It goes on by TCP where UDP fails, unless the settings name that QUIC address itself.
 pub(super) async fn start_transport(
-    data_dir: &DataDir,
-    config: &Config,
+    state: &State,
     keypair: &Keypair,
     authorizer: &Authorizer,
     verifier: &Verifier,
 ) -> Result<Started, Failure> {
+    let (config, usable) = (state.config(), usable(state, "listen")?);
     let mut candidates: VecDeque<Vec<Address>> = if config.listen.is_empty() {
         // Prefer the previous port, so that the addresses which other members have stored stay valid. Fall back to the default
         // port, and then to any free port.
-        let mut ports: Vec<u16> = data_dir.last_port().into_iter().chain([PORT, 0]).collect();
+        let mut ports: Vec<u16> = state.data_dir().last_port().into_iter().chain([PORT, 0]).collect();
         ports.dedup();
         ports.into_iter().map(wildcard_addresses).collect()
     } else {
         // Another program can take a free port between its choice and the bind, so port 0 gets several candidates.
-        let is_port_zero = |listen: &Listen| match listen {
-            Listen::Socket(socket) => socket.port() == 0,
-            Listen::Port(port) => *port == 0,
-            Listen::Multiaddr(_) => false,
-        };
-        let count = if config.listen.iter().any(is_port_zero) { FREE_PORT_CANDIDATES } else { 1 };
-        let candidate = |_| config.listen.iter().flat_map(|listen| addresses_to_bind(*listen)).collect();
+        let has_port_zero = usable.iter().any(|listen| listen.first().socket.port() == 0);
+        let count = if has_port_zero { FREE_PORT_CANDIDATES } else { 1 };
+        let candidate = |_| usable.iter().copied().flat_map(addresses_to_bind).collect();
         (0..count).map(candidate).collect()
     };
     let (mut failure, mut udp_fault) = (None, None);
@@ -97,7 +96,10 @@ pub(super) async fn start_transport(
                 failure =
                     Some(Failure::new(Kind::Taken, "no free port was found").because(source.to_string()));
             }
-            Err(error) => return Err(listen_failure(config, error)),
+            Err(NetworkError::Listen { address, source }) => {
+                return Err(config.bind_failure("listen", address, &source));
+            }
+            Err(error) => return Err(Failure::new(Kind::Internal, error.to_string())),
         }
     }
     Err(failure.unwrap_or_else(|| Failure::new(Kind::Internal, "there is no address to listen on")))
@@ -131,40 +133,4 @@ fn wildcard_addresses(port: u16) -> Vec<Address> {
         addresses.extend(both(Ipv6Addr::UNSPECIFIED.into()));
     }
     addresses
-}
-
-/// The error for an address that cannot be bound. Names the daemon that has the port, if there is one.
-fn listen_failure(config: &Config, error: NetworkError) -> Failure {
-    let NetworkError::Listen { address, source } = error else {
-        return Failure::new(Kind::Internal, error.to_string());
-    };
-    let port = address.socket.port();
-    if !is_port_taken(&source) {
-        let failure =
-            Failure::new(Kind::Taken, format!("cannot listen on {address}")).because(source.to_string());
-        let setting = config.settings().settings.into_iter().find(|setting| setting.name == "listen");
-        return match setting.map(|setting| setting.source) {
-            Some(SettingSource::File | SettingSource::Default) => {
-                failure.hint("chinwag config set listen IP:PORT").hint("chinwag config unset listen")
-            }
-            Some(SettingSource::Environment) => {
-                failure.hint("use another address in CHINWAG_LISTEN, or unset it")
-            }
-            _ => failure.hint("use another address: --listen IP:PORT"),
-        };
-    }
-    let listing = config.runtime_dir.as_ref().and_then(|dir| Runtime::at(dir).list().ok());
-    let holder = listing
-        .into_iter()
-        .flat_map(|l| l.live)
-        .find(|entry| {
-            entry.addresses.iter().any(|a| a.socket.port() == port && a.transport == address.transport)
-        })
-        .map_or_else(
-            || "another program".to_owned(),
-            |entry| format!("the daemon \"{}\" (pid {})", entry.name, entry.pid),
-        );
-    Failure::new(Kind::Taken, format!("port {port} is taken by {holder}"))
-        .hint("omit --listen: the daemon then chooses a free port")
-        .hint("chinwag config unset listen")
 }

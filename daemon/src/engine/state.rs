@@ -4,7 +4,7 @@ use super::health::{Problem, ProblemKind, Problems};
 use super::registration::Registration;
 use super::services::Services;
 use super::slots::Slots;
-use super::{Command, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
+use super::{Command, DeferredAddresses, Engine, Seed, StopMode, StopReason, Supervisor, stopping};
 use crate::config::Config;
 use crate::events::bus::EventBus;
 use crate::events::history::History;
@@ -49,6 +49,7 @@ pub(crate) struct State {
     registration: Registration,
     /// The listen addresses of the current engine.
     addresses: watch::Sender<Vec<Address>>,
+    deferred: DeferredAddresses,
     http_address: OnceLock<SocketAddr>,
     dns_address: OnceLock<SocketAddr>,
     stop: watch::Sender<Option<StopReason>>,
@@ -85,6 +86,7 @@ impl State {
         data_dir: DataDir,
         claim: Option<Claim>,
         events: EventSink,
+        deferred: DeferredAddresses,
         seed: Option<Seed>,
     ) -> Result<Arc<Self>, Failure> {
         let me = data_dir.keypair(clock::entropy)?.id();
@@ -103,6 +105,7 @@ impl State {
             engine: RwLock::default(),
             registration: Registration::new(claim),
             addresses: watch::Sender::default(),
+            deferred,
             http_address: OnceLock::new(),
             dns_address: OnceLock::new(),
             stop: watch::Sender::default(),
@@ -159,6 +162,10 @@ impl State {
 
     pub(crate) fn registration(&self) -> &Registration {
         &self.registration
+    }
+
+    pub(crate) fn deferred(&self) -> &DeferredAddresses {
+        &self.deferred
     }
 
     /// The bound address of `--http`.
@@ -322,12 +329,14 @@ impl State {
         Engine::start(self, &config, seed, self.addresses.clone()).await.map(Arc::new)
     }
 
-    /// Updates the daemon's entry in the runtime directory. A member publishes no entry until its addresses are known.
+    /// Updates the daemon's entry in the runtime directory. A member publishes no entry until its addresses are known
+    /// or deferred.
     pub(crate) async fn publish(&self) {
         let Ok(engine) = self.engine().await else { return };
         let (credentials, addresses) = (engine.credentials(), self.addresses());
         let port = addresses.first().map(|address| address.socket.port());
-        if credentials.is_some() && port.is_none() {
+        let is_deferred = self.config.listen.iter().any(|listen| self.deferred.contains(("listen", *listen)));
+        if credentials.is_some() && port.is_none() && !is_deferred {
             return;
         }
         let published = self.registration.publish(|socket| Entry {

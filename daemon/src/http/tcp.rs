@@ -6,7 +6,6 @@
 use super::consul::{self, ConsulError};
 use super::extract::Daemon;
 use super::{Api, access, connections, metrics, router};
-use crate::config::ServerAddress;
 use crate::engine::{State, Supervisor};
 use crate::events::{EventSink, LogEvent};
 use axum::Router;
@@ -15,7 +14,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chinwag_api::event::Level;
-use chinwag_api::{Failure, paths};
+use chinwag_api::paths;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,10 +30,9 @@ pub(crate) struct TcpServer {
 
 impl TcpServer {
     /// Binds the value of `--http`.
-    pub(crate) async fn bind(setting: ServerAddress, events: &EventSink) -> Result<Self, Failure> {
-        let failed = |error: std::io::Error| setting.bind_failure("http", &error);
-        let listener = Arc::new(TcpListener::bind(setting.socket()).await.map_err(failed)?);
-        let address = listener.local_addr().map_err(failed)?;
+    pub(crate) async fn bind(address: SocketAddr, events: &EventSink) -> std::io::Result<Self> {
+        let listener = Arc::new(TcpListener::bind(address).await?);
+        let address = listener.local_addr()?;
         if !address.ip().is_loopback() {
             let event = LogEvent::new(Level::Warn, "http.exposed").with("address", address.to_string());
             events.emit(event.with("why", "there is no TLS, so the network can read tokens and values"));

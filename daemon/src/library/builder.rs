@@ -113,6 +113,7 @@ impl Builder {
             (None, None) => {}
         }
         if !self.listen.is_empty() {
+            config.saved.remove("listen");
             config.listen =
                 self.listen.iter().map(|address| parse("address", address)).collect::<Result<_>>()?;
         }

@@ -216,6 +216,11 @@ impl Network {
         self.shared.set_cut(peers);
     }
 
+    /// Also listens on these addresses, as far as they can be bound. Returns false if too many requests are queued.
+    pub(crate) fn listen(&self, addresses: Vec<Address>) -> bool {
+        self.commands.try_send(Command::Listen(addresses)).is_ok()
+    }
+
     /// Sets the members from which the k-buckets are filled. Returns false if too many requests are queued.
     pub(crate) fn set_contacts(&self, contacts: Contacts) -> bool {
         self.commands.try_send(Command::SetContacts(contacts)).is_ok()

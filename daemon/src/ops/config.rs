@@ -71,9 +71,10 @@ async fn read_again(active: &Config) -> Result<Config, Failure> {
 fn compare(state: &State, active: &Config, next: &Config) -> Settings {
     let mut listing = active.settings();
     let mut own_ports: Vec<u16> = state.addresses().iter().map(|address| address.socket.port()).collect();
-    own_ports.extend(active.ports());
-    listing.invalid = next.check_addresses(&own_ports).err().map(|failure| failure.to_string());
-    for (setting, next) in listing.settings.iter_mut().zip(next.settings().settings) {
+    own_ports.extend(active.addresses().map(|(_, listen)| listen.first().socket.port()));
+    let next = next.checked_settings(&own_ports);
+    (listing.invalid, listing.unusable) = (next.invalid, next.unusable);
+    for (setting, next) in listing.settings.iter_mut().zip(next.settings) {
         // A member that has joined under a name with a suffix keeps the suffix.
         if setting.value == next.value || next.name == "name" && next.value == state.name().as_str() {
             setting.source = next.source;

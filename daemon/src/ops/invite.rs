@@ -51,8 +51,9 @@ pub(crate) async fn create(state: &State, uses: u32, ttl: Duration, role: Role) 
     check_may_invite(&engine, credentials).await?;
     let mut addresses = state.wait_for_listen_addresses().await;
     if addresses.is_empty() {
-        return Err(Failure::new(Kind::Busy, "this daemon does not listen on any address yet")
-            .hint("try again in a moment"));
+        return Err(
+            Failure::new(Kind::Busy, "this daemon does not listen on any address yet").hint("chinwag status")
+        );
     }
     addresses.extend(engine.external_addresses().invite_addresses());
     let secret = Secret::from_bytes(rand::random());

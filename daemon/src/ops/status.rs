@@ -57,6 +57,7 @@ pub(crate) async fn status(state: &State) -> Result<Status, Failure> {
         }
         None => problems.extend(engine.query(isolation_problem).await?),
     }
+    problems.extend(state.deferred().problems());
     Ok(Status {
         name: state.name().to_string(),
         id: engine.id(),

@@ -8,23 +8,16 @@ use chinwag_api::human;
 use chinwag_base::limits::{DISK_QUERY_STUCK_MS, FREE_BYTES_MIN};
 use chinwag_os::clock;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Time that a member may have no listen address: sockets take a moment to open, and to move to another network.
-const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks the disk, the data directory and the sockets, and logs when the daemon becomes unhealthy or healthy.
+/// Checks the disk and the data directory, and logs when the daemon becomes unhealthy or healthy.
 pub(super) async fn check(state: Arc<State>) {
-    let mut unbound_since = None;
     loop {
         check_free_space(&state).await;
         if let Ok(engine) = state.engine().await {
-            let is_member = engine.credentials().is_some();
-            check_files(&state, is_member);
-            if is_member {
-                check_sockets(&state, &mut unbound_since);
-            }
+            check_files(&state, engine.credentials().is_some());
         }
         state.reported_problems().log_change(&state.problems().await, state.events());
         clock::tick(CHECK_INTERVAL).await;
@@ -65,19 +58,6 @@ fn check_files(state: &State, is_member: bool) {
     let deleted = missing::lost_file_while_running(state.data_dir(), is_member);
     let problem = deleted.map(|(message, hint)| Problem::new(ProblemKind::Deleted, message, hint));
     state.reported_problems().set(ProblemKind::Deleted, problem);
-}
-
-fn check_sockets(state: &State, unbound_since: &mut Option<Instant>) {
-    *unbound_since = state.addresses().is_empty().then(|| unbound_since.unwrap_or_else(Instant::now));
-    let problem = unbound_since.filter(|since| since.elapsed() > LISTEN_TIMEOUT).map(|_| {
-        let message = "it listens on no address, so no member can connect to it";
-        let hint = format!(
-            "check the setting `listen` against the addresses of this machine: {}",
-            chinwag_os::hints::SHOW_ADDRESSES
-        );
-        Problem::new(ProblemKind::Listen, message, hint)
-    });
-    state.reported_problems().set(ProblemKind::Listen, problem);
 }
 
 fn disk_full_problem(free_bytes: u64) -> Option<Problem> {

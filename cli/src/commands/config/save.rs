@@ -14,8 +14,8 @@ use std::path::PathBuf;
 /// running daemon that the command has selected instead. The name in `args` is saved only for a daemon that is not running.
 ///
 /// # Errors
-/// If a daemon of another name runs on the data directory, the file is invalid or can't be written, or a running daemon doesn't
-/// reload it. The file is unchanged then.
+/// If a daemon of another name runs on the data directory, the file is invalid or can't be written, a given address can't be
+/// bound, or a running daemon doesn't reload the file. The file is unchanged then.
 pub(crate) async fn save(
     flags: &SettingFlags,
     args: &DaemonArgs,
@@ -42,10 +42,7 @@ pub(crate) async fn save(
         saved.edit.undo()?;
         return Err(failure.clone());
     }
-    // A daemon that is about to start reports a bad address itself.
-    if running.is_some() {
-        saved.undo_if_unusable().await?;
-    }
+    saved.undo_if_unusable().await?;
     Ok(SavedFlags(Some(saved)))
 }
 
@@ -63,7 +60,7 @@ impl SavedFlags {
         saved.report_effect(out)
     }
 
-    /// Restores the file after the command has failed, so that a setting such as a taken port doesn't block the next start.
+    /// Restores the file after the command has failed, so that a wrong setting doesn't block the next start.
     pub(crate) async fn undo(&self) {
         if let Some(saved) = &self.0 {
             // An error here must not hide that of the command.
@@ -103,18 +100,15 @@ impl SavedChanges {
         Ok(())
     }
 
-    /// Restores the file and fails if a changed setting has an address that can't be bound. The daemon would be gone after the
-    /// next reboot.
+    /// Restores the file and fails if a changed setting has an address that can't be bound. The daemon would only wait for it.
     pub(super) async fn undo_if_unusable(&self) -> Result<(), Failure> {
-        let is_about_change =
-            |why: &String| self.names.iter().any(|name| why.contains(&format!("(`{name}`)")));
-        let why = self.settings.as_ref().ok().and_then(|listing| listing.invalid.clone());
-        let Some(why) = why.filter(is_about_change) else { return Ok(()) };
+        let Ok(Settings { unusable, .. }) = &self.settings else { return Ok(()) };
+        let Some(why) = self.names.iter().find_map(|name| unusable.get(name)) else { return Ok(()) };
         self.undo().await?;
         Err(Failure::new(Kind::Taken, why)
-            .because("the daemon would not start with it, so nothing was changed")
+            .because("nothing was changed")
             .hint("choose another address or port")
-            .hint(format!("if it will be usable by the next start, write it into {}", self.file())))
+            .hint(format!("if it will be usable later, write it into {}", self.file())))
     }
 
     pub(super) fn file(&self) -> String {

@@ -23,12 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(700);
 /// Connects to each listen address from this machine.
 pub(super) async fn listener_findings(addresses: &[Address]) -> Vec<Finding> {
     if addresses.is_empty() {
-        let message = "it listens on no address: its sockets are not open yet, or no network interface is up";
-        return vec![Finding::bad(
-            "listen",
-            message,
-            "chinwag status in a moment; if that does not change, see the daemon's log",
-        )];
+        return vec![Finding::unknown("listen", "it has no address, so it can only dial other members")];
     }
     let probed = join_all(
         addresses
@@ -91,7 +86,7 @@ pub(super) fn inbound_connection_finding(
         return Finding::good("port", format!("other machines can connect: {name} did from {ip}"));
     }
     if addresses.iter().all(Address::is_loopback) {
-        return Finding::unknown("port", "it listens on loopback only, so other machines cannot connect");
+        return Finding::unknown("port", "it listens on no address that other machines can connect to");
     }
     let message = "not checked: no other machine has connected to this one lately";
     Finding::unknown("port", message)
@@ -184,6 +179,6 @@ mod tests {
         let found = listener_findings(&[address, Address::new(Transport::Quic, address.socket)]).await;
         assert_eq!(found[0].status, CheckStatus::Bad);
         assert!(found[0].message.contains("quic-v1") && found[0].message.contains("/tcp/"), "{found:?}");
-        assert_eq!(listener_findings(&[]).await[0].status, CheckStatus::Bad);
+        assert_eq!(listener_findings(&[]).await[0].status, CheckStatus::Unknown);
     }
 }

@@ -12,7 +12,7 @@ use crate::events::{EventSink, LogEvent};
 use crate::net::transport::{AGENT, Listening, libp2p_keypair, transport_with_stream_limit};
 use chinwag_api::event::Level;
 use chinwag_api::{Failure, KadGatewayStatus, Kind};
-use chinwag_base::limits::{GATEWAY_IDLE_MS_MAX, GATEWAY_STREAMS_MAX};
+use chinwag_base::limits::{ADDRESSES_MAX, GATEWAY_IDLE_MS_MAX, GATEWAY_STREAMS_MAX};
 use chinwag_base::{Address, Keypair};
 use chinwag_os::lock;
 use futures::StreamExt;
@@ -21,7 +21,7 @@ use libp2p::{PeerId, Transport, identify, ping, swarm};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 /// Timeout for the encryption handshake.
 const HANDSHAKE_MS_MAX: u64 = 5_000;
@@ -31,6 +31,7 @@ pub(crate) struct KadGateway {
     me: PeerId,
     refusals: Refusals,
     shared: Arc<Shared>,
+    added: mpsc::Sender<Vec<Address>>,
     stop: watch::Sender<bool>,
 }
 
@@ -75,20 +76,24 @@ impl KadGateway {
         let listening = Listening::bind(&mut swarm, listen).await.map_err(|(address, error)| {
             Failure::new(Kind::Taken, format!("the Kademlia gateway cannot listen on {address}"))
                 .because(error.to_string())
-                .hint("another address: --open IP:PORT (port 0: any free one)")
-                .hint("chinwag config unset open")
         })?;
         let shared = Arc::new(Shared { listening: Mutex::new(listening), established: AtomicUsize::new(0) });
         let (stop, stopped) = watch::channel(false);
         let task = Task { swarm, refusals: refusals.clone(), shared: shared.clone() };
-        let gateway = KadGateway { me, refusals, shared, stop };
+        let (added, to_add) = mpsc::channel(ADDRESSES_MAX);
+        let gateway = KadGateway { me, refusals, shared, added, stop };
         let addresses = gateway.status().addresses.join(" ");
         events.emit(
             LogEvent::new(Level::Info, "gateway.opened")
                 .with("peer", me.to_base58())
                 .with("addresses", addresses),
         );
-        Ok((gateway, task.run(stopped)))
+        Ok((gateway, task.run(to_add, stopped)))
+    }
+
+    /// Also listens on these addresses, as far as they can be bound. Returns false if too many requests are queued.
+    pub(crate) fn listen(&self, addresses: Vec<Address>) -> bool {
+        self.added.try_send(addresses).is_ok()
     }
 
     /// The gateway's part of `GET /v1/status`.
@@ -135,10 +140,11 @@ fn swarm(keypair: &Keypair, store: ReadOnlyStore) -> Result<Swarm<Behaviour>, St
 }
 
 impl Task {
-    async fn run(mut self, mut stopped: watch::Receiver<bool>) {
+    async fn run(mut self, mut to_add: mpsc::Receiver<Vec<Address>>, mut stopped: watch::Receiver<bool>) {
         loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_event(event),
+                Some(addresses) = to_add.recv() => Listening::add(&mut self.swarm, &addresses),
                 // Also resolves when the handle is dropped.
                 _ = stopped.wait_for(|stop| *stop) => return,
             }

@@ -51,6 +51,11 @@ impl Listening {
         Ok(listening)
     }
 
+    /// Adds listeners to a running swarm, whose events report their addresses.
+    pub(crate) fn add<B: NetworkBehaviour>(swarm: &mut Swarm<B>, addresses: &[Address]) {
+        addresses.iter().for_each(|address| drop(swarm.listen_on(to_multiaddr(address))));
+    }
+
     pub(crate) fn addresses(&self) -> impl Iterator<Item = Address> {
         self.0.iter().copied()
     }

@@ -34,6 +34,7 @@ const ROUTE_DELAY: Duration = Duration::from_millis(200);
 pub(super) enum Command {
     Dial(NodeId, Vec<Address>),
     DialThrough(NodeId, Vec<NodeId>),
+    Listen(Vec<Address>),
     SetContacts(kad::Contacts),
     Buckets(oneshot::Sender<Vec<kad::KBucket>>),
     Lookup(kad::LookupRequest),
@@ -145,6 +146,7 @@ impl Task {
                     Some(Command::DialThrough(peer, relays)) => {
                         self.swarm.behaviour_mut().connections.dial_through(peer, &relays)
                     }
+                    Some(Command::Listen(addresses)) => Listening::add(&mut self.swarm, &addresses),
                     Some(Command::SetContacts(contacts)) => {
                         let members = self.routing_table.update(&mut self.swarm.behaviour_mut().kad, contacts);
                         lock(&self.kad_stats).bucket_members = members;
