@@ -66,6 +66,8 @@ pub(crate) type Seed = (NodeId, Vec<Address>);
 pub(crate) struct Engine {
     keypair: Keypair,
     credentials: Option<Credentials>,
+    /// Whether the node was a member, and has started without `overlay.toml`.
+    has_lost_credentials: bool,
     authorizer: Authorizer,
     generation: Generation,
     gauges: Arc<Mutex<Gauges>>,
@@ -235,6 +237,7 @@ impl Engine {
         });
         let engine = Engine {
             keypair,
+            has_lost_credentials: credentials.is_none() && data_dir.members_path().exists(),
             credentials,
             authorizer,
             generation,
@@ -451,11 +454,13 @@ impl Engine {
 
     /// The node's problems: an eviction, stuck threads and tasks, and the driver's faults.
     fn problems(&self) -> Vec<Problem> {
-        use ProblemKind::{Evicted, Network, Records, Storage};
+        use ProblemKind::{Evicted, Grant, Network, Records, Storage};
         let evicted = self.check_member().err();
         let disk = |kind, progress, message| Problem::if_stuck(kind, progress, message, &check_disk_hint());
         let [writing, reading] = self.records.progress();
+        let lost = "this machine was a member, but overlay.toml is missing, so writes are refused";
         let problems = [
+            self.has_lost_credentials.then(|| Problem::new(Grant, lost, "chinwag doctor")),
             evicted
                 .map(|why| Problem::new(Evicted, why.message, why.tries.last().map_or("", String::as_str))),
             disk(Storage, self.storage.progress(), "the disk has not finished a write"),

@@ -74,14 +74,17 @@ async fn a_join_after_lost_credentials_saves_the_keys_that_the_overlay_lacks_unt
     let id = beta.status().await.id;
     assert_eq!(env.run("-n beta data export").await.exits(0).out.lines().count(), 4);
     assert_eq!(beta.write(vec![set("k", "v")]).await.unwrap_err().kind, Kind::NoOverlay);
-    assert!(env.run("-n beta doctor").await.exits(1).out.contains("overlay.toml is missing"));
+    for command in ["-n beta status", "-n beta doctor"] {
+        assert_eq!(env.run(command).await.exits(1).out.matches("overlay.toml is missing").count(), 1);
+    }
 
     let token = alpha.invite().await;
     env.run(&format!("-n beta join {token}"))
         .await
         .exits(0)
         .assert_stderr("2 keys with writes that the overlay lacks");
-    assert_eq!(beta.status().await.id, id, "it is the same member");
+    let status = beta.status().await;
+    assert!(status.healthy && status.id == id, "it is the same member: {status:?}");
     assert_eq!(beta.get("old").await.unwrap_err().kind, Kind::NoSuchKey);
     assert_eq!(beta.get("own").await.unwrap_err().kind, Kind::NoSuchKey);
     let (file, keys) = unsent(&beta);

@@ -39,6 +39,7 @@ pub(crate) enum ProblemKind {
     Deleted,
     Disk,
     Evicted,
+    Grant,
     Invite,
     Join,
     Leaving,
@@ -61,6 +62,7 @@ impl ProblemKind {
             Self::Deleted => "deleted",
             Self::Disk => "disk",
             Self::Evicted => "evicted",
+            Self::Grant => "grant",
             Self::Invite => "invite",
             Self::Join => "join",
             Self::Leaving => "leaving",
@@ -214,7 +216,7 @@ fn unhealthy_event(problems: &[Problem]) -> LogEvent {
 pub(crate) async fn findings(state: &State) -> Vec<Finding> {
     let (problems, deferred) = (state.problems().await.into_iter(), state.deferred().problems().into_iter());
     problems
-        .filter(|problem| problem.kind != ProblemKind::Space)
+        .filter(|problem| !matches!(problem.kind, ProblemKind::Space | ProblemKind::Grant))
         .map(|problem| Finding::bad(problem.kind.as_str(), problem.message, problem.hint))
         .chain(deferred.map(|at| Finding::warning(&at.kind, at.message, at.hint.unwrap_or_default())))
         .collect()
