@@ -305,8 +305,11 @@ pub const BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub const BACKLOG_DEBUG_BYTES_MAX: usize = 256 * 1024;
 /// Lines per second about the replicated state in the default log: about what a person can follow.
 pub const LOG_LINES_PER_SECOND_MAX: usize = 10;
-/// Keys with new conflicts that wait to be logged. Further ones are only counted; `keys --conflicts` lists all.
-pub const LOG_CONFLICTS_MAX: usize = 1_024;
+/// Keys, records or files that a summary in the default log names: what a person changes in a day, in a few lines of a terminal.
+pub const LOG_NAMES_MAX: usize = 32;
+/// Keys, records and files, each, whose lines wait to be logged. Further conflicts of keys are counted; `keys --conflicts`,
+/// `dht ls` and `file ls` list all.
+pub const LOG_PENDING_MAX: usize = 1_024;
 /// Members with a row of their own in a daemon's history of member states: 600 KiB of memory. All further members share one row.
 pub const HISTORY_ROWS_MAX: usize = 256;
 /// Changes in the list of latest writes: more than a screen shows.

@@ -183,7 +183,7 @@ impl Core for Dht {
             }
             Input::Cancel { request } => coordinator.cancel(request),
             Input::Persisted { batch } => {
-                let (changes, completions) = owner.on_persisted(batch);
+                let (changes, completions) = owner.on_persisted(cx, batch);
                 let wall = cx.wall();
                 cx.outdate_loads(|id| owner.store().get(id, wall).is_none());
                 changes.into_iter().for_each(|change| handoff.on_digest_changed(members, change));

@@ -1,11 +1,17 @@
 //! DHT events, for logs and metrics.
 
 use crate::record::RecordKey;
-use chinwag_base::NodeId;
+use chinwag_base::{Key, NodeId};
+use chinwag_crdt::Dot;
+use std::time::Duration;
 
 /// A notable outcome in the DHT.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
+    /// A change of a cell is durable on this node. `from` is the member that sent it; `None` for a client of this node.
+    Stored { key: Key, is_deleted: bool, from: Option<NodeId> },
+    /// A blob that another member has sent is durable on this node, and is new for the file with this pin.
+    ChunkReceived { pin: Dot, bytes: usize },
     /// A received record was refused.
     Refused { from: NodeId, key: RecordKey, why: String },
     /// A blob's bytes don't match its hash, or can't be read. They are requested from the other owners.
@@ -26,7 +32,7 @@ pub enum Event {
         owners: usize,
     },
     /// Missing records were sent to another owner.
-    HandedOff { to: NodeId, records: usize },
+    HandedOff { to: NodeId, records: usize, bytes: usize, after: Duration },
     /// Records that this node no longer owns were deleted, because every owner has them.
     Dropped { records: usize },
     /// Blobs were deleted, because their files are purged or have expired, or are removed and the space is needed.

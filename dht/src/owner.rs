@@ -196,8 +196,12 @@ impl Owner {
     }
 
     /// Makes a durable batch visible. Returns the changed digests, and the puts to acknowledge.
-    pub(crate) fn on_persisted(&mut self, batch: BatchId) -> (Vec<DigestChange>, Vec<Completion>) {
-        self.commits.on_persisted(&mut self.store, batch)
+    pub(crate) fn on_persisted(
+        &mut self,
+        cx: &mut Context,
+        batch: BatchId,
+    ) -> (Vec<DigestChange>, Vec<Completion>) {
+        self.commits.on_persisted(cx, &mut self.store, batch)
     }
 
     /// Discards a batch that the disk refused. Returns the puts to refuse.

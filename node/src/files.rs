@@ -30,9 +30,9 @@ pub use upload::Upload;
 pub use version::FileVersion;
 
 use chinwag_base::limits::BATCH_OPS_MAX;
-use chinwag_base::{FileName, Key, ReservedPrefix};
+use chinwag_base::{FileName, Key, ReservedPrefix, Value};
 use chinwag_crdt::{Op, Replica};
-use version::{StoredVersion, prefix_of};
+use version::{Phase, StoredVersion, name_in, prefix_of};
 
 const PREFIX: &str = ReservedPrefix::Files.as_str();
 
@@ -54,6 +54,12 @@ pub fn list_removed(replica: &Replica) -> Vec<FileVersion> {
 /// The version of this name that was removed or replaced last.
 pub fn last_removed(replica: &Replica, name: &FileName) -> Option<FileVersion> {
     removed(replica, &prefix_of(name)).into_iter().next()
+}
+
+/// The name and the size of the file, if `value` of the register `key` is a named version.
+pub fn named_by(key: &Key, value: &Value) -> Option<(FileName, u64)> {
+    let Phase::Named { size, .. } = Phase::decode(value)? else { return None };
+    Some((name_in(key)?, size))
 }
 
 /// The batch that removes the versions of this name, so that the removal can be undone. Empty if there is no such file.

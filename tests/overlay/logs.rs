@@ -1,12 +1,116 @@
 //! `chinwag logs` and `chinwag wait`.
 
-use crate::support::{TIMEOUT, TestEnv, ensure, eventually, set};
-use chinwag_api::NodeEvent;
+use crate::support::{Daemon, TIMEOUT, TestEnv, ensure, eventually, eventually_with_timeout, set};
+use chinwag_api::{MemberState, NodeEvent};
+use regex_lite::Regex;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 /// Flags that log only errors to standard error, so the events that these tests expect can't come from that log.
 const ERROR_LOG_FLAGS: [&str; 6] = ["--listen", "127.0.0.1:0", "--log-format", "text", "--log", "error"];
+
+/// Flags for the default log, and for a history so short that a few large writes make a state transfer necessary.
+const DEFAULT_LOG_FLAGS: [&str; 8] =
+    ["--listen", "127.0.0.1:0", "--log-format", "text", "--history-max", "64KiB", "--checkpoint-every", "64"];
+
+/// Waits until the daemon's text log matches each of the regular expressions, in which a space stands for several.
+async fn wait_for_lines(daemon: &Daemon, patterns: &[&str]) {
+    for pattern in patterns {
+        let regex = Regex::new(&pattern.replace(' ', " +")).unwrap();
+        eventually(pattern, async || ensure(regex.is_match(&daemon.log()), || daemon.log())).await;
+    }
+}
+
+/// Freezes bob until ada has declared him down, and has written keys, records and files. Checks what bob logs after waking up.
+async fn check_log_after_a_sleep(needs_state_transfer: bool) {
+    let env = TestEnv::new();
+    let [ada, bob] = env.overlay_with(["ada", "bob"], &DEFAULT_LOG_FLAGS).await;
+    let photo: Vec<u8> = (0..1_500_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
+    std::fs::write(env.path().join("photo"), photo).unwrap();
+    std::fs::write(env.path().join("old"), "old").unwrap();
+    for command in ["dht put gone soon", "file put old"] {
+        env.run(&format!("-n ada {command}")).await.exits(0);
+    }
+    wait_for_lines(&bob, &["record.received key=gone from=ada", "file.received name=old size=3B"]).await;
+
+    bob.pause();
+    eventually_with_timeout(6 * TIMEOUT, "bob is down", async || {
+        ensure(ada.member("bob").await.unwrap().state == MemberState::Down, || ada.log())
+    })
+    .await;
+    for command in ["dht put motto secret", "dht del gone", "file put photo", "file rm old"] {
+        env.run(&format!("-n ada {command}")).await.exits(0);
+    }
+    // More keys than get a line of their own.
+    ada.write((0..20).map(|n| set(format!("k{n:02}"), "secret")).collect()).await.unwrap();
+    for _ in 0..if needs_state_transfer { 20 } else { 0 } {
+        ada.write(vec![set("large", &"v".repeat(10_000))]).await.unwrap();
+    }
+    bob.resume();
+
+    let by = if needs_state_transfer { "by=state-transfer" } else { "by=anti-entropy" };
+    let lines = [
+        by,
+        "record.received key=motto from=ada",
+        "record.removed key=gone from=ada",
+        "file.put name=photo size=1.4MiB from=ada",
+        "file.received name=photo size=1.4MiB",
+        "file.removed name=old from=ada",
+    ];
+    wait_for_lines(&bob, &lines).await;
+    for n in 0..20 {
+        wait_for_lines(&bob, &[&format!(r"(write.received key=|writes .* keys=\S*)k{n:02}")]).await;
+    }
+    let handoff = r"handoff.done to=bob records=\d+ size=1.4MiB took=";
+    wait_for_lines(&ada, &["record.put key=motto", "file.put name=photo size=1.4MiB\n", handoff]).await;
+    assert_eq!(bob.log().matches("name=photo").count(), 2, "{}", bob.log());
+    for log in [ada.log(), bob.log()] {
+        assert!(["_files/", "secret", "conflict"].iter().all(|text| !log.contains(text)), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn a_woken_member_logs_the_keys_records_and_files_that_it_pulls() {
+    check_log_after_a_sleep(false).await;
+}
+
+#[tokio::test]
+async fn a_woken_member_logs_the_keys_records_and_files_of_a_state_transfer() {
+    check_log_after_a_sleep(true).await;
+}
+
+#[tokio::test]
+async fn concurrent_records_and_files_are_logged_as_conflicts_and_a_replaced_file_is_not_removed() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay_with(["ada", "bob"], &DEFAULT_LOG_FLAGS).await;
+    let put = async |name: &str, content: &str| {
+        std::fs::write(env.path().join("plan"), content).unwrap();
+        eventually("the put succeeds without the other member", async || {
+            let output = env.run(&format!("-n {name} dht put motto {content} --wait 1")).await;
+            ensure(output.code == 0, || output.err)
+        })
+        .await;
+        env.run(&format!("-n {name} file put plan --wait 1")).await.exits(0);
+    };
+    bob.terminate();
+    bob.wait_exit().await;
+    put("ada", "first").await;
+    ada.terminate();
+    ada.wait_exit().await;
+    bob.restart().await;
+    put("bob", "second").await;
+    ada.restart().await;
+    let conflicts = [
+        r#"WARN record.conflict key=motto shown=bob also=ada try="chinwag dht get motto --siblings""#,
+        "WARN file.conflict name=plan shown=bob also=ada",
+    ];
+    wait_for_lines(&ada, &conflicts).await;
+    wait_for_lines(&bob, &conflicts).await;
+
+    put("ada", "end").await;
+    wait_for_lines(&bob, &["file.received name=plan size=3B"]).await;
+    assert!(!bob.log().contains("removed") && bob.log().matches(".conflict").count() == 2, "{}", bob.log());
+}
 
 #[tokio::test]
 async fn the_logs_command_shows_past_events_across_a_restart_and_without_a_daemon() {

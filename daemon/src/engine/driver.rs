@@ -213,6 +213,7 @@ impl Driver {
         self.handle(now, Input::Wall(clock::wall()));
         self.update_gauges(now);
         self.recorder.sample(now, clock::wall(), &self.node);
+        self.reporter.check_records(now, clock::wall(), &self.node);
         self.check_silence(now);
         self.cancel_abandoned_requests(now);
         self.advertise_addresses(now);

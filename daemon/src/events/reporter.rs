@@ -6,6 +6,7 @@ mod describe;
 mod effect;
 mod hidden;
 mod latest;
+mod records;
 mod throttle;
 mod writes;
 
@@ -24,8 +25,9 @@ use chinwag_membership::Event as Membership;
 use chinwag_node::{Event, Node};
 use describe::{Describer, WRITE_APPLIED};
 use latest::LatestWrites;
+use records::RecordLog;
 use std::collections::BTreeSet;
-use writes::WriteLog;
+use writes::{WriteLog, author};
 
 /// Converts the node's events to log events and changes, and publishes them. Also stores the members' display names, and
 /// tracks the latest writes.
@@ -37,6 +39,7 @@ pub(crate) struct Reporter {
     changes: ChangeFeed,
     absences: Absences,
     writes: WriteLog,
+    records: RecordLog,
     /// Whether events include values and generations, which the history checkers of tests need. A generation would help an
     /// attacker to guess a short value from two digests.
     is_private: bool,
@@ -46,9 +49,9 @@ impl Reporter {
     pub(crate) fn new(me: NodeId, name: Name, events: EventSink, is_private: bool) -> Self {
         let mut names = Names::default();
         names.insert(me, &name);
-        let (latest, absences, writes) =
-            (LatestWrites::default(), Absences::default(), WriteLog::new(events.clone()));
-        Reporter { names, events, latest, changes: ChangeFeed::default(), absences, writes, is_private }
+        let (latest, changes, absences, records) = Default::default();
+        let writes = WriteLog::new(events.clone());
+        Reporter { names, events, latest, changes, absences, writes, records, is_private }
     }
 
     /// Records the members that a starting node has stored, so that they aren't logged as new.
@@ -102,7 +105,12 @@ impl Reporter {
                 } else {
                     self.events.count(WRITE_APPLIED);
                 }
-                self.writes.on_applied((now, at), change, (*path, *age_ms), replica, &self.names);
+                if ReservedPrefix::of(change.key.as_str()) != Some(ReservedPrefix::Files) {
+                    self.writes.on_applied((now, at), change, (*path, *age_ms), replica, &self.names);
+                } else if let Some(line) = self.records.on_applied(now, change, replica) {
+                    let author = author(change, *path).map(|author| self.name(&author));
+                    self.writes.log((now, at), line.with_some("from", author));
+                }
             }
             Event::Gossip(Gossip::VisibilityChanged { key, stored }) => {
                 let changes = self.changes.on_visibility_changed(at, key, stored, replica, &self.names);
@@ -130,7 +138,11 @@ impl Reporter {
                 let line = self.absences.describe(now, membership, line, node.membership(), &self.names);
                 self.events.emit_at(at, line);
             }
-            Event::Dht(_) | Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(event)),
+            Event::Dht(record) => {
+                self.records.on_event((now, at), record, node);
+                self.writes.log((now, at), self.describe(event));
+            }
+            Event::FrameRefused { .. } => self.events.emit_at(at, self.describe(event)),
         }
         if let Event::Gossip(Gossip::Converged { .. } | Gossip::Partial { .. }) = event {
             self.absences.on_members_known(node.membership());
@@ -142,6 +154,12 @@ impl Reporter {
         self.log_reachable_again(now, at, node);
         let lines = self.absences.newly_unreachable(now, node.membership(), &self.names);
         lines.into_iter().for_each(|line| self.events.emit_at(at, line));
+    }
+
+    /// Logs the received files, and the conflicts of records and files. Call this once a second.
+    pub(crate) fn check_records(&mut self, now: Moment, at: WallTime, node: &Node) {
+        let lines = self.records.flush((now, at), node, &self.names);
+        lines.into_iter().for_each(|line| self.writes.log((now, at), line));
     }
 
     /// The members that have been silent for long enough to be down, while no other member can confirm that.

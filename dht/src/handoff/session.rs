@@ -40,9 +40,12 @@ pub(super) struct Session {
     /// Records that the peer has requested, and that are neither loading nor sent yet.
     missing: VecDeque<Id>,
     loading: BTreeSet<Id>,
-    sent: BTreeMap<RpcId, (Id, Digest)>,
+    /// The unacknowledged records, each with its size.
+    sent: BTreeMap<RpcId, (Id, Digest, usize)>,
     /// Number of records that the peer has acknowledged.
     stored: usize,
+    stored_bytes: usize,
+    began: Moment,
     /// Consecutive records refused for a reason other than space.
     refusals: usize,
     last_progress: Moment,
@@ -63,6 +66,8 @@ impl Session {
             loading: BTreeSet::new(),
             sent: BTreeMap::new(),
             stored: 0,
+            stored_bytes: 0,
+            began: now,
             refusals: 0,
             last_progress: now,
             differing_blobs,
@@ -95,7 +100,8 @@ impl Session {
             self.send_offer(cx, members, store);
         } else {
             if self.stored > 0 {
-                cx.event(Event::HandedOff { to: self.peer, records: self.stored });
+                let (bytes, after) = (self.stored_bytes, cx.now().since(self.began));
+                cx.event(Event::HandedOff { to: self.peer, records: self.stored, bytes, after });
             }
             return false;
         }
@@ -185,13 +191,13 @@ impl Session {
         let rpc = cx.next_rpc();
         let Some((entry, digest)) = store.get(&id, cx.wall()).zip(store.digest(&id)) else { return };
         record.ttl_ms = entry.retention.left_ms(cx.uptime());
-        self.sent.insert(rpc, (id, digest));
+        self.sent.insert(rpc, (id, digest, record.content.len()));
         cx.send(self.peer, Message::Put { rpc, record, forwarded: true });
     }
 
     /// Handles the peer's reply to a handed-off record. Returns `None` if this session didn't send `rpc`.
     pub(super) fn on_put_reply(&mut self, now: Moment, rpc: RpcId, result: &PutResult) -> Option<PutOutcome> {
-        let (id, digest) = self.sent.remove(&rpc)?;
+        let (id, digest, bytes) = self.sent.remove(&rpc)?;
         self.last_progress = now;
         Some(match result {
             PutResult::Refused(Refusal::Record(_)) if self.refusals + 1 < REFUSALS_MAX => {
@@ -205,6 +211,7 @@ impl Session {
             PutResult::Refused(_) => PutOutcome::OwnerUnavailable,
             PutResult::Durable | PutResult::Merged(_) => {
                 self.stored += 1;
+                self.stored_bytes += bytes;
                 self.refusals = 0;
                 PutOutcome::Stored(id, digest)
             }

@@ -6,8 +6,10 @@ use super::store::{Change, DigestChange, Store};
 use crate::cell::Cell;
 use crate::context::{AttemptId, Context};
 use crate::distance::Id;
+use crate::event::Event;
 use crate::io::{BatchId, Output};
 use crate::message::{Refusal, RpcId, Text};
+use crate::record::RecordKey;
 use chinwag_base::NodeId;
 use chinwag_base::limits::{
     COMMIT_BYTES_MAX, COMMIT_ENTRIES_MAX, STAGED_RECORD_BYTES_MAX, STAGED_RECORDS_MAX,
@@ -142,10 +144,12 @@ impl Commits {
 
     pub(super) fn on_persisted(
         &mut self,
+        cx: &mut Context,
         store: &mut Store,
         batch: BatchId,
     ) -> (Vec<DigestChange>, Vec<Completion>) {
         let Some(batch) = self.finish(batch) else { return (Vec::new(), Vec::new()) };
+        batch.waiters.iter().for_each(|(id, puts)| report(cx, store, &batch.changes[id], puts));
         let apply = |(id, change): (&Id, &Change)| store.track_digest(*id, |store| store.apply(*id, change));
         (batch.changes.iter().map(apply).collect(), complete(batch.waiters, Ok))
     }
@@ -174,6 +178,23 @@ impl Commits {
             self.bytes -= waiter.bytes;
         }
         Some(batch)
+    }
+}
+
+/// Emits the events for a durable `change` that `store` doesn't show yet. The first of the `puts` has caused it.
+fn report(cx: &mut Context, store: &Store, change: &Change, puts: &[Waiter]) {
+    let (Change::Write { entry, .. }, [put, ..]) = (change, puts) else { return };
+    let from = match put.source {
+        PutSource::Peer { from, .. } => Some(from),
+        PutSource::ReadRepair => Some(entry.publisher),
+        PutSource::Local(_) | PutSource::BlobRepair => None,
+    };
+    if let RecordKey::Cell(key) = &entry.key {
+        cx.event(Event::Stored { key: key.clone(), is_deleted: entry.is_tombstone(), from });
+    } else if from.is_some() {
+        let old = store.get(&entry.key.id(), cx.wall());
+        let new = entry.pins.iter().filter(|pin| old.is_none_or(|old| old.pins.iter().all(|p| p != *pin)));
+        new.for_each(|pin| cx.event(Event::ChunkReceived { pin, bytes: entry.blob_bytes() }));
     }
 }
 

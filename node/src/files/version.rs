@@ -68,6 +68,10 @@ pub(super) fn key_of(name: &FileName, nonce: u64) -> Key {
         .expect("a file name is printable, and short enough for a key")
 }
 
+pub(super) fn name_in(key: &Key) -> Option<FileName> {
+    key.as_str().strip_prefix(PREFIX)?.split_once('/')?.0.parse().ok()
+}
+
 /// A named or removed version, as a replica stores it.
 pub(super) struct StoredVersion {
     key: Key,
@@ -97,13 +101,12 @@ impl StoredVersion {
     }
 
     fn parse(key: &Key, sibling: &Sibling) -> Option<Self> {
-        let (name, _nonce) = key.as_str().strip_prefix(PREFIX)?.split_once('/')?;
         let (pin, hash, size, added, is_removed) = match Phase::decode(&sibling.value)? {
             Phase::Uploading => return None,
             Phase::Named { pin, hash, size } => (pin, hash, size, sibling.hlc.wall(), false),
             Phase::Removed { pin, hash, size, added } => (pin, hash, size, added, true),
         };
-        let (name, by) = (name.parse().ok()?, pin.replica.node);
+        let (name, by) = (name_in(key)?, pin.replica.node);
         let file = FileVersion { name, hash, size, by, added, expires: None, pin };
         Some(StoredVersion { key: key.clone(), written: sibling.hlc, is_removed, file })
     }

@@ -5,6 +5,7 @@
 //! | JSON | text |
 //! |---|---|
 //! | `"away_ms":52000` | `away=52s` |
+//! | `"bytes":1536` | `size=1.5KiB` |
 //! | `"members":2,"of":3` | `members=2/3` |
 //! | `"from":["ada","cleo"]` | `from=ada,cleo` |
 //! | `"id":"12D3KooW…"` | left out, because the name is there |
@@ -53,6 +54,7 @@ pub fn line(event: &NodeEvent, style: Style) -> String {
                 line += &format!("/{value}");
                 continue;
             }
+            ("bytes", _) => ("size", human::size(value.as_u64().unwrap_or(0)).replace(' ', "")),
             (_, Some((field, ms))) => (field, format_duration(ms)),
             (field, None) => (field, format_value(value)),
         };

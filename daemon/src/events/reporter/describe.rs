@@ -51,6 +51,12 @@ impl<'a> Describer<'a> {
             LogEvent::new(level, name).with("key", key.to_string())
         };
         match event {
+            Record::Stored { key, is_deleted, from } => {
+                let name = if from.is_some() { "record.received" } else { "record.put" };
+                let line = LogEvent::new(Level::Info, if *is_deleted { "record.removed" } else { name });
+                line.with("key", key.as_str()).with_some("from", from.map(|from| self.name(&from)))
+            }
+            Record::ChunkReceived { .. } => LogEvent::new(Level::Trace, "chunk.received"),
             Record::Refused { from, key, why } => {
                 let peer = self.name(from);
                 about(Level::Warn, "record.refused", key).with("peer", peer).with("why", why.as_str())
@@ -63,9 +69,11 @@ impl<'a> Describer<'a> {
             Record::ReadRepaired { key, owners } => {
                 about(Level::Debug, "record.read_repaired", key).with("owners", *owners as u64)
             }
-            Record::HandedOff { to, records } => LogEvent::new(Level::Debug, "record.handed_off")
+            Record::HandedOff { to, records, bytes, after } => LogEvent::new(Level::Info, "handoff.done")
                 .with("to", self.name(to))
-                .with("records", *records as u64),
+                .with("records", *records)
+                .with("bytes", *bytes)
+                .with("took_ms", millis(after)),
             Record::Dropped { records } => {
                 LogEvent::new(Level::Debug, "record.dropped").with("records", *records as u64)
             }

@@ -290,6 +290,9 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
             let [missing, back] = ["unreachable", "alive"].map(|state| format!("member.{state} name={name}"));
             world.assert_logs(CLEO, since, &[&missing, &back, converged]);
         }
+        for key in ["a", "b", "c", "note"] {
+            world.assert_logs(CLEO, since, &[&format!("write.received key={key} "), converged]);
+        }
         world.assert_logs(CLEO, since, &["sync.done peer=ada,bob received=4 sent=5", conflict, converged]);
         for host in 0..3 {
             let events = world.events(host, since);
@@ -334,12 +337,9 @@ fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_coun
         assert!(lines.iter().any(|line| line.starts_with("conflict")), "{name}: {lines:#?}");
         assert!(lines.last().unwrap().starts_with("converged members=3/3"), "{name}: {lines:#?}");
     }
-    assert!(
-        world
-            .lines(1, since)
-            .iter()
-            .any(|line| line.starts_with("writes") && line.ends_with("from=ada,cleo"))
-    );
+    assert!(world.lines(1, since).iter().any(|line| line.starts_with("writes")
+        && line.contains("from=ada,cleo keys=k")
+        && line.ends_with(",…")));
 }
 
 /// Checks that the default log stays empty for `idle`: with all members alive, and then with one down.

@@ -1,13 +1,13 @@
-//! Summarises the log lines about the replicated state under load, to stay within [`LOG_LINES_PER_SECOND_MAX`].
+//! Summarises the log lines about keys, records and files under load, to stay within [`LOG_LINES_PER_SECOND_MAX`].
 //!
 //! At a low rate each line is logged at once. Above it, lines are deferred for a second, after which each kind has one
-//! line: the number of writes, the first warning of each name with the number of the rest, and the members' convergence if
-//! it still holds. That continues until the rate is low again.
+//! line: the number of writes, the first line of each other name with the number of the rest, and the members' convergence if
+//! it still holds. Such a line names the keys or files that it stands for. That continues until the rate is low again.
 
 use super::LogEvent;
 use crate::events::names::Names;
 use chinwag_api::event::Level;
-use chinwag_base::limits::LOG_LINES_PER_SECOND_MAX;
+use chinwag_base::limits::{LOG_LINES_PER_SECOND_MAX, LOG_NAMES_MAX};
 use chinwag_base::{Moment, NodeId};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -39,8 +39,8 @@ struct DeferredLines {
     until: Moment,
     offered: usize,
     writes: Writes,
-    /// The first deferred line of each event name, other than writes and convergence.
-    others: Vec<LogEvent>,
+    /// The first deferred line of each event name, other than writes and convergence, with the subjects of the rest.
+    others: Vec<(LogEvent, Subjects)>,
     convergence: Option<LogEvent>,
 }
 
@@ -49,8 +49,21 @@ struct Writes {
     local: u64,
     received: u64,
     authors: BTreeSet<NodeId>,
+    keys: Subjects,
     /// The line of the first write, which is logged if no other follows.
     first: Option<LogEvent>,
+}
+
+/// Distinct names of keys, files or members. After [`LOG_NAMES_MAX`] names, `…` stands for the rest.
+#[derive(Debug, Default)]
+struct Subjects(Vec<String>);
+
+impl Subjects {
+    fn add(&mut self, name: &str) {
+        if self.0.len() <= LOG_NAMES_MAX && self.0.iter().all(|known| known != name) {
+            self.0.push(if self.0.len() < LOG_NAMES_MAX { name } else { "…" }.to_owned());
+        }
+    }
 }
 
 impl Throttle {
@@ -58,6 +71,7 @@ impl Throttle {
     pub(super) fn write(
         &mut self,
         now: Moment,
+        key: &str,
         author: Option<NodeId>,
         line: impl FnOnce() -> LogEvent,
     ) -> Option<LogEvent> {
@@ -66,6 +80,7 @@ impl Throttle {
         let writes = &mut deferred.writes;
         *if author.is_some() { &mut writes.received } else { &mut writes.local } += 1;
         writes.authors.extend(author);
+        writes.keys.add(key);
         writes.first.get_or_insert_with(line);
         None
     }
@@ -75,11 +90,12 @@ impl Throttle {
         let Some(deferred) = self.defer(now, priority) else { return Some(line) };
         if priority == Priority::Convergence {
             deferred.convergence = Some(line);
-        } else if let Some(at) = deferred.others.iter().position(|first| first.name() == line.name()) {
-            let first = deferred.others.remove(at);
-            deferred.others.insert(at, first.with_suppressed(line.occurrences()));
+        } else if let Some(at) = deferred.others.iter().position(|(first, _)| first.name() == line.name()) {
+            let (first, mut more) = deferred.others.remove(at);
+            ["key", "name", "to"].iter().find_map(|field| line.text(field)).inspect(|name| more.add(name));
+            deferred.others.insert(at, (first.with_suppressed(line.occurrences()), more));
         } else {
-            deferred.others.push(line);
+            deferred.others.push((line, Subjects::default()));
         }
         None
     }
@@ -153,7 +169,9 @@ impl DeferredLines {
             lines.extend(std::mem::take(&mut self.writes).into_line(names));
         }
         let others = self.others.len().min(capacity - lines.len());
-        lines.extend(self.others.drain(..others));
+        for (first, Subjects(more)) in self.others.drain(..others) {
+            lines.push(first.with_some("more", Some(more).filter(|more| !more.is_empty())));
+        }
         if lines.len() < capacity {
             lines.extend(self.convergence.take());
         }
@@ -168,7 +186,8 @@ impl Writes {
         }
         let some = |count: u64| Some(count).filter(|count| *count > 0);
         let line = LogEvent::new(Level::Info, "writes").with_some("local", some(self.local));
-        Some(line.with_some("received", some(self.received)).with_names("from", &self.authors, names))
+        let line = line.with_some("received", some(self.received)).with_names("from", &self.authors, names);
+        Some(line.with("keys", self.keys.0))
     }
 }
 
@@ -179,6 +198,28 @@ mod tests {
     use proptest::prelude::*;
 
     const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+
+    #[test]
+    fn a_summary_names_each_subject_once_up_to_a_limit() {
+        let (mut throttle, now) = (Throttle::default(), Moment::ZERO);
+        let line = |event, field, name: &str| LogEvent::new(Level::Info, event).with(field, name);
+        (0..BURST_LINES_MAX).for_each(|_| drop(throttle.line(now, Priority::Normal, line("a", "key", "k"))));
+        for name in ["one", "two", "three", "two"] {
+            assert!(throttle.line(now, Priority::Normal, line("file.put", "name", name)).is_none());
+        }
+        for key in (0..2 * LOG_NAMES_MAX).map(|n| n.to_string()) {
+            assert!(throttle.write(now, &key, None, || line("write.local", "key", &key)).is_none());
+        }
+        let lines = throttle.close(&Names::default());
+        let fields: Vec<_> =
+            lines.into_iter().map(|line| line.into_event(WallTime::default()).fields).collect();
+        let keys: Vec<String> = (0..LOG_NAMES_MAX).map(|n| n.to_string()).chain(["…".into()]).collect();
+        let expected = serde_json::json!([
+            {"local": 2 * LOG_NAMES_MAX, "keys": keys},
+            {"name": "one", "more": ["two", "three"], "suppressed": 3},
+        ]);
+        assert_eq!(serde_json::json!(fields), expected);
+    }
 
     proptest! {
         /// Each step is a pause in milliseconds and a kind of line.
@@ -201,7 +242,7 @@ mod tests {
                         logged.extend(throttle.flush(now, &names).into_iter().map(|line| (now, line)));
                         throttle.line(now, Priority::Urgent, named("sync.done"))
                     }
-                    _ => throttle.write(now, None, || named("write.local")),
+                    _ => throttle.write(now, "k", None, || named("write.local")),
                 };
                 logged.extend(line.map(|line| (now, line)));
             }

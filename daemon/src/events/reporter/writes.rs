@@ -1,15 +1,16 @@
 //! The default log's lines about the replicated state: writes, catch-ups, conflicts and convergence.
 //!
-//! Each write appears once: in its own line, in a one-second summary under load, or in the counts of a catch-up.
+//! Each write appears once: in its own line, or in a one-second summary under load. The lines about records and files share the
+//! rate limit.
 
-use super::LogEvent;
 use super::throttle::{Priority, Throttle};
+use super::{LogEvent, arrival_path};
 use crate::events::EventSink;
 use crate::events::names::{Names, key_as_arguments};
 use crate::events::reporter::effect::op;
 use chinwag_api::event::Level;
-use chinwag_base::limits::LOG_CONFLICTS_MAX;
-use chinwag_base::{Key, Moment, WallTime};
+use chinwag_base::limits::LOG_PENDING_MAX;
+use chinwag_base::{Key, Moment, NodeId, WallTime};
 use chinwag_crdt::{Change, ChangeKind, Conflict, Replica};
 use chinwag_gossip::{Event, Path};
 use std::collections::BTreeSet;
@@ -28,7 +29,7 @@ pub(super) struct WriteLog {
     is_catching_up: bool,
     /// Keys with new conflicts. They are logged after the commit or catch-up, which may also bring a write that resolves them.
     conflicts: BTreeSet<Key>,
-    /// The number of new conflicts that didn't fit into `conflicts`, which has at most [`LOG_CONFLICTS_MAX`] keys.
+    /// The number of new conflicts that didn't fit into `conflicts`, which has at most [`LOG_PENDING_MAX`] keys.
     more_conflicts: u64,
 }
 
@@ -55,23 +56,13 @@ impl WriteLog {
                 | ChangeKind::Enabled
         );
         if adds && let Some((key, _)) = replica.conflict(&change.key) {
-            if self.conflicts.len() < LOG_CONFLICTS_MAX {
+            if self.conflicts.len() < LOG_PENDING_MAX {
                 self.conflicts.insert(key);
             } else if !self.conflicts.contains(&key) {
                 self.more_conflicts += 1;
             }
         }
-        let author = match path {
-            Path::Local => None,
-            Path::Synced { .. } | Path::Transferred { .. } if self.is_catching_up => return,
-            Path::Pushed { by: peer }
-            | Path::Relayed { by: peer }
-            | Path::Synced { from: peer }
-            | Path::Transferred { from: peer } => {
-                // A state transfer doesn't show which write removed a value.
-                Some(change.dot.map_or(peer, |dot| dot.replica.node))
-            }
-        };
+        let author = author(change, path);
         let name = if author.is_some() { "write.received" } else { "write.local" };
         let line = || {
             let line = with_key(LogEvent::new(Level::Info, name), &change.key).with("op", op(&change.what));
@@ -79,7 +70,7 @@ impl WriteLog {
             line.with_some("delay_ms", author.and(change.hlc).map(|_| age_ms))
         };
         self.events.count(name);
-        if let Some(line) = self.throttle.write(now, author, line) {
+        if let Some(line) = self.throttle.write(now, change.key.root_str(), author, line) {
             self.events.publish(at, line);
         }
     }
@@ -116,6 +107,11 @@ impl WriteLog {
             self.log_deferred(now, names);
         }
         self.log_or_defer(now, priority, line);
+    }
+
+    /// Logs a line, subject to the rate limit.
+    pub(super) fn log(&mut self, now: Now, line: LogEvent) {
+        self.log_or_defer(now, Priority::Normal, line);
     }
 
     fn log_or_defer(&mut self, (now, at): Now, priority: Priority, line: LogEvent) {
@@ -155,11 +151,17 @@ impl WriteLog {
         let mut more = std::mem::take(&mut self.more_conflicts);
         for key in std::mem::take(&mut self.conflicts) {
             if let Some((key, conflict)) = replica.conflict(&key) {
-                let line = conflict_line(&key, &conflict, names).with_suppressed(std::mem::take(&mut more));
-                self.log_or_defer(now, Priority::Normal, line);
+                let line = conflict_line(&key, &conflict, false, names);
+                self.log(now, line.with_suppressed(std::mem::take(&mut more)));
             }
         }
     }
+}
+
+/// The member that made a write; `None` for a local one.
+pub(super) fn author(change: &Change, path: Path) -> Option<NodeId> {
+    // A state transfer doesn't show which write removed a value.
+    arrival_path(path).1.map(|peer| change.dot.map_or(peer, |dot| dot.replica.node))
 }
 
 fn with_key(line: LogEvent, key: &Key) -> LogEvent {
@@ -168,8 +170,13 @@ fn with_key(line: LogEvent, key: &Key) -> LogEvent {
 }
 
 /// Builds the log line of a conflict. The line names the authors of the concurrent values, never the values.
-fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
-    let line = with_key(LogEvent::new(Level::Warn, "conflict"), key);
+pub(super) fn conflict_line(key: &Key, conflict: &Conflict, is_record: bool, names: &Names) -> LogEvent {
+    let (name, get, list) = if is_record {
+        ("record.conflict", "dht get", "dht ls")
+    } else {
+        ("conflict", "get", "keys --conflicts")
+    };
+    let line = with_key(LogEvent::new(Level::Warn, name), key);
     let line = match conflict {
         Conflict::Values(siblings) => {
             let mut authors = siblings.iter().map(|sibling| &sibling.dot.replica.node);
@@ -185,8 +192,8 @@ fn conflict_line(key: &Key, conflict: &Conflict, names: &Names) -> LogEvent {
         !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "/._-:@+".contains(c))
     };
     let command = match is_plain(key.root_str()) && key.fields().all(is_plain) {
-        true => format!("chinwag get {} --siblings", key_as_arguments(key)),
-        false => "chinwag keys --conflicts".to_owned(),
+        true => format!("chinwag {get} {} --siblings", key_as_arguments(key)),
+        false => format!("chinwag {list}"),
     };
     line.with("try", command)
 }

@@ -163,6 +163,7 @@ impl World {
     fn dht_event(&mut self, event: &chinwag_dht::Event) {
         use chinwag_dht::Event as E;
         self.count(match event {
+            E::Stored { .. } | E::ChunkReceived { .. } => return,
             E::Refused { .. } => "records_refused",
             E::Damaged { .. } => "records_damaged",
             E::Repaired { .. } => "records_repaired",

@@ -1,0 +1,113 @@
+//! The default log's lines about files, and about conflicts of records.
+//!
+//! A file's name and its chunks arrive separately, in either order, and a put of a record may replace concurrent values in a
+//! second round. So received chunks and conflicts are logged once the changes have settled.
+
+use super::writes::conflict_line;
+use crate::events::LogEvent;
+use crate::events::names::Names;
+use chinwag_api::event::Level;
+use chinwag_base::limits::LOG_PENDING_MAX;
+use chinwag_base::{FileName, Key, Moment, WallTime};
+use chinwag_crdt::{Change, ChangeKind, Conflict, Dot, KeyContent, Replica};
+use chinwag_dht::{Event, RecordKey};
+use chinwag_node::{Node, files};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Changes have settled after this time without another one.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct RecordLog {
+    /// The time of the last change that is not logged yet.
+    changed: Option<Moment>,
+    /// Records that were in conflict after a change.
+    records: BTreeSet<Key>,
+    /// Names of files that have a new version.
+    files: BTreeSet<FileName>,
+    /// The bytes of received chunks, by the pin of their file. They stay here until the file has a name.
+    chunks: BTreeMap<Dot, u64>,
+}
+
+impl RecordLog {
+    pub(super) fn on_event(&mut self, (now, at): (Moment, WallTime), event: &Event, node: &Node) {
+        match event {
+            Event::Stored { key, .. } if conflict(key, at, node).is_some() => {
+                self.records.extend((self.records.len() < LOG_PENDING_MAX).then(|| key.clone()));
+            }
+            Event::ChunkReceived { pin, bytes } => *self.chunks.entry(*pin).or_default() += *bytes as u64,
+            _ => return,
+        }
+        // The chunks of an abandoned upload never get a name.
+        if self.chunks.len() > LOG_PENDING_MAX {
+            self.chunks.pop_first();
+        }
+        self.changed = Some(now);
+    }
+
+    /// Returns the line for a change of a file's register, if the change puts or removes the file.
+    pub(super) fn on_applied(&mut self, now: Moment, change: &Change, replica: &Replica) -> Option<LogEvent> {
+        let named_by = |value| files::named_by(&change.key, value);
+        let (ChangeKind::Set { was, .. } | ChangeKind::Deleted { was, .. }) = &change.what else {
+            return None;
+        };
+        if let ChangeKind::Set { value, .. } = &change.what
+            && let Some((name, size)) = named_by(value)
+        {
+            self.files.extend((self.files.len() < LOG_PENDING_MAX).then(|| name.clone()));
+            self.changed = Some(now);
+            return Some(file_line(Level::Info, "file.put", &name).with("bytes", size));
+        }
+        let (name, _) = was.iter().find_map(named_by)?;
+        // A put also removes the versions that it replaces.
+        files::versions(replica, &name).is_empty().then(|| file_line(Level::Info, "file.removed", &name))
+    }
+
+    /// Returns the lines for the received files and for the conflicts that still exist, if the changes have settled.
+    pub(super) fn flush(
+        &mut self,
+        (now, at): (Moment, WallTime),
+        node: &Node,
+        names: &Names,
+    ) -> Vec<LogEvent> {
+        if self.changed.take_if(|changed| now.since(*changed) >= SETTLE_TIME).is_none() {
+            return Vec::new();
+        }
+        let line = |key| Some(conflict_line(&key, &conflict(&key, at, node)?, true, names));
+        let mut lines: Vec<_> = std::mem::take(&mut self.records).into_iter().filter_map(line).collect();
+        let changed = std::mem::take(&mut self.files);
+        for versions in files::list(node.gossip().replica()).chunk_by(|one, next| one.name == next.name) {
+            let (name, shown, others) = (&versions[0].name, &versions[0], &versions[1..]);
+            // The blobs of a file include its manifests, which its size doesn't count.
+            let received =
+                versions.iter().filter_map(|file| Some(self.chunks.remove(&file.pin)?.min(file.size)));
+            lines.extend(
+                received.map(|bytes| file_line(Level::Info, "file.received", name).with("bytes", bytes)),
+            );
+            if changed.contains(name) && others.iter().any(|other| other.hash != shown.hash) {
+                let line =
+                    file_line(Level::Warn, "file.conflict", name).with("shown", names.label(&shown.by));
+                lines.push(line.with_names("also", others.iter().map(|other| &other.by), names));
+            }
+        }
+        lines
+    }
+}
+
+fn file_line(level: Level, event: &'static str, name: &FileName) -> LogEvent {
+    LogEvent::new(level, event).with("name", name.as_str())
+}
+
+/// The conflict in this node's copy of a record.
+fn conflict(key: &Key, at: WallTime, node: &Node) -> Option<Conflict> {
+    match node.dht().store().get(&RecordKey::Cell(key.clone()).id(), at)?.cell()?.read()? {
+        KeyContent::Conflict(reads) => {
+            Some(Conflict::Kinds(reads.iter().filter_map(KeyContent::kind).collect()))
+        }
+        KeyContent::Register { value, siblings } => {
+            siblings.iter().any(|sibling| sibling.value != value).then_some(Conflict::Values(siblings))
+        }
+        _ => None,
+    }
+}
