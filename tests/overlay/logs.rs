@@ -207,3 +207,30 @@ async fn tail_limits_the_log_and_is_suggested_for_a_number_after_n() {
     assert_eq!(env.run("logs --tail 1").await.exits(0).out.lines().count(), 1);
     env.run("logs -n 5").await.exits(3).assert_stderr("try: --tail 5");
 }
+
+#[tokio::test]
+async fn a_joiner_logs_its_join_and_no_member_logs_a_leave_as_an_eviction() {
+    let env = TestEnv::new();
+    let [ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    let cleo = env.start("cleo").await;
+    env.run(&format!("-n cleo join {}", ada.invite().await)).await.exits(0);
+    for joiner in [&bob, &cleo] {
+        let joined = joiner.wait_for_events("self.joined", 1).await;
+        assert_eq!((joined[0].field("overlay"), joined[0].field("role")), ("home", "member"));
+    }
+
+    // A copy of the data directory dials the others after the leave, as the leaving process sometimes does.
+    bob.terminate();
+    bob.wait_exit().await;
+    assert!(env.command("cp").arg("-a").arg(&bob.data).arg(env.data_dir("copy")).status().unwrap().success());
+    bob.restart().await;
+    env.run("-n bob leave").await.exits(0);
+    bob.wait_exit().await;
+    ada.wait_for_events("member.left", 1).await;
+    cleo.wait_for_events("member.left", 1).await;
+    let copy = env.spawn("copy", &["--listen", "127.0.0.1:0"], &[]);
+    copy.wait_for_events("member.left", 1).await;
+    for log in [ada.log(), bob.log(), cleo.log(), copy.log()] {
+        assert!(!log.contains("evicted"), "{log}");
+    }
+}

@@ -17,6 +17,7 @@ use super::services::Services;
 use super::{Command, StopMode, StopReason};
 use crate::events::Reporter;
 use crate::events::history::Recorder;
+use crate::events::reporter::has_left;
 use crate::net::transport::NetEvent;
 use crate::store::members::MembersWriter;
 use chinwag_base::limits::TASK_STUCK_MS;
@@ -355,6 +356,9 @@ impl Driver {
                 now,
                 self.node.gossip().unproductive_messages() > before,
             );
+        }
+        if matches!(&event, NetEvent::Refused { peer: Some(peer), .. } if has_left(&self.node, peer)) {
+            return;
         }
         let affects_addresses = matches!(
             event,

@@ -130,6 +130,8 @@ impl Reporter {
                 };
                 self.writes.event((now, at), gossip, line, replica, &self.names);
             }
+            Event::Membership(Membership::Denied { peer, .. })
+                if has_left(node, peer) || has_left(node, &node.membership().me()) => {}
             Event::Membership(membership) => {
                 if let Membership::Alive { id, name, .. } = membership {
                     self.learn_name(*id, name);
@@ -206,6 +208,11 @@ impl Reporter {
     fn describe(&self, event: &Event) -> LogEvent {
         Describer::new(&self.names, self.is_private).describe(event)
     }
+}
+
+/// Whether a member has left of its own accord. Its last dials are refused like those of an evicted one, but deserve no warning.
+pub(crate) fn has_left(node: &Node, id: &NodeId) -> bool {
+    node.membership().access_list().removal(id).is_some_and(|removal| removal.is_leave())
 }
 
 #[cfg(test)]

@@ -74,10 +74,11 @@ impl Join<'_> {
     async fn join_anew(&self) -> Result<JoinReply, Failure> {
         let RedeemedInvite { key, credentials, inviter, address } =
             redeem(self.state.data_dir(), &self.invite, self.timeout).await?;
-        let seed = (inviter, self.invite.addresses_with(address));
+        let (seed, joined) = ((inviter, self.invite.addresses_with(address)), joined_event(&credentials));
         let name = self.state.name().clone();
         let begin = move |data_dir: &DataDir| data_dir.begin_membership(&name, &key, &credentials);
         self.state.restart(Some(seed), begin).await?;
+        self.state.events().emit(joined);
         self.finish(inviter, address).await
     }
 
@@ -200,6 +201,7 @@ pub(crate) async fn join_at_startup(
     match redeem(data_dir, &invite, REDEEM_TIMEOUT).await {
         Ok(RedeemedInvite { key, credentials, inviter, address }) => {
             data_dir.begin_membership(name, &key, &credentials)?;
+            events.emit(joined_event(&credentials));
             Ok(StartupJoin::Joined(Box::new(invite), inviter, address))
         }
         // Probably the invite of its first join. The evicted daemon starts, so that its keys can be exported.
@@ -211,6 +213,11 @@ pub(crate) async fn join_at_startup(
         Err(failure) if failure.kind == Kind::InviterUnreachable => Ok(StartupJoin::Pending(failure)),
         Err(failure) => Err(failure),
     }
+}
+
+fn joined_event(credentials: &Credentials) -> LogEvent {
+    let event = LogEvent::new(Level::Info, "self.joined").with("overlay", credentials.name.as_str());
+    event.with("role", credentials.grant.role().to_string())
 }
 
 async fn wait_for_invite(path: &Path, events: &EventSink) -> Result<Invite, Failure> {
