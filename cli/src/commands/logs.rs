@@ -1,3 +1,4 @@
+use super::watch::{is_away, wait_for_restart};
 use crate::context::Context;
 use crate::duration::{self, to_ms};
 use crate::exit::Abort;
@@ -28,7 +29,7 @@ const FOLLOW_PAST_EVENTS: usize = 20;
   chinwag logs --tail 5
   chinwag logs --since 1h --level warn")]
 pub(crate) struct LogsArgs {
-    /// Show the last 20 events, then new ones as they happen
+    /// Show the last 20 events, then new ones as they happen, also after a restart of the daemon
     #[arg(long, short)]
     follow: bool,
     /// Show only events newer than this, such as 10m or 1h
@@ -93,20 +94,40 @@ impl LogsArgs {
         client: &Client,
         since: u64,
     ) -> Result<(), Abort> {
-        let mut events = client
-            .events_with_query(EventsQuery { level: Some(self.level), since_unix_ms: Some(since) })
-            .await?;
+        let query = EventsQuery { level: Some(self.level), since_unix_ms: Some(since) };
+        let mut seen = None;
+        loop {
+            match self.print_stream(context, client, query, &mut seen).await {
+                Err(Abort::Failure(failure)) if self.follow && seen.is_some() && is_away(&failure) => {
+                    wait_for_restart(context, &failure).await?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Prints the events of one connection. `seen` is set once a connection has succeeded, with the last event received.
+    async fn print_stream(
+        &self,
+        context: &mut Context,
+        client: &Client,
+        query: EventsQuery,
+        seen: &mut Option<Option<NodeEvent>>,
+    ) -> Result<(), Abort> {
+        let mut events = client.events_with_query(query).await?;
         let mut past = Vec::new();
         while let EventItem::Event(event) = events.next().await? {
             past.push(event);
         }
-        past[self.skipped(past.len())..].iter().try_for_each(|event| print_event(context, event))?;
+        let skipped = seen.as_ref().map_or(self.skipped(past.len()), |last| count_seen(&past, last.as_ref()));
+        past[skipped..].iter().try_for_each(|event| print_event(context, event))?;
+        let last = seen.insert(past.pop());
         if !self.follow {
             return Ok(());
         }
         loop {
             match events.next().await? {
-                EventItem::Event(event) => print_event(context, &event)?,
+                EventItem::Event(event) => print_event(context, last.insert(event))?,
                 EventItem::Reset(reset) => {
                     if !context.out.json(&reset)? {
                         let text = context.out.paint_message(Tone::Warning, &printable(&reset.message));
@@ -135,6 +156,13 @@ impl LogsArgs {
         }
         Ok(context.out.note(&not_running().message)?)
     }
+}
+
+/// The number of `past` events up to `last`. Times decide only if the daemon hasn't kept that event, because its clock may be set back.
+fn count_seen(past: &[NodeEvent], last: Option<&NodeEvent>) -> usize {
+    let by_time =
+        || past.iter().rposition(|event| last.is_some_and(|last| event.at_unix_ms <= last.at_unix_ms));
+    past.iter().rposition(|event| Some(event) == last).or_else(by_time).map_or(0, |at| at + 1)
 }
 
 fn print_event(context: &mut Context, event: &NodeEvent) -> Result<(), Abort> {

@@ -4,7 +4,7 @@ use crate::exit::Abort;
 use crate::render::output::Tone;
 use crate::render::time::timestamp_ms;
 use crate::render::value::{change_value, key_path, quoted_value, summary};
-use chinwag_api::{AppliedOp, Change, Exit, Kind, Position, WatchItem, WatchQuery};
+use chinwag_api::{AppliedOp, Change, Exit, Failure, Kind, Position, WatchItem, WatchQuery};
 use chinwag_base::key::printable;
 use std::time::Duration;
 
@@ -55,16 +55,10 @@ impl WatchArgs {
                 Err(end) => return Err(end),
             };
             // `--reconnect` applies only once the watch has begun, so that a mistyped daemon name fails at once.
-            let is_away =
-                matches!(failure.kind, Kind::Gone | Kind::Unreachable | Kind::Leaving | Kind::Timeout);
-            if !(self.reconnect && printer.has_begun && is_away) {
+            if !(self.reconnect && printer.has_begun && is_away(&failure)) {
                 return Err(failure.into());
             }
-            if failure.kind == Kind::Gone {
-                let text = context.out.paint_message(Tone::Warning, "the daemon stopped; waiting for it");
-                context.out.note(&text)?;
-            }
-            tokio::time::sleep(RECONNECT_DELAY).await;
+            wait_for_restart(context, &failure).await?;
         }
     }
 
@@ -79,6 +73,21 @@ impl WatchArgs {
         }
         Ok(())
     }
+}
+
+/// Whether a stream has failed because its daemon is not running.
+pub(super) fn is_away(failure: &Failure) -> bool {
+    matches!(failure.kind, Kind::Gone | Kind::Unreachable | Kind::Leaving | Kind::Timeout)
+}
+
+/// Pauses before the next attempt to reach a daemon that [`is_away`].
+pub(super) async fn wait_for_restart(context: &mut Context, failure: &Failure) -> std::io::Result<()> {
+    if failure.kind == Kind::Gone {
+        let text = context.out.paint_message(Tone::Warning, "the daemon stopped; waiting for it");
+        context.out.note(&text)?;
+    }
+    tokio::time::sleep(RECONNECT_DELAY).await;
+    Ok(())
 }
 
 /// Prints the items of a watch, and tracks the position in the daemon's stream of changes from which to resume.
