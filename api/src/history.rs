@@ -119,7 +119,7 @@ pub struct LatestWrite {
     /// The path of the changed field; empty for the key itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub field: Vec<String>,
-    /// The operation and its result. A long value is truncated.
+    /// The operation and its result. A long value is truncated. A `merge` has the written value, even if a concurrent one wins.
     #[serde(flatten)]
     pub what: AppliedOp,
     /// Whether the value is truncated.

@@ -11,7 +11,8 @@ use std::time::Duration;
 /// Print changes to keys as they happen
 ///
 /// Each line has the time, the change, the key, the value, the member that wrote it, and the delay until it was visible
-/// here. If the daemon stops, the watch ends with exit code 3.
+/// here. A `merge` has the value that wins among concurrent ones, and the member whose write has just arrived. If the daemon
+/// stops, the watch ends with exit code 3.
 ///
 /// With --json each change has a `position`, and --position continues from it without a gap. A daemon keeps the last 4,096
 /// changes since its start. If the position is older, the watch says so and shows the current value of each key.

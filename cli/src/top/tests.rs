@@ -323,3 +323,18 @@ fn the_connectivity_matrix_shows_members_that_cannot_reach_each_other() {
     assert!(frame.contains("\npi and vps can't reach each other.\n"), "{frame}");
     assert_eq!(frame.matches(" no").count(), 2, "{frame}");
 }
+
+#[test]
+fn an_outage_from_before_a_restart_has_only_an_upper_bound_in_minutes() {
+    let since_restart = || samples(&[(MemberHealth::BLANK, 10..900)]);
+    let mut replies = replies(&[("ada", json!({}), since_restart()), ("bob", json!({}), since_restart())]);
+    let chinwag_api::History::Whole(history) = &mut replies.history else { unreachable!() };
+    let [well, down] = [MemberHealth::IN_SYNC, MemberHealth::DOWN].map(MemberHealth::byte);
+    history.minutes.from_unix_s = (NOW / 60 - 3) * 60;
+    history.minutes.rows = [vec![well; 3], vec![well, down, well]].map(chinwag_api::Base64).into();
+    let frame = frame(&model(replies), 80, 24);
+    assert!(
+        frame.lines().any(|line| line.contains("bob was down") && line.ends_with("up to 1 min")),
+        "{frame}"
+    );
+}

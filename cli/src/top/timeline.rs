@@ -112,6 +112,11 @@ impl Timeline {
         found.unwrap_or_default()
     }
 
+    /// Whether only the worst health of its minute is known about `second`, as before the daemon's start.
+    pub(super) fn is_coarse(&self, second: u64) -> bool {
+        second < self.seconds.from_unix_s
+    }
+
     /// The worst health of a row from `from` to before `until`.
     pub(super) fn worst(&self, row: Option<usize>, from: u64, until: u64) -> MemberHealth {
         (from..until).map(|second| self.health(row, second)).max().unwrap_or_default()

@@ -96,7 +96,7 @@ impl Reporter {
             Event::Gossip(Gossip::Applied { change, path, age_ms }) => {
                 let changes = self.changes.on_applied(at, change, *path, *age_ms, replica, &self.names);
                 if let Some(dot) = change.dot.filter(|_| ReservedPrefix::of(change.key.as_str()).is_none()) {
-                    changes.iter().for_each(|change| self.latest.push(dot, change, *age_ms));
+                    changes.iter().for_each(|seen| self.latest.push(dot, seen, &change.what, *age_ms));
                 }
                 self.events.bus().publish_changes(changes);
                 // Without debug logging the event is only counted, because building it takes longer than applying the write.

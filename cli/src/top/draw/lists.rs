@@ -51,6 +51,9 @@ impl List {
         let end = model.past().unwrap_or_else(|| model.end());
         let outage = |incident: Incident| {
             let value = match incident.until.unwrap_or(end + 1) - incident.from {
+                seconds if model.timeline.is_coarse(incident.from) => {
+                    format!("up to {} min", seconds.div_ceil(60))
+                }
                 seconds @ 0..60 => format!("{seconds} s"),
                 seconds => human::duration_ms(seconds as f64 * 1_000.0),
             };
@@ -182,7 +185,8 @@ fn describe_removal(member: &FormerMember) -> String {
 fn format_write(write: &LatestWrite) -> Vec<Span<'static>> {
     let key = short(&key_path(&write.key, &write.field));
     let value = match &write.what {
-        AppliedOp::Set { .. } | AppliedOp::Merge { .. } => format!(" = {}", change_value(&write.what)),
+        AppliedOp::Set { .. } => format!(" = {}", change_value(&write.what)),
+        AppliedOp::Merge { .. } => format!(" = {} concurrently", change_value(&write.what)),
         AppliedOp::Add { .. } => format!(" gains {}", change_value(&write.what)),
         AppliedOp::Rm { .. } => format!(" loses {}", change_value(&write.what)),
         AppliedOp::Incr { by, .. } if by.0 < 0 => format!(" - {}", by.0.unsigned_abs()),

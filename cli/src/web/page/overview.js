@@ -2,7 +2,7 @@
 import { h, head, rich, isolated, time } from "./draw.js";
 import { History, outages, state } from "./history.js";
 import { frame, strip } from "./strip.js";
-import { duration, thousands, value } from "./text.js";
+import { clock, duration, minute, thousands, value } from "./text.js";
 import { command, names, overview } from "./view.js";
 
 /** Entries of each list below the strip. */
@@ -32,14 +32,17 @@ function faultList(page, members) {
   if (!faults.length) return h("p.muted.list", "No faults in this time.");
   // The member list is newer than the last complete second, and may show that a fault is over.
   const isFaulty = (name) => members.some((member) => member.name === name && member.health !== 0x30);
+  // A minute has the worst health of its seconds.
+  const isCoarse = series.step > 1;
   const line = (fault) => {
     const open = fault.open && fault.names.some(isFaulty);
+    const bound = !isCoarse ? "" : fault.kind === "blank" ? "at least " : "up to ";
     return h(
       "li",
       { key: `${fault.t} ${fault.kind} ${fault.names[0]}` },
-      time(fault.t * 1000),
+      time(fault.t * 1000, fault.end && isCoarse ? minute : clock),
       h("span", { class: `what ${open ? `is-${fault.kind}` : ""}` }, describeFault(fault, open)),
-      fault.end && h("span.end", `${open ? "for " : ""}${duration((fault.end - fault.t) * 1000)}`),
+      fault.end && h("span.end", `${open ? "for " : ""}${bound}${duration((fault.end - fault.t) * 1000)}`),
     );
   };
   return h("ul.list", faults.map(line));
@@ -47,7 +50,7 @@ function faultList(page, members) {
 
 const CHANGES = {
   set: (write) => `= ${value(write)}`,
-  merge: (write) => `= ${value(write)} after a concurrent write`,
+  merge: (write) => `= ${value(write)} concurrently`,
   incr: ({ by }) => `${by < 0 ? "−" : "+"} ${thousands(String(by).replace("-", ""))}`,
   add: (write) => `+ ${value(write)}`,
   rm: (write) => `− ${value(write)}`,

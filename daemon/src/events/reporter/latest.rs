@@ -4,7 +4,7 @@ use crate::events::Reporter;
 use chinwag_api::{AppliedOp, Change, LatestWrite, Writes};
 use chinwag_base::limits::{LATEST_VALUE_BYTES_MAX, LATEST_WRITES_MAX};
 use chinwag_base::{NodeId, WallTime};
-use chinwag_crdt::Dot;
+use chinwag_crdt::{ChangeKind, Dot};
 use chinwag_gossip::Gossip;
 use std::collections::VecDeque;
 
@@ -43,9 +43,16 @@ enum Replication {
 }
 
 impl LatestWrites {
-    /// Adds a change that this node applied `age_ms` after it was written.
-    pub(crate) fn push(&mut self, dot: Dot, change: &Change, age_ms: u64) {
-        let (what, cut) = truncate_value(&change.what);
+    /// Adds a change that this node applied `age_ms` after it was written. `written` is the effect of the write itself.
+    pub(crate) fn push(&mut self, dot: Dot, change: &Change, written: &ChangeKind, age_ms: u64) {
+        // A watch gets the winner among concurrent values, which may be another member's.
+        let (what, cut) = truncate_value(match (&change.what, written) {
+            (AppliedOp::Merge { .. }, ChangeKind::Set { value, .. }) => {
+                AppliedOp::Merge { value: value.into() }
+            }
+            (AppliedOp::Merge { .. }, _) => AppliedOp::Del {},
+            (what, _) => what.clone(),
+        });
         let shown = LatestWrite {
             at_unix_ms: change.at_unix_ms,
             key: change.key.clone(),
@@ -127,8 +134,7 @@ impl LatestWrites {
 }
 
 /// Truncates a change's value to [`LATEST_VALUE_BYTES_MAX`]. Also returns whether it was longer.
-fn truncate_value(what: &AppliedOp) -> (AppliedOp, bool) {
-    let mut what = what.clone();
+fn truncate_value(mut what: AppliedOp) -> (AppliedOp, bool) {
     let (AppliedOp::Set { value }
     | AppliedOp::Merge { value }
     | AppliedOp::Add { value }

@@ -309,6 +309,18 @@ fn each_member_logs_a_partition_its_sync_and_its_conflict() {
 }
 
 #[test]
+fn the_latest_writes_show_each_concurrent_value_with_its_own_writer() {
+    let (world, _) = partition(20 * SECOND);
+    for host in 0..3 {
+        let writes = world.reporters[host].latest(usize::MAX, world.hosts.core(host).unwrap()).writes;
+        assert_eq!(writes.iter().filter(|write| write.key == "note").count(), 2);
+        for write in writes {
+            assert_eq!(write.what.value().unwrap().as_text(), Some(write.origin.as_str()), "{write:?}");
+        }
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn ten_thousand_writes_a_second_give_at_most_ten_lines_a_second_and_all_are_counted() {
     const SECONDS: u64 = 3;
