@@ -39,6 +39,7 @@ const FILES: &[(&str, &str)] = files![
     "app.css",
     "app.js",
     "draw.js",
+    "files.js",
     "history.js",
     "keys.js",
     "lab.js",

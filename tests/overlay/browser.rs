@@ -168,7 +168,7 @@ async fn check_faults_and_recovery(browser: &mut Browser) {
 async fn check_small_screens(browser: &mut Browser) {
     for (width, height) in [(320, 600), (390, 844), (768, 1024)] {
         browser.resize(width, height).await;
-        for screen in ["", "keys", "keys/greeting", "services", "reach", "lab", "member/beta"] {
+        for screen in ["", "keys", "keys/greeting", "files", "services", "reach", "lab", "member/beta"] {
             browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
             browser.wait_until("document.querySelector('h1')").await;
             tokio::time::sleep(Duration::from_millis(300)).await;
@@ -225,6 +225,10 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     });
     let service = Registration { name: "web".into(), tags: vec![name.clone()], ..Registration::default() };
     daemon.client.register_service(&name, &service).await.unwrap();
+    std::fs::write(env.path().join("file"), "content").unwrap();
+    env.cli(["-n", "alpha", "file", "put", "file", "--wait", "all", "--as", &hostile_text(100)])
+        .await
+        .exits(0);
     let web = WebServer::start(env, &format!("web --socket {}", relay.socket().display())).await;
     browser.open(web.url()).await;
     browser.wait_for_heading("^All 2 members agree").await;
@@ -239,6 +243,7 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
             &format!("keys/{key}"),
             &format!("member/{}", paths::escape(&name)),
             "reach",
+            "files",
             "services",
         ] {
             browser.evaluate(&format!("location.hash = '#/{screen}'")).await;
@@ -252,6 +257,12 @@ async fn check_escaping(browser: &mut Browser, env: &TestEnv, daemon: &Daemon) {
     }
     browser.wait_for_heading("^1 service is available").await;
     browser.wait_until("document.querySelector('.services').textContent.includes('<img src=x')").await;
+    browser.evaluate("location.hash = '#/files'").await;
+    browser.wait_for_heading("^1 file, 7 B").await;
+    browser
+        .wait_until("document.querySelector('.holders').textContent.startsWith('alpha, <img src=x')")
+        .await;
+    browser.assert_no_overflow("files").await;
 }
 
 /// Forwards a `GET` to a daemon, and returns the status and the body.

@@ -13,6 +13,7 @@ fn serving(bytes: &'static [u8]) -> TestEnv {
             hash: BlobHash::of(bytes),
             bytes: bytes.len() as u64,
             copies: None,
+            holders: Vec::new(),
             by: "eve".into(),
             added_unix_ms: 0,
             expires_unix_ms: None,

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 /// The timeout for a daemon's reply. It is below the 3 s after which the page reports the daemon as unresponsive.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// The timeout for requests that query other members. The daemon itself waits 4 s for those members.
+/// The timeout for requests that query other members. The daemon itself waits up to 5 s for those members.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(6);
 /// The size limit of a daemon's reply.
 const REPLY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The API paths whose `GET` requests are forwarded, because the web page needs them.
-const FORWARDED_READ_PATHS: [&str; 7] = [
+const FORWARDED_READ_PATHS: [&str; 8] = [
     paths::STATUS,
     paths::MEMBERS,
     paths::HISTORY,
@@ -26,6 +26,7 @@ const FORWARDED_READ_PATHS: [&str; 7] = [
     paths::CELLS,
     paths::REACH,
     paths::SERVICES,
+    paths::FILES,
 ];
 /// The forwarded read paths that are followed by a member's name or a key, as in `/v1/explain/NAME`.
 const FORWARDED_READ_PATHS_WITH_NAME: [&str; 3] = [paths::EXPLAIN, paths::DIFF, paths::TRACE];
@@ -54,7 +55,7 @@ async fn read<D: Daemons>(
     uri: Uri,
 ) -> Result<impl IntoResponse, ErrorResponse> {
     let (name, query) = split_daemon_name(query.as_deref().unwrap_or_default())?;
-    let waits = [paths::REACH, paths::TRACE].iter().any(|path| uri.path().starts_with(path));
+    let waits = [paths::REACH, paths::TRACE, paths::FILES].iter().any(|path| uri.path().starts_with(path));
     let timeout = if waits { MEMBERS_TIMEOUT } else { ANSWER_TIMEOUT };
     let client = daemons.find(name.as_deref()).await?.with_timeout(timeout);
     let reply = client.forward(&format!("{}{query}", uri.path()), REPLY_BYTES_MAX).await?;

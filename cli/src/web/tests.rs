@@ -166,6 +166,7 @@ async fn the_proxy_forwards_only_allowed_read_endpoints() {
         "/v1/reach",
         "/v1/cells",
         "/v1/services",
+        "/v1/files",
         "/v1/diff/NAME",
         "/v1/trace/KEY",
         "/v1/trace/KEY/FIELD",

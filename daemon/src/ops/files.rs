@@ -172,6 +172,7 @@ fn describe(versions: Vec<FileVersion>, node: &Node, reporter: &Reporter) -> Fil
         hash: file.hash,
         bytes: file.size,
         copies: None,
+        holders: Vec::new(),
         by: reporter.name(&file.by),
         added_unix_ms: file.added.unix_ms(),
         expires_unix_ms: file.expires.map(WallTime::unix_ms),

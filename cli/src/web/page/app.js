@@ -1,5 +1,6 @@
 // The live view of an overlay, as one of its members sees it: polling, routing and drawing.
 import { h, morph } from "./draw.js";
+import { files } from "./files.js";
 import { History } from "./history.js";
 import { keys } from "./keys.js";
 import { member } from "./member.js";
@@ -21,8 +22,8 @@ const RETRY_MS = [1000, 2000, 5000];
  * returns null if their replies have not arrived. If it `hasPast` it can show an earlier moment. `poll(page)` starts
  * requests that the others don't wait for.
  */
-const SCREENS = { "": now, member, keys, services, reach, lab };
-const TABS = { "": "Now", keys: "Keys", services: "Services", reach: "Connectivity", lab: "Lab" };
+const SCREENS = { "": now, member, keys, files, services, reach, lab };
+const TABS = { "": "Now", keys: "Keys", files: "Files", services: "Services", reach: "Connectivity", lab: "Lab" };
 
 /** The state that all screens share. */
 const page = {

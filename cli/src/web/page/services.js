@@ -44,7 +44,7 @@ function row(instance) {
 function table(instances) {
   const column = (title) => h(title === "Tags" ? "th.wordy" : "th", { scope: "col" }, title);
   return h(
-    "table.services",
+    "table.listing.services",
     h("thead", h("tr", ["Service", "Member", "Address", "Status", "Tags"].map(column))),
     h("tbody", instances.map(row)),
   );

@@ -23,6 +23,12 @@ export function duration(ms) {
   return two(Math.floor(s / 86400), "d", Math.floor((s % 86400) / 3600), "h");
 }
 
+/** `7 B`, `1.4 MiB`. */
+export function size(bytes) {
+  const power = Math.min(4, Math.floor(Math.log2(bytes || 1) / 10));
+  return power ? `${(bytes / 1024 ** power).toFixed(1)} ${"KMGT"[power - 1]}iB` : `${bytes} B`;
+}
+
 // To make a formatter takes longer than to draw a row, so there is one of each kind.
 const formatter = (options) => new Intl.DateTimeFormat("en-GB", options);
 const SECONDS = formatter({ timeStyle: "medium" });

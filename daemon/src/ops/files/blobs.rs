@@ -74,15 +74,15 @@ async fn fetch(state: &State, hash: BlobHash, timeout_ms: Option<u64>) -> Result
     }
 }
 
-/// The number of online members that hold a blob.
-pub(super) async fn count_holders(engine: &Engine, hash: BlobHash) -> Result<u64, Failure> {
+/// The names of the online members that hold a blob.
+pub(super) async fn holders(engine: &Engine, hash: BlobHash) -> Result<Vec<String>, Failure> {
     let key = RecordKey::Blob(hash);
     let replies = ask_owners(engine, RecordOp::Find { key: key.clone() }, key, None).await?;
     // A member that doesn't answer in time is no source either.
     if !matches!(replies.result, Err(DhtError::Timeout { .. })) {
         replies.outcome()?;
     }
-    Ok(replies.trace.iter().filter(|asked| asked.response.holds()).count() as u64)
+    Ok(replies.trace.into_iter().filter(|asked| asked.response.holds()).map(|asked| asked.name).collect())
 }
 
 /// Like [`ask_owners`], within the daemon's limit for chunks in flight. Repeats a request that was refused as busy, and once a request that

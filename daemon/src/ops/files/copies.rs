@@ -4,12 +4,13 @@
 //! sample of chunks stand for all. The sample shows an absent owner for certain if all members own all chunks, and a running handoff or a
 //! full member almost certainly. It can miss a single lost chunk.
 
-use super::blobs::{FileSource, Tree, count_holders};
+use super::blobs::{FileSource, Tree, holders};
 use crate::engine::State;
 use chinwag_api::file::CHUNK_BYTES;
 use chinwag_api::{BlobHash, Failure, FileInfo, Kind};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, stream};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -18,7 +19,7 @@ const CONCURRENT_FILES: usize = 8;
 /// The time for all files. It is below the client's timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sets the copies of the files whose owners answer in time.
+/// Sets the copies and holders of the files whose owners answer in time.
 pub(super) async fn count(state: &State, files: &mut [FileInfo]) {
     let deadline = Instant::now() + TIMEOUT;
     let counts: Vec<_> = files.iter_mut().map(|file| set_copies(state, file)).collect();
@@ -26,14 +27,18 @@ pub(super) async fn count(state: &State, files: &mut [FileInfo]) {
 }
 
 async fn set_copies(state: &State, file: &mut FileInfo) {
-    file.copies = match fewest_holders(state, file.hash).await {
-        Ok(copies) => Some(copies),
+    file.copies = match sample_holders(state, file.hash).await {
+        Ok(sample) => {
+            file.holders = BTreeSet::from_iter(sample.concat()).into_iter().collect();
+            sample.iter().map(|holders| holders.len() as u64).min()
+        }
         Err(Failure { kind: Kind::NoSuchKey | Kind::Inconclusive, .. }) => Some(0),
         Err(_) => None,
     };
 }
 
-async fn fewest_holders(state: &State, root: BlobHash) -> Result<u64, Failure> {
+/// The holders of each blob in the sample.
+async fn sample_holders(state: &State, root: BlobHash) -> Result<Vec<Vec<String>>, Failure> {
     let engine = state.member_engine().await?;
     let mut tree = Tree::open(state, FileSource::new(root, None, None)).await?;
     let last_chunk = tree.file_bytes().saturating_sub(1) / CHUNK_BYTES as u64;
@@ -43,6 +48,6 @@ async fn fewest_holders(state: &State, root: BlobHash) -> Result<u64, Failure> {
         sample.extend(tree.chunk_at(state, offset).await?.map(|chunk| chunk.hash));
     }
     sample.dedup();
-    let counts: Vec<_> = sample.into_iter().map(|hash| count_holders(&engine, hash)).collect();
-    Ok(try_join_all(counts).await?.into_iter().min().unwrap_or(0))
+    let finds: Vec<_> = sample.into_iter().map(|hash| holders(&engine, hash)).collect();
+    try_join_all(finds).await
 }
