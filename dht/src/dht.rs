@@ -3,6 +3,7 @@
 use crate::context::{Context, LoadPurpose};
 use crate::coordinator::{Coordinator, LocalRequest};
 use crate::handoff::{Comparison, Handoff};
+use crate::handoff_check::{HandoffCheck, HandoffProgress, view_digest};
 use crate::index_entry::IndexEntry;
 use crate::io::{Config, Input, LoadId, Member, Output};
 use crate::members::Members;
@@ -24,6 +25,7 @@ pub struct Dht {
     coordinator: Coordinator,
     owner: Owner,
     handoff: Handoff,
+    check: HandoffCheck,
     announcer: SpaceAnnouncer,
 }
 
@@ -48,6 +50,7 @@ impl Dht {
             coordinator: Coordinator::default(),
             owner: Owner::new(&cx, records, scrub_at),
             handoff: Handoff::new(compare_at),
+            check: HandoffCheck::default(),
             announcer: SpaceAnnouncer::default(),
             cx,
         }
@@ -104,6 +107,11 @@ impl Dht {
     /// Number of unfinished digest comparisons and handoffs, and of records that wait for their owners.
     pub fn pending_handoffs(&self) -> usize {
         self.handoff.pending_count()
+    }
+
+    /// The progress of all online members since the start of a client's wait. See [`Input::CheckHandoffs`].
+    pub fn handoffs_since(&self, since: Moment) -> HandoffProgress {
+        self.check.progress(&self.members, self.handoff.valid_since(since))
     }
 
     /// Number of records on this node that no other member has confirmed storing since [`Input::Leaving`]; before that
@@ -168,6 +176,12 @@ impl Core for Dht {
                 if members.set_leaving(is_leaving) {
                     handoff.on_leaving_changed(cx, members);
                 }
+            }
+            Input::CheckHandoffs { since } => {
+                let since = handoff.valid_since(since);
+                self.check.ask(cx, members, since);
+                let own = handoff.check(members, since);
+                self.check.on_report(members, cx.me(), since, view_digest(members), own);
             }
             Input::RoundTrips(round_trips) => {
                 for (node, rtt) in round_trips {
@@ -293,6 +307,14 @@ impl Dht {
             Message::Missing { rpc, positions } => {
                 handoff.on_missing(cx, members, owner.store(), from, rpc, &positions);
             }
+            Message::HandoffQuery { since_ns, age_ns } => {
+                // The query's travel time makes this later than the wait's start, never earlier.
+                let progress = handoff.check(members, cx.now() - Duration::from_nanos(age_ns));
+                cx.send(from, Message::HandoffReport { since_ns, view: view_digest(members), progress });
+            }
+            Message::HandoffReport { since_ns, view, progress } => {
+                self.check.on_report(members, from, Moment::from_nanos(since_ns), view, progress);
+            }
         }
     }
 
@@ -328,7 +350,7 @@ impl Dht {
 
     fn on_space(&mut self, node: NodeId, space: Space) {
         if self.members.is_full(&node) && !space.is_full() {
-            self.handoff.on_peer_has_room(&self.members, node);
+            self.handoff.on_peer_has_room(&self.cx, &self.members, node);
         }
         if self.members.set_space(node, space) {
             self.on_blob_owners_changed();

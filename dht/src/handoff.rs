@@ -26,12 +26,13 @@ mod sums;
 
 use crate::context::Context;
 use crate::distance::Id;
+use crate::handoff_check::HandoffProgress;
 use crate::members::Members;
-use crate::message::{GetResult, Message, PutResult, RpcId};
+use crate::message::{GetResult, Message, PutResult, Refusal, RpcId};
 use crate::owner::{DigestChange, Store};
 use chinwag_base::limits::OFFER_RECORDS_MAX;
 use chinwag_base::{Digest, Moment, NodeId};
-use session::{PutOutcome, Session};
+use session::{FinishedSession, PutOutcome, Session};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use strays::Strays;
@@ -69,6 +70,11 @@ pub(crate) struct Handoff {
     sessions: BTreeMap<NodeId, Session>,
     /// For each full peer, the blobs that it has offered in another version than ours. It has room for those.
     differing_blobs: BTreeMap<NodeId, BTreeSet<Id>>,
+    /// The members that own a record of this node, or have owned one since the last recount.
+    owners: BTreeSet<NodeId>,
+    /// When the owners last changed, or one of them gained room. Earlier sessions may have left out records.
+    changed_at: Moment,
+    finished: BTreeMap<NodeId, FinishedSession>,
 }
 
 impl Handoff {
@@ -104,6 +110,31 @@ impl Handoff {
         durable + store.staged_records()
     }
 
+    /// The start of a wait, or the last change of the owners if that is later.
+    pub(crate) fn valid_since(&self, since: Moment) -> Moment {
+        since.max(self.changed_at)
+    }
+
+    /// Queues a session for each online owner that has had none since `since`, also during its back-off. Returns this node's progress.
+    pub(crate) fn check(&mut self, members: &Members, since: Moment) -> HandoffProgress {
+        let (me, since) = (members.me(), self.valid_since(since));
+        let (mut progress, mut is_finished) = (HandoffProgress::default(), self.sums.is_ready());
+        for owner in self.owners.iter().filter(|owner| **owner != me && members.can_own(owner)) {
+            let finished = self.finished.get(owner).filter(|session| session.began > since);
+            is_finished &= finished.is_some();
+            match (finished, self.sessions.get(owner)) {
+                (Some(session), _) => progress.full.extend(session.has_refusals.then_some(owner)),
+                (None, Some(session)) => progress.records += session.stored() as u64,
+                (None, None) => {
+                    self.backoff_until.remove(owner);
+                    self.queued.insert(*owner);
+                }
+            }
+        }
+        progress.unfinished.extend((!is_finished).then_some(me));
+        progress
+    }
+
     /// Returns the strays (records held but not owned) that all their owners confirmed at least a grace period ago.
     pub(crate) fn deletable_strays(&mut self, cx: &Context, members: &Members) -> Vec<Id> {
         // Until the digest sums are recomputed, a stray may be a record that this node owns again. A leaving node deletes
@@ -120,6 +151,8 @@ impl Handoff {
 impl Handoff {
     pub(crate) fn on_placement_changed(&mut self, cx: &Context, members: &Members) {
         self.sums.invalidate(cx.now());
+        self.changed_at = cx.now();
+        self.finished.clear();
         self.sessions.retain(|peer, _| members.can_own(peer));
         self.queued.retain(|peer| members.can_own(peer));
     }
@@ -150,7 +183,8 @@ impl Handoff {
     }
 
     /// Resumes the handoff of blobs to a peer that was full.
-    pub(crate) fn on_peer_has_room(&mut self, members: &Members, peer: NodeId) {
+    pub(crate) fn on_peer_has_room(&mut self, cx: &Context, members: &Members, peer: NodeId) {
+        self.changed_at = cx.now();
         if peer != members.me() && members.can_own(&peer) {
             self.queued.insert(peer);
         }
@@ -178,6 +212,7 @@ impl Handoff {
 
     fn apply_to_sums_and_strays(&mut self, members: &Members, change: DigestChange) {
         let (me, owners) = (members.me(), members.owners(&change.id, change.kind));
+        self.owners.extend(&owners);
         if owners.contains(&me) {
             owners.into_iter().filter(|owner| *owner != me).for_each(|owner| self.sums.update(owner, change));
         } else if change.after.is_none() {
@@ -199,6 +234,7 @@ impl Handoff {
     pub(crate) fn compare_if_due(&mut self, cx: &mut Context, members: &Members, store: &Store) -> bool {
         if self.sums.start_recount_if_due(cx.now()) {
             self.strays.clear();
+            self.owners.clear();
         }
         if let Some(slice) = self.sums.next_slice(store) {
             slice.into_iter().for_each(|change| self.apply_to_sums_and_strays(members, change));
@@ -317,7 +353,11 @@ impl Handoff {
                 self.sessions.insert(peer, Session::new(peer, differing_blobs, cx.now()));
             }
         }
-        self.sessions.retain(|_, session| session.advance(cx, members, store));
+        self.sessions.retain(|peer, session| {
+            let is_running = session.advance(cx, members, store);
+            self.finished.extend(session.finish().filter(|_| !is_running).map(|session| (*peer, session)));
+            is_running
+        });
     }
 
     /// Answers an offer with the records that are missing here.
@@ -402,6 +442,10 @@ impl Handoff {
             Some(PutOutcome::RecordRefused) => {}
             // Keep the owner queued, so that the handoff resumes after the back-off and doesn't depend on a later comparison.
             Some(PutOutcome::OwnerUnavailable) => {
+                // The other refusals last, so a client doesn't wait for their end.
+                if !matches!(result, PutResult::Refused(Refusal::Busy | Refusal::Leaving)) {
+                    self.finished.extend(session.finish().map(|session| (from, session)));
+                }
                 self.sessions.remove(&from);
                 self.queued.insert(from);
                 self.backoff_until.insert(from, cx.now() + OWNER_FULL_BACKOFF);

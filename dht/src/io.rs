@@ -110,6 +110,11 @@ pub enum Input {
     /// Starts (`true`) or cancels (`false`) the handoff before a permanent leave: this node stops being an owner, and
     /// copies all its records to their next owners. [`Dht::sole_copies`](crate::Dht::sole_copies) shows the progress.
     Leaving(bool),
+    /// Makes all online members hand off their records now, and asks for their progress since the start of a client's wait.
+    /// Repeat this input until [`Dht::handoffs_since`](crate::Dht::handoffs_since) lists no unfinished member.
+    CheckHandoffs {
+        since: Moment,
+    },
     /// Round-trip times of peers, as measured by membership.
     RoundTrips(Vec<(NodeId, Duration)>),
     /// The states of the pins, from a replica whose cells agree with its clock. Until the first such input, all pins are held.

@@ -63,6 +63,7 @@
 //! | · `DigestSums` | per member, the sum of the shared records' digests | | `handoff/sums.rs` |
 //! | · `Strays` | records that this node holds and doesn't own | | `handoff/strays.rs` |
 //! | · `Session` | offers and records on their way to one owner | | `handoff/session.rs` |
+//! | `HandoffCheck` | for clients that wait, the members that have finished their handoffs | | `handoff_check.rs` |
 //! | `SpaceAnnouncer` | the last announcement of this node's room for blobs | whether the next is due | `space.rs` |
 //!
 //! # Invariants
@@ -83,6 +84,7 @@ mod dht;
 mod distance;
 mod event;
 mod handoff;
+mod handoff_check;
 mod index_entry;
 mod io;
 mod members;
@@ -98,6 +100,7 @@ pub use chinwag_base::{Blob, BlobHash};
 pub use dht::Dht;
 pub use distance::Id;
 pub use event::Event;
+pub use handoff_check::HandoffProgress;
 pub use index_entry::{IndexEntry, IndexedContent, Retention};
 pub use io::{
     Attempt, AttemptStatus, BatchId, Config, DhtError, Input, LoadId, Member, Outcome, Output, RecordOp,

@@ -3,6 +3,7 @@
 mod departures;
 mod expiry;
 mod handoff;
+mod handoff_check;
 mod operations;
 mod permissions;
 mod pins;

@@ -53,6 +53,16 @@ pub(super) struct Session {
     differing_blobs: BTreeSet<Id>,
     /// Whether the peer has refused a blob for lack of room.
     is_peer_full: bool,
+    began: Moment,
+    has_refusals: bool,
+    has_read_errors: bool,
+}
+
+/// The last session with a peer, if that peer has stored or refused all records that it lacked.
+#[derive(Debug)]
+pub(super) struct FinishedSession {
+    pub(super) began: Moment,
+    pub(super) has_refusals: bool,
 }
 
 impl Session {
@@ -72,7 +82,21 @@ impl Session {
             last_progress: now,
             differing_blobs,
             is_peer_full: false,
+            began: now,
+            has_refusals: false,
+            has_read_errors: false,
         }
+    }
+
+    /// Number of records that the peer has acknowledged.
+    pub(super) fn stored(&self) -> usize {
+        self.stored
+    }
+
+    /// The result of a session that has ended; `None` if the disk failed to read a blob that the peer lacks.
+    pub(super) fn finish(&self) -> Option<FinishedSession> {
+        (!self.has_read_errors)
+            .then_some(FinishedSession { began: self.began, has_refusals: self.has_refusals })
     }
 
     pub(super) fn times_out_at(&self) -> Moment {
@@ -180,6 +204,7 @@ impl Session {
     }
 
     pub(super) fn on_loaded(&mut self, cx: &mut Context, store: &Store, id: Id, blob: GetResult) {
+        self.has_read_errors |= matches!(blob, GetResult::Refused(_));
         if self.loading.remove(&id)
             && let GetResult::Record(record) = blob
         {
@@ -199,6 +224,7 @@ impl Session {
     pub(super) fn on_put_reply(&mut self, now: Moment, rpc: RpcId, result: &PutResult) -> Option<PutOutcome> {
         let (id, digest, bytes) = self.sent.remove(&rpc)?;
         self.last_progress = now;
+        self.has_refusals |= matches!(result, PutResult::Refused(_));
         Some(match result {
             PutResult::Refused(Refusal::Record(_)) if self.refusals + 1 < REFUSALS_MAX => {
                 self.refusals += 1;

@@ -369,5 +369,7 @@ fn kind(message: &Message) -> &'static str {
         Message::Offer { .. } => "offer",
         Message::Missing { .. } => "missing",
         Message::Space(_) => "space",
+        Message::HandoffQuery { .. } => "handoff query",
+        Message::HandoffReport { .. } => "handoff report",
     }
 }

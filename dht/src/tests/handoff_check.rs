@@ -1,0 +1,231 @@
+//! A client waits until all members have handed off their records.
+
+use super::world::*;
+use crate::testing::{NOW, node};
+use crate::{Blob, Config, Edit, HandoffProgress, Input, Member, RecordKey, RecordOp, StoreLimits};
+use chinwag_base::{Moment, Role};
+use std::time::Duration;
+
+const ROOM: i64 = 1 << 30;
+const HOUR: Duration = Duration::from_secs(3_600);
+/// The time limit of a wait that must succeed.
+const SOON: Duration = Duration::from_secs(3);
+
+/// No regular comparison falls into these tests.
+fn new_world(nodes: u8, owners: usize) -> World {
+    let mut world = World::new(nodes, Config { owners, compare_every: 1_000 * HOUR, ..Config::default() }, 1);
+    (1..=nodes).for_each(|n| world.measure_disk(n, ROOM));
+    world.run(ms(100));
+    world
+}
+
+/// Polls as the daemon does, until no member is unfinished or `limit` has passed.
+fn poll(world: &mut World, n: u8, since: Moment, limit: Duration) -> HandoffProgress {
+    let until = world.now() + limit;
+    loop {
+        world.handle(usize::from(n) - 1, Input::CheckHandoffs { since });
+        let progress = world.dht(n).handoffs_since(since);
+        if progress.unfinished.is_empty() || world.now() >= until {
+            return progress;
+        }
+        world.run(ms(20));
+    }
+}
+
+fn is_met(world: &mut World, n: u8) -> bool {
+    poll(world, n, world.now(), SOON).unfinished.is_empty()
+}
+
+/// Waits on node `n`, and checks which members are named as full.
+#[track_caller]
+fn wait(world: &mut World, n: u8, full: &[u8]) {
+    let full = full.iter().map(|n| node(*n)).collect();
+    assert_eq!(poll(world, n, world.now(), SOON), HandoffProgress { full, ..HandoffProgress::default() });
+}
+
+fn put_blob(world: &mut World, through: u8, byte: u8) -> RecordKey {
+    let put = RecordOp::PutBlob { bytes: [byte].into(), expires: None, quorum: Some(1) };
+    assert!(world.execute_op(through, put).0.result.is_ok());
+    RecordKey::Blob(Blob::from([byte]).hash())
+}
+
+/// Puts a cell and a blob on node 1 while all messages are lost.
+fn put_unnoticed(world: &mut World) -> [RecordKey; 2] {
+    world.loss = 1.0;
+    let (key, edit) = ("k".parse().unwrap(), Edit::Set(value("v")));
+    assert!(
+        world.execute_op(1, RecordOp::Put { key, edit, expires: None, quorum: Some(1) }).0.result.is_ok()
+    );
+    let blob = put_blob(world, 1, 0);
+    world.run(ms(20_000));
+    world.loss = 0.0;
+    assert_eq!(world.holders(&blob), [1].into());
+    [cell("k"), blob]
+}
+
+#[test]
+fn a_wait_on_any_member_ends_after_a_returning_member_has_its_blobs() {
+    for waiter in 1..=3 {
+        let mut world = new_world(3, 3);
+        world.stop(2);
+        (0..40).for_each(|byte| _ = put_blob(&mut world, 1, byte));
+        wait(&mut world, 1, &[]);
+        world.restart(2);
+        let since = world.now();
+        let early = poll(&mut world, waiter, since, ms(900));
+        assert!(early.unfinished.contains(&node(1)) && early.records > 0, "{early:?}");
+        assert!(poll(&mut world, waiter, since, SOON).unfinished.is_empty());
+        assert_eq!(world.disk(2).blobs.len(), 40);
+    }
+}
+
+#[test]
+fn a_wait_trusts_no_earlier_wait_and_starts_the_handoff_itself() {
+    for waiter in 1..=3 {
+        let mut world = new_world(3, 3);
+        world.put(1, "earlier", "v");
+        wait(&mut world, waiter, &[]);
+        let keys = put_unnoticed(&mut world);
+        wait(&mut world, waiter, &[]);
+        assert_eq!(keys.map(|key| world.holders(&key).len()), [3, 3]);
+    }
+}
+
+#[test]
+fn a_wait_covers_strays_and_a_change_of_the_owners_while_it_runs() {
+    let mut world = new_world(2, 1);
+    let keys: Vec<RecordKey> = (0..40).map(|byte| put_blob(&mut world, 1, byte)).collect();
+    world.run(ms(100));
+    let since = world.now();
+    assert!(poll(&mut world, 2, since, SOON).unfinished.is_empty());
+    (0..3).for_each(|_| world.join());
+    assert!(poll(&mut world, 2, since, SOON).unfinished.is_empty());
+    assert!(keys.iter().any(|key| world.owners(key)[0] > 2));
+    assert!(keys.iter().all(|key| world.holders(key).contains(&world.owners(key)[0])));
+}
+
+#[test]
+fn a_wait_lasts_until_the_holder_sees_the_returning_member() {
+    let mut world = new_world(2, 2);
+    world.stop(2);
+    let blob = put_blob(&mut world, 1, 0);
+    world.restart(2);
+    let show = |world: &mut World, alive| {
+        let member = Member { node: node(2), alive, suspect: false, role: Role::Member, rtt: None };
+        world.handle(0, Input::MembersChanged { members: vec![member], removed: Vec::new() });
+    };
+    show(&mut world, false);
+    assert!(!is_met(&mut world, 2));
+    show(&mut world, true);
+    wait(&mut world, 2, &[]);
+    assert_eq!(world.holders(&blob), [1, 2].into());
+}
+
+#[test]
+fn a_wait_lasts_while_a_member_is_silent_or_two_owners_are_not_connected() {
+    let mut world = new_world(3, 3);
+    put_unnoticed(&mut world);
+    world.link(1, 2, false);
+    assert!(!is_met(&mut world, 3));
+    world.link(1, 2, true);
+    wait(&mut world, 3, &[]);
+    world.hang(1);
+    world.sent.clear();
+    assert!(!is_met(&mut world, 3));
+    assert!(world.sent["handoff query"] < 100, "{:?}", world.sent);
+    world.resume(1);
+    world.run(ms(10_000));
+    wait(&mut world, 3, &[]);
+}
+
+#[test]
+fn a_wait_names_a_full_member_and_waits_for_it_once_it_has_room() {
+    for waiter in 1..=2 {
+        let mut world = new_world(2, 2);
+        world.measure_disk(2, 0);
+        let keys = put_unnoticed(&mut world);
+        wait(&mut world, waiter, &[2]);
+        assert_eq!(keys.clone().map(|key| world.holders(&key).len()), [2, 1]);
+        world.measure_disk(2, ROOM);
+        wait(&mut world, waiter, &[]);
+        assert_eq!(keys.map(|key| world.holders(&key).len()), [2, 2]);
+    }
+}
+
+#[test]
+fn a_wait_names_a_member_whose_disk_fails_and_the_next_wait_ends_its_back_off() {
+    let mut world = new_world(3, 3);
+    let keys = put_unnoticed(&mut world);
+    world.disk(2).full = true;
+    wait(&mut world, 3, &[2]);
+    world.disk(2).full = false;
+    wait(&mut world, 3, &[]);
+    assert_eq!(keys.map(|key| world.holders(&key).len()), [3, 3]);
+}
+
+#[test]
+fn a_wait_names_a_member_with_a_wrong_clock_and_ignores_expired_records() {
+    let mut world = new_world(2, 2);
+    world.stop(2);
+    let expires = Some(NOW.plus_ms(60_000));
+    world.execute_op(1, RecordOp::PutBlob { bytes: [0].into(), expires, quorum: None });
+    world.restart(2);
+    world.set_clock_offset(2, 7_200_000);
+    wait(&mut world, 1, &[2]);
+    world.run(ms(60_000));
+    wait(&mut world, 1, &[]);
+}
+
+#[test]
+fn a_wait_ends_despite_a_reader_a_leaving_member_and_a_member_without_storage() {
+    let mut world = new_world(4, 5);
+    world.config.limits = StoreLimits { blob_bytes_max: 0, ..StoreLimits::default() };
+    world.join();
+    world.measure_disk(5, ROOM);
+    world.run(ms(2_000));
+    let [cell, blob] = put_unnoticed(&mut world);
+    let reader = Member { node: node(4), alive: true, suspect: false, role: Role::Reader, rtt: None };
+    for host in 0..5 {
+        world.handle(host, Input::MembersChanged { members: vec![reader.clone()], removed: Vec::new() });
+    }
+    world.set_leaving(1, true);
+    (1..=5).rev().for_each(|waiter| wait(&mut world, waiter, &[5]));
+    assert_eq!((world.holders(&cell), world.holders(&blob)), ([1, 2, 3, 5].into(), [1, 2, 3].into()));
+}
+
+#[test]
+fn a_wait_ends_although_the_only_copy_of_a_blob_is_damaged() {
+    let mut world = new_world(2, 2);
+    let [_, blob] = put_unnoticed(&mut world);
+    world.disk(1).blobs.insert(blob.id(), [9].into());
+    wait(&mut world, 2, &[]);
+    assert!(world.holders(&blob).is_empty());
+}
+
+#[test]
+fn later_puts_and_later_waits_do_not_delay_a_wait() {
+    let mut world = new_world(3, 2);
+    let since = world.now();
+    let has_ended = (0..20).any(|n| {
+        world.put(2, &format!("key/{n}"), "v");
+        let now = world.now();
+        [1, 3].into_iter().for_each(|waiter| _ = poll(&mut world, waiter, now, Duration::ZERO));
+        world.run(ms(60));
+        poll(&mut world, 1, since, ms(60)).unfinished.is_empty()
+    });
+    assert!(has_ended);
+}
+
+#[test]
+fn a_wait_survives_lost_messages_and_nothing_is_sent_after_it() {
+    let mut world = new_world(3, 3);
+    let keys = put_unnoticed(&mut world);
+    world.loss = 0.2;
+    let since = world.now();
+    assert!(poll(&mut world, 2, since, ms(300_000)).unfinished.is_empty());
+    assert_eq!(keys.map(|key| world.holders(&key).len()), [3, 3]);
+    world.run(ms(20_000));
+    world.sent.clear();
+    world.run(ms(600_000));
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+}
