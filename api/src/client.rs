@@ -85,7 +85,9 @@ impl Client {
     /// An error reply, or a transport error.
     pub async fn convergence(&self, query: ConvergenceQuery) -> Result<Convergence, Failure> {
         let path = paths::CONVERGENCE.to_owned() + &paths::query(&query);
-        self.get(&path, self.timeout_for(query.timeout_ms.or(Some(CONVERGENCE_WAIT_MS)))).await
+        // After the wait, the daemon counts the copies of files.
+        let wait = self.timeout_for(query.timeout_ms.or(Some(CONVERGENCE_WAIT_MS)));
+        self.get(&path, wait.saturating_add(self.timeout)).await
     }
 
     /// Runs the daemon's diagnostic checks.

@@ -48,7 +48,7 @@
 //! | `GET /v1/grants` | [`Grants`] |
 //! | `POST /v1/grants` [`GrantRequest`] | [`GrantRow`] |
 //! | `POST /v1/evict` [`EvictRequest`] | [`Evicted`] |
-//! | `GET /v1/convergence?online&timeout_ms=` | [`Convergence`] |
+//! | `GET /v1/convergence?online&keys&began=&timeout_ms=` | [`Convergence`] |
 //! | `GET /v1/diff/NAME`, with a member's name, id, or a unique prefix | [`Diff`] |
 //! | `GET /v1/trace/KEY`, `GET /v1/trace/KEY/FIELD` | [`Trace`] |
 //! | `GET /v1/files?pattern=&removed&copies`, `GET /v1/files/NAME/versions` | [`Files`] |

@@ -102,12 +102,13 @@ impl Started {
     }
 }
 
-/// Waits for up to [`FIRST_SYNC_TIMEOUT`] until a daemon has the state of the online members, so that the next command doesn't
+/// Waits for up to [`FIRST_SYNC_TIMEOUT`] until a daemon has the keys of the online members, so that the next command doesn't
 /// read old values. Returns whether it has; the only member of an overlay always has.
 pub(crate) async fn wait_for_first_sync(client: &Client) -> bool {
-    let query = || ConvergenceQuery { online: true, timeout_ms: Some(FIRST_SYNC_TIMEOUT.as_millis() as u64) };
+    let timeout_ms = Some(FIRST_SYNC_TIMEOUT.as_millis() as u64);
+    let query = ConvergenceQuery { online: true, keys: true, began: None, timeout_ms };
     let synced = async {
-        while let Ok(reply) = client.convergence(query()).await {
+        while let Ok(reply) = client.convergence(query).await {
             // Until its first connection, a daemon agrees with all online members, because it knows of none.
             if reply.met && (reply.members > 1 || reply.of <= 1) {
                 return true;

@@ -22,10 +22,10 @@ pub use write::Write;
 
 // The types in the signatures of this module, and in their fields.
 pub use chinwag_api::{
-    AppliedOp, BlobHash, Bytes, Cell, CellKind, Change, Condition, Content, Count, Digest, Existing, Expiry,
-    Failure as Error, FileInfo, FileStored, ImportQuery as ImportOptions, Imported, KeyList,
-    Kind as ErrorKind, Member, MemberState, Outcome, PlannedChange, Position, Problem, ReachMember, Ready,
-    Reset, Sibling, SkipReason, Token, Via, Wait, WatchItem, WriteReply,
+    AppliedOp, BlobHash, Bytes, Cell, CellKind, Change, Condition, Content, Convergence, Count, Digest,
+    Existing, Expiry, Failure as Error, FileInfo, FileStored, ImportQuery as ImportOptions, Imported,
+    KeyList, Kind as ErrorKind, Member, MemberState, Outcome, PlannedChange, Position, Problem, ReachMember,
+    Ready, Reset, Sibling, SkipReason, Token, Via, Wait, WatchItem, WriteReply,
 };
 pub use chinwag_base::address::Transport;
 pub use chinwag_base::{Address, Generation, NodeId, Role, Tags};

@@ -235,6 +235,30 @@ async fn an_expired_file_gives_its_space_back() {
 }
 
 #[tokio::test]
+async fn wait_returns_when_a_returning_member_has_the_files_and_names_unavailable_ones() {
+    let env = TestEnv::new();
+    let [mut ada, mut bob] = env.overlay(["ada", "bob"]).await;
+    for (round, waiter) in [(1, "bob"), (2, "ada")] {
+        shut_down(&mut bob).await;
+        ada.wait_for_state("bob", MemberState::Stopped).await;
+        local_file(&env, "film", 3, round as u64);
+        env.run(&format!("-n ada file put film --as film{round}")).await.exits(0);
+        bob.restart().await;
+        let waited = env.run(&format!("-n {waiter} wait")).await.exits(0);
+        assert_eq!((blobs(&bob).len(), waited.err.contains('!')), (4 * round, false), "{waited:?}");
+    }
+
+    shut_down(&mut ada).await;
+    blobs(&bob).into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    env.run("-n bob wait --online")
+        .await
+        .exits(0)
+        .assert_stderr("no online member has all of: film1 and film2");
+    let keys = env.run("-n bob wait --online --keys --json").await.exits(0).json();
+    assert_eq!(keys["unavailable"], serde_json::json!([]));
+}
+
+#[tokio::test]
 async fn a_file_that_does_not_fit_is_refused_with_the_full_members() {
     let env = TestEnv::new();
     let [ada, bob] =
@@ -262,6 +286,7 @@ async fn a_file_leaves_room_for_keys_on_a_small_disk() {
         env.overlay_with(["ada", "small"], &["--listen", "127.0.0.1:0", "--storage-max", "1GiB"]).await;
     let film = local_file(&env, "film", 13, 1);
     env.run("-n ada file put film").await.exits(0).assert_stderr("small is full");
+    env.run("-n small wait").await.exits(0).assert_stderr("some copies may be missing: small");
     assert!(chinwag_os::fs::free_bytes(&small.data).unwrap() >= 1 << 20);
     for n in 0..20 {
         small.write(vec![set(format!("note/{n}"), &"x".repeat(40_000))]).await.unwrap();

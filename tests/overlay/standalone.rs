@@ -77,6 +77,7 @@ async fn a_join_after_lost_credentials_saves_the_keys_that_the_overlay_lacks_unt
     for command in ["-n beta status", "-n beta doctor"] {
         assert_eq!(env.run(command).await.exits(1).out.matches("overlay.toml is missing").count(), 1);
     }
+    assert_eq!(beta.client.convergence(Default::default()).await.unwrap_err().kind, Kind::NoOverlay);
 
     let token = alpha.invite().await;
     env.run(&format!("-n beta join {token}"))

@@ -1,22 +1,31 @@
 use crate::context::Context;
 use crate::duration::{timeout, to_ms};
 use crate::exit::Abort;
+use crate::progress;
 use crate::render::text;
+use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
 use chinwag_api::{Convergence, ConvergenceQuery, Exit, human};
 use std::time::Duration;
 
+/// The time between two updates of the progress.
+const PROGRESS_INTERVAL_MS: u64 = 500;
+
 /// Wait until all members are in sync
 ///
-/// On success, this daemon has every write that any member acknowledged before the command started. Exits with 1 on a
-/// timeout. Members that write continuously may never be in sync.
+/// On success, this daemon has every write that any member acknowledged before the command started, and the DHT records and
+/// files that online members held then are on all their online owners that have room. Full members, and files that no online
+/// member holds, are named. Exits with 1 on a timeout. Members that write continuously may never be in sync.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   chinwag wait
-  chinwag wait --online --timeout 10s")]
+  chinwag wait --online --keys --timeout 10s")]
 pub(crate) struct WaitArgs {
     /// Don't wait for members that are down or stopped
     #[arg(long)]
     online: bool,
+    /// Don't wait for DHT records and files
+    #[arg(long)]
+    keys: bool,
     /// Wait at most this long, such as 30s or 5m [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
@@ -24,8 +33,20 @@ pub(crate) struct WaitArgs {
 
 impl WaitArgs {
     pub(crate) async fn run(self, context: &mut Context) -> Result<Exit, Abort> {
-        let query = ConvergenceQuery { online: self.online, timeout_ms: self.timeout.map(to_ms) };
-        let reply = context.client()?.convergence(query).await?;
+        let (client, bar) = (context.client()?, progress::spinner_with_message(context));
+        let timeout_ms = self.timeout.map_or(CONVERGENCE_WAIT_MS, to_ms);
+        let mut query = ConvergenceQuery { online: self.online, keys: self.keys, ..Default::default() };
+        let reply = loop {
+            query.timeout_ms = Some(timeout_ms.min(query.timeout_ms.unwrap_or(0) + PROGRESS_INTERVAL_MS));
+            let reply = client.convergence(query).await?;
+            if reply.met || reply.after_ms >= timeout_ms {
+                break reply;
+            }
+            query.began = Some(reply.began);
+            bar.set_message(format_convergence(&reply));
+            bar.tick();
+        };
+        bar.finish_and_clear();
         let out = &mut context.out;
         if !out.json(&reply)? {
             if reply.met {
@@ -33,6 +54,20 @@ impl WaitArgs {
             } else {
                 out.note(&format_convergence(&reply))?
             }
+        }
+        for (names, text) in [
+            (&reply.full, "Full or refusing records, so some copies may be missing"),
+            (&reply.unavailable, "Files that no online member has all of"),
+        ] {
+            if !names.is_empty() {
+                out.note(&format!("! {text}: {}", text::names(names)))?;
+            }
+        }
+        if reply.unchecked > 0 {
+            out.note(&format!(
+                "! The copies of {} could not be counted.",
+                text::count(reply.unchecked, "file")
+            ))?;
         }
         Ok(if reply.met { Exit::Yes } else { Exit::No })
     }
@@ -43,10 +78,14 @@ fn format_convergence(reply: &Convergence) -> String {
     let members = format!("{} of {}", reply.members, text::count(reply.of, "member"));
     let mut parts = vec![match reply.met {
         true => format!("converged on {members} after {after}"),
-        false => format!("not converged after {after}: on {members}"),
+        false => format!("not converged after {after}: keys on {members}"),
     }];
     for (names, state) in [(&reply.differing, "not in sync"), (&reply.missing, "offline")] {
         parts.extend((!names.is_empty()).then(|| format!("{} {state}", text::names(names))));
+    }
+    if reply.differing.is_empty() && !reply.handing_off.is_empty() {
+        let names = text::names(&reply.handing_off);
+        parts.push(format!("{names} handing off records and files ({} sent)", reply.handed_off));
     }
     parts.extend([text::count(reply.keys, "key"), format!("digest {:#}", reply.digest)]);
     parts.join(" · ")

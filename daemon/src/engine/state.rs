@@ -230,7 +230,7 @@ impl State {
         Ok(engine)
     }
 
-    /// The engine, for a request that changes replicated data.
+    /// The engine, for a request that changes replicated data or waits for the members.
     ///
     /// # Errors
     /// As [`State::member_engine`], or `no_overlay` before `init` and `join`.

@@ -3,8 +3,8 @@
 use super::files::io_error;
 use super::write::wait_not_met;
 use super::{
-    Address, Builder, Bytes, Cell, Content, Dht, Error, ErrorKind, Events, Files, ImportOptions, Imported,
-    InviteBuilder, Member, NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
+    Address, Builder, Bytes, Cell, Content, Convergence, Dht, Error, ErrorKind, Events, Files, ImportOptions,
+    Imported, InviteBuilder, Member, NodeId, Problem, Result, Tags, Token, WatchBuilder, Write, to_ms,
 };
 use crate::engine::{State, StopMode};
 use crate::handle::Handle;
@@ -281,18 +281,23 @@ impl Node {
         self.handle.opened().await
     }
 
-    /// Waits until all members, online or not, have confirmed that they have the same keys as this node.
+    /// Waits until all members, online or not, have confirmed that they have the same keys as this node, and have handed their
+    /// DHT records and files to all owners that have room. The reply names the full members and the unavailable files.
     ///
     /// # Errors
-    /// `timeout`, with the names of the members that are not in sync.
-    pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<()> {
-        let query = ConvergenceQuery { online: false, timeout_ms: Some(to_ms(timeout)) };
+    /// `timeout`, with the names of the members that are not in sync; `no_overlay`.
+    pub async fn wait_until_in_sync(&self, timeout: Duration) -> Result<Convergence> {
+        let query = ConvergenceQuery { timeout_ms: Some(to_ms(timeout)), ..ConvergenceQuery::default() };
         let reply = ops::convergence::wait(self.state(), query).await?;
         if reply.met {
-            return Ok(());
+            return Ok(reply);
         }
         let error = Error::new(ErrorKind::Timeout, format!("not all members are in sync after {timeout:?}"));
-        let groups = [("not in sync", reply.differing), ("offline", reply.missing)];
+        let groups = [
+            ("not in sync", reply.differing),
+            ("handing off", reply.handing_off),
+            ("offline", reply.missing),
+        ];
         let groups = groups.into_iter().filter(|(_, names)| !names.is_empty());
         Err(groups
             .fold(error, |error, (state, names)| error.because(format!("{state}: {}", names.join(", ")))))

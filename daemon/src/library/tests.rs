@@ -354,7 +354,7 @@ async fn the_library_and_http_refuse_an_evicted_node() {
         bob.watch("*").await.map(drop),
         bob.members().await.map(drop),
         bob.invite().await.map(drop),
-        bob.wait_until_in_sync(MINUTE).await,
+        bob.wait_until_in_sync(MINUTE).await.map(drop),
         bob.dht().set("k", "v").await,
         bob.dht().get("k").await.map(drop),
         bob.files().put("f", &b"blob"[..]).await.map(drop),

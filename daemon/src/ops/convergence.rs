@@ -1,9 +1,10 @@
-//! Waits until the members have converged on the same state.
+//! Waits until the members have the same keys, and the owners have their records and files.
 
+use super::files;
 use crate::engine::{Command, State};
 use crate::events::Reporter;
 use chinwag_api::convergence::CONVERGENCE_WAIT_MS;
-use chinwag_api::{Convergence, ConvergenceQuery, Failure};
+use chinwag_api::{Convergence, ConvergenceQuery, Failure, FilesQuery};
 use chinwag_base::{Moment, NodeId};
 use chinwag_gossip as gossip;
 use chinwag_node::Node;
@@ -11,34 +12,54 @@ use chinwag_os::clock;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The longest polling interval. Polling starts faster, because most waits take one round trip.
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
+/// Polling starts fast, because most waits take a few round trips, and slows down to a quarter of the time waited.
+const POLL_INTERVAL_MIN_MS: u64 = 2;
+const POLL_INTERVAL_MAX_MS: u64 = 100;
 
-/// Compares digests with all peers until they agree. A timeout is not an error: the reply lists the members that differ.
+/// Asks all online members until they agree and have handed off their records. A timeout is not an error: the reply lists the
+/// members that haven't.
 pub(crate) async fn wait(state: &State, query: ConvergenceQuery) -> Result<Convergence, Failure> {
-    let ConvergenceQuery { online, timeout_ms } = query;
-    let since = clock::now();
-    let mut interval = Duration::from_millis(2);
-    loop {
-        let engine = state.member_engine().await?;
+    // Whole microseconds, which a client can pass back without loss.
+    let began = query.began.unwrap_or(u64::MAX).min(clock::now().as_nanos() / 1_000);
+    let since = Moment::from_nanos(began * 1_000);
+    let mut reply = loop {
+        let engine = state.overlay_engine().await?;
         engine.send(Command::Input(gossip::Input::CompareAll { since }.into()))?;
+        if !query.keys {
+            engine.send(Command::Input(chinwag_dht::Input::CheckHandoffs { since }.into()))?;
+        }
         let reply =
-            engine.query(move |node, reporter, now| progress(node, reporter, online, since, now)).await?;
-        if reply.met || reply.after_ms >= timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
-            return Ok(reply);
+            engine.query(move |node, reporter, now| progress(node, reporter, query, since, now)).await?;
+        if reply.met || reply.after_ms >= query.timeout_ms.unwrap_or(CONVERGENCE_WAIT_MS) {
+            break reply;
         }
         drop(engine);
-        sleep(interval).await;
-        interval = (2 * interval).min(POLL_INTERVAL_MAX);
+        let interval_ms = (reply.after_ms / 4).clamp(POLL_INTERVAL_MIN_MS, POLL_INTERVAL_MAX_MS);
+        sleep(Duration::from_millis(interval_ms)).await;
+    };
+    if reply.met && !query.keys {
+        for file in files::list(state, FilesQuery { copies: true, ..FilesQuery::default() }).await?.files {
+            reply.unchecked += u64::from(file.copies.is_none());
+            reply.unavailable.extend((file.copies == Some(0)).then_some(file.name));
+        }
+        reply.unavailable.dedup();
     }
+    Ok(reply)
 }
 
-fn progress(node: &Node, reporter: &Reporter, online_only: bool, since: Moment, now: Moment) -> Convergence {
+fn progress(
+    node: &Node,
+    reporter: &Reporter,
+    query: ConvergenceQuery,
+    since: Moment,
+    now: Moment,
+) -> Convergence {
     let (met, differing, missing) = match node.gossip().convergence_since(since) {
         gossip::Convergence::All => (true, Vec::new(), Vec::new()),
-        gossip::Convergence::Online { missing } => (online_only, Vec::new(), missing),
+        gossip::Convergence::Online { missing } => (query.online, Vec::new(), missing),
         gossip::Convergence::Differing { differing, missing } => (false, differing, missing),
     };
+    let handoffs = if query.keys { Default::default() } else { node.dht().handoffs_since(since) };
     let names = |ids: &[NodeId]| {
         let mut names: Vec<String> = ids.iter().map(|id| reporter.name(id)).collect();
         names.sort();
@@ -46,13 +67,19 @@ fn progress(node: &Node, reporter: &Reporter, online_only: bool, since: Moment, 
     };
     let (total, replica) = (node.membership().liveness(now).count(), node.gossip().replica());
     Convergence {
-        met,
+        met: met && handoffs.unfinished.is_empty(),
         members: total.saturating_sub(differing.len() + missing.len()) as u64,
         of: total as u64,
         differing: names(&differing),
         missing: names(&missing),
+        handing_off: names(&Vec::from_iter(handoffs.unfinished)),
+        handed_off: handoffs.records,
+        full: names(&Vec::from_iter(handoffs.full)),
+        unavailable: Vec::new(),
+        unchecked: 0,
         keys: replica.unreserved_len() as u64,
         digest: replica.digest(),
+        began: since.as_nanos() / 1_000,
         after_ms: now.since(since).as_millis() as u64,
     }
 }
