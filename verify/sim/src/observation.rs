@@ -161,6 +161,12 @@ pub enum Fact {
         /// in the node's state.
         lacking: Vec<Host>,
     },
+    /// A node reported that all online members have handed off their records.
+    HandoffsFinished {
+        host: Host,
+        /// The online owners with room whose disks lack a record that an online member held when the wait began.
+        lacking: Vec<Host>,
+    },
     /// A node's state differs from that of a connected peer. Repeated every second.
     Differs {
         host: Host,

@@ -11,6 +11,7 @@ mod events;
 mod faults;
 pub(crate) mod files;
 mod finish;
+mod handoff_wait;
 mod hostile;
 mod links;
 pub(crate) mod machine;
@@ -412,6 +413,7 @@ impl World {
             self.feed(host, Input::Wall(wall));
             self.measure(host);
             self.compare_with_peers(host);
+            self.poll_handoff_wait(host);
         }
     }
 

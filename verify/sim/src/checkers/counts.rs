@@ -3,6 +3,7 @@
 //! - A wait for all members is met only if every member's disk has stored the write, and a wait for a majority only if
 //!   more than half of them have.
 //! - A node reports `converged` only if every member's disk has stored all writes of that node's state.
+//! - A wait for handoffs ends only if the online owners' disks have the records that online members held at its start.
 //!
 //! The members are those that the node has ever shown, and those that its inviter showed when it joined. A member no
 //! longer counts once its removal is signed. A hostile member always counts as having stored a write.
@@ -17,6 +18,7 @@ use crate::plan::WaitFor;
 pub struct HolderCounts {
     waits: u64,
     convergences: u64,
+    handoff_waits: u64,
 }
 
 impl Checker for HolderCounts {
@@ -49,12 +51,25 @@ impl Checker for HolderCounts {
                     ));
                 }
             }
+            Fact::HandoffsFinished { host, lacking } => {
+                self.handoff_waits += 1;
+                if !lacking.is_empty() {
+                    let lacking = format_hosts(lacking);
+                    violations.push(format!(
+                        "{host} reports finished handoffs, but records are missing on {lacking}"
+                    ));
+                }
+            }
             _ => {}
         }
     }
 
     fn coverage(&self) -> Vec<(&'static str, u64)> {
-        vec![("waits compared with all members", self.waits), ("reports of convergence", self.convergences)]
+        vec![
+            ("waits compared with all members", self.waits),
+            ("reports of convergence", self.convergences),
+            ("waits for handoffs", self.handoff_waits),
+        ]
     }
 }
 
@@ -96,5 +111,11 @@ mod tests {
     fn reporting_convergence_while_a_member_lacks_writes_is_a_violation() {
         assert!(!is_violation(Fact::Converged { host: Host(0), lacking: Vec::new() }));
         assert!(is_violation(Fact::Converged { host: Host(0), lacking: vec![Host(2)] }));
+    }
+
+    #[test]
+    fn reporting_finished_handoffs_while_an_owner_lacks_a_record_is_a_violation() {
+        assert!(!is_violation(Fact::HandoffsFinished { host: Host(0), lacking: Vec::new() }));
+        assert!(is_violation(Fact::HandoffsFinished { host: Host(0), lacking: vec![Host(2)] }));
     }
 }

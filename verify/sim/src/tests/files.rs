@@ -9,8 +9,9 @@ use crate::swarm::{Overrides, draw};
 use crate::world::files::IMPORTED_KEY;
 use chinwag_base::{Generation, Key, RequestId, ReservedPrefix};
 use chinwag_crdt::{Clock, Dot, Op};
-use chinwag_dht::{Change, Input as Dht, PinState, PinStates, RecordOp};
+use chinwag_dht::{Change, Input as Dht, Message, PinState, PinStates, RecordOp};
 use chinwag_gossip::{Event as GossipEvent, Input as Gossip, Wait};
+use chinwag_node::wire::{self, Frame};
 use chinwag_node::{Config, Event, Input, Output, Recovered};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -235,6 +236,37 @@ fn chunks_that_an_absent_member_keeps_after_a_purge_are_detected() {
     assert_mutant_detected("chunks", &[plan], || KeepsChunks);
 }
 
+/// A mutant that reports its handoffs as finished while they run.
+struct ReportsHandoffsEarly;
+
+impl Interceptor for ReportsHandoffsEarly {
+    fn output(&mut self, _: Host, mut output: Output) -> Vec<Output> {
+        if let Output::Send { lane, bytes, .. } = &mut output
+            && let Ok(Frame::Dht(Message::HandoffReport { since_ns, view, .. })) = wire::decode(*lane, bytes)
+        {
+            *bytes = wire::encode(&Frame::Dht(Message::HandoffReport {
+                since_ns,
+                view,
+                progress: Default::default(),
+            }));
+        }
+        vec![output]
+    }
+}
+
+/// Bob returns with a slow disk after Ada has put a file.
+#[test]
+fn a_wait_that_ends_during_a_handoff_is_detected() {
+    let mut plan = two_host_plan([
+        (3_000, Action::Stop { host: BOB }),
+        (4_000, put(0, 0)),
+        (20_000, Action::Start { host: BOB, damage: None }),
+        (35_000, Action::Snapshot { host: ADA }),
+    ]);
+    (plan.seed, plan.disk.fsync_us) = (3, (1_500_000, 1_500_000));
+    assert_mutant_detected("counts", &[plan], || ReportsHandoffsEarly);
+}
+
 #[test]
 fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
     let put =
@@ -250,7 +282,7 @@ fn an_interrupted_put_leaves_no_chunks_after_a_restart_or_an_eviction() {
 #[test]
 #[ignore = "slow"]
 fn the_first_seeds_with_files_pass() {
-    for seed in 0..3 {
+    for seed in 0..4 {
         let outcome = run(&draw(seed, &Overrides { files: true, ..Overrides::default() }));
         assert!(outcome.failed.is_empty(), "seed {seed}: {:#?}", outcome.failed);
     }

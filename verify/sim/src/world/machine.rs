@@ -2,6 +2,7 @@
 
 use super::disk::Disk;
 use super::files::FileTransfer;
+use super::handoff_wait::HandoffWait;
 use super::members::Leaving;
 use super::sim_event::{ConnectionId, ProcessId, SimEvent};
 use crate::observation::{Host, Request, Stop};
@@ -87,6 +88,7 @@ pub(crate) struct Machine {
     pub(crate) links: BTreeMap<Host, Link>,
     pub(crate) dials: BTreeMap<Host, u64>,
     pub(crate) open: BTreeMap<u64, OpenRequest>,
+    pub(crate) handoff_wait: Option<HandoffWait>,
     /// Commits in progress, not known to be durable.
     pub(crate) unsynced: Option<(u64, Vec<Row>)>,
     pub(crate) unsynced_records: Vec<(Id, Change)>,
@@ -162,6 +164,7 @@ impl Machine {
             links: BTreeMap::new(),
             dials: BTreeMap::new(),
             open: BTreeMap::new(),
+            handoff_wait: None,
             unsynced: None,
             unsynced_records: Vec::new(),
         }
